@@ -19,6 +19,7 @@ pub mod guard;
 pub mod kafka_uuid;
 pub mod legacy;
 pub mod messages;
+pub mod principal;
 pub mod produce_request;
 pub mod record_batch;
 pub mod records;

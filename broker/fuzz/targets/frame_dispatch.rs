@@ -190,6 +190,7 @@ impl Running {
         let local = self.broker.addresses()[0];
         let connection = ConnectionInfo {
             listener: Arc::from("PLAINTEXT"),
+            principal: milena_protocol::principal::Principal::anonymous(),
             endpoint_type: EndpointType::Broker,
             peer: local,
             local,

@@ -8,6 +8,7 @@ use milena_coordinator::Client;
 use milena_net::Seat;
 use milena_protocol::api;
 use milena_protocol::frame::put_response_header;
+use milena_protocol::principal::Principal;
 
 use super::APIS;
 use crate::node::Node;
@@ -32,6 +33,8 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     /// The address of ours that the peer reached.
     pub local: SocketAddr,
+    /// The identity of the peer. It does not change after authentication.
+    pub principal: Principal,
     /// Its part of the memory that all connections share; a test may have none.
     pub seat: Option<Arc<Seat>>,
 }

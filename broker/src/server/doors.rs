@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use milena_net::listener::{addresses_of, is_out_of_descriptors};
 use milena_net::{Accepted, Activity, Ended, Memory};
+use milena_protocol::principal::Principal;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -199,7 +200,8 @@ impl Doors {
                     let accepted = incoming.open(&self.memory);
                     let (listener, seat) = (Arc::clone(listener), Some(Arc::clone(&accepted.seat)));
                     let endpoint_type = entrance.endpoint_type();
-                    let info = ConnectionInfo { listener, endpoint_type, peer, local: accepted.local, seat };
+                    let (local, principal) = (accepted.local, Principal::anonymous());
+                    let info = ConnectionInfo { listener, endpoint_type, peer, local, principal, seat };
                     return (accepted, info);
                 }
                 Err(error) if is_out_of_descriptors(&error) => {

@@ -1,0 +1,1 @@
+//! Keystores, truststores and Kafka's TLS settings.

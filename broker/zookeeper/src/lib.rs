@@ -1,0 +1,1 @@
+//! A ZooKeeper ensemble as the meeting point of new nodes.

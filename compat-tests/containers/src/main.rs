@@ -1,0 +1,3 @@
+//! Tests of the container image and of the Debian package.
+
+fn main() {}
