@@ -44,6 +44,16 @@ impl SecurityProtocol {
         }
     }
 
+    /// Whether connections begin with a TLS handshake.
+    pub const fn uses_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// Whether peers authenticate by SASL.
+    pub const fn uses_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
     /// The id that the metadata records carry.
     pub const fn id(self) -> i16 {
         match self {
@@ -119,6 +129,14 @@ struct NamedEndpoint {
     name: String,
     protocol: SecurityProtocol,
     endpoint: Endpoint,
+}
+
+/// The keys as one listener sees them: `listener.name.<listener>.<key>` takes the place of `<key>`.
+pub fn of_listener(set: &BTreeMap<String, String>, listener: &str) -> BTreeMap<String, String> {
+    let prefix = format!("listener.name.{}.", listener.to_lowercase());
+    let mut seen = set.clone();
+    seen.extend(set.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))));
+    seen
 }
 
 /// Sets a missing `controller.listener.names` if one of several listeners is clearly the controller's: it is called so,

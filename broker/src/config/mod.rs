@@ -42,7 +42,7 @@ pub use error::ConfigError;
 pub use initial_controllers::{INITIAL_CONTROLLERS, InitialController, parse_initial_controllers};
 pub use key_classes::documentation;
 pub(crate) use key_names::of_option;
-pub use listeners::{Advertised, Bind, Endpoint, Listener, SecurityProtocol};
+pub use listeners::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, of_listener};
 pub use load::{Loaded, Sources, load};
 pub use log_config::log_config;
 pub use server_config::{ProcessRoles, QuorumConfig, ServerConfig, Voter};
