@@ -6,8 +6,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use milena_metadata::{Context, Decision, MetadataImage, Operation, Response, decide::decide, record::encode_all};
+use milena_metadata::{
+    Context, Decision, MetadataImage, Operation, Response, decide::MutationQuotas, record::encode_all,
+};
 use milena_storage::env::Clock;
+use parking_lot::Mutex;
 use rand::{RngCore, rngs::SmallRng};
 
 use crate::writer::{Answer, Request, SubmitError, Submitted, answer};
@@ -24,6 +27,7 @@ pub(crate) struct Deciding {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) node_id: i32,
     pub(crate) static_config: Arc<BTreeMap<String, String>>,
+    pub(crate) mutation_quotas: Arc<Mutex<MutationQuotas>>,
     pub(crate) random: SmallRng,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<String>,
@@ -46,7 +50,7 @@ impl Deciding {
                 kraft_version: self.kraft_version,
                 kraft_refusal: self.kraft_refusal.as_deref(),
             };
-            let decision = decide(&context, request.operation);
+            let decision = self.mutation_quotas.lock().decide(&context, request.operation);
             batch.add(decision, request.answer);
         }
         (batch, requests)

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
+use milena_metadata::Record;
 use milena_net::listener::HandedOver;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -92,6 +93,8 @@ pub struct ControllerConfig {
     pub is_listener_optional: bool,
     /// Keys set in `server.properties`; decisions describe configs with their true source.
     pub static_config: BTreeMap<String, String>,
+    /// Written with the first records of a new cluster: the credentials of `storage format --add-scram`.
+    pub bootstrap_records: Vec<Record>,
     /// `initial.broker.registration.timeout.ms`: a start gives up when another controller has refused this node for so long.
     pub registration_timeout: Duration,
     /// `broker.session.timeout.ms`: after such a silence a broker is fenced.
@@ -127,6 +130,7 @@ impl ControllerConfig {
             clients: None,
             is_listener_optional: true,
             static_config: BTreeMap::new(),
+            bootstrap_records: Vec::new(),
             registration_timeout: Duration::from_mins(1),
             broker_session_timeout: Duration::from_secs(3),
             segment_bytes: 16 << 20,

@@ -48,6 +48,7 @@ mod sessions;
 mod spread;
 mod starts;
 mod succession;
+mod token_sweep;
 mod voters;
 mod writer;
 

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record, Response,
-    decide::{bootstrap_records, raises_kraft_version},
+    decide::{MutationQuotas, bootstrap_records, raises_kraft_version},
     image::BrokerRegistration,
     record::{ClusterRecord, encode_all},
 };
@@ -23,6 +23,7 @@ use milena_storage::{
     env::Env,
     planted::{self, Bug},
 };
+use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -44,6 +45,7 @@ use crate::{
     raft::{NoLeadership, ProposeError, RaftNode},
     sessions::Sessions,
     spread::Spread,
+    token_sweep::next_sweep,
 };
 
 /// Requests that may wait for the writer.
@@ -134,6 +136,8 @@ pub(crate) struct Writer {
     node_id: i32,
     broker_session_timeout: Duration,
     static_config: Arc<BTreeMap<String, String>>,
+    bootstrap_records: Vec<Record>,
+    mutation_quotas: Arc<Mutex<MutationQuotas>>,
     log_dir: usize,
     random: SmallRng,
     requests: mpsc::Receiver<Request>,
@@ -168,6 +172,8 @@ impl Writer {
             node_id: config.node_id,
             broker_session_timeout: config.broker_session_timeout,
             static_config: Arc::new(config.static_config.clone()),
+            bootstrap_records: config.bootstrap_records.clone(),
+            mutation_quotas: Arc::default(),
             log_dir: config.log_dir,
             random: SmallRng::seed_from_u64(env.seed),
             env,
@@ -225,6 +231,7 @@ impl Writer {
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
             records = bootstrap_records(&self.static_config);
+            records.extend_from_slice(&self.bootstrap_records);
         }
         if image.cluster.is_none() {
             records.push(Record::Cluster(self.found_cluster()));
@@ -240,6 +247,7 @@ impl Writer {
         let mut deaths =
             Deaths::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
         let mut balance = Balance::begin(&self.static_config, Instant::now());
+        let mut token_sweep = next_sweep(&self.static_config, Instant::now());
         while watch.leads_in(term) {
             if self.waiting.is_empty() {
                 tokio::select! {
@@ -252,6 +260,10 @@ impl Writer {
                     () = at(balance.next()) => {
                         let operation = balance.elect(Instant::now());
                         self.ask_itself(operation);
+                    }
+                    () = at(token_sweep) => {
+                        token_sweep = next_sweep(&self.static_config, Instant::now());
+                        self.ask_itself(Operation::RemoveExpiredTokens);
                     }
                     (broker_id, broker_epoch) = deaths.next(|id| living(&self.published.image(), &sessions, id)) => {
                         tracing::info!("The process of broker {broker_id} has ended: nobody listens at its address");
@@ -352,6 +364,7 @@ impl Writer {
             clock: Arc::clone(&self.env.clock),
             node_id: self.node_id,
             static_config: Arc::clone(&self.static_config),
+            mutation_quotas: Arc::clone(&self.mutation_quotas),
             random: SmallRng::from_rng(&mut self.random),
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
@@ -435,6 +448,9 @@ pub(crate) async fn at(time: Option<Instant>) {
 
 /// What is not done on a full disk. Deletions make room, configurations let others make it, and a broker must come and go.
 fn makes_metadata_larger(operation: &Operation) -> bool {
+    if let Operation::Charged { operation, .. } = operation {
+        return makes_metadata_larger(operation);
+    }
     matches!(
         operation,
         Operation::CreateTopics { .. }
@@ -442,6 +458,7 @@ fn makes_metadata_larger(operation: &Operation) -> bool {
             | Operation::CreatePartitions { .. }
             | Operation::AllocateProducerIds { .. }
             | Operation::UpdateFeatures { .. }
+            | Operation::CreateDelegationToken { .. }
     )
 }
 

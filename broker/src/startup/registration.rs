@@ -62,10 +62,7 @@ pub(super) async fn register(
         .with_incarnation_id(controller.incarnation_id().unwrap_or_else(random_uuid))
         .with_listeners(listeners.collect())
         .with_features(
-            milena_metadata::image::SUPPORTED_FEATURES
-                .iter()
-                .map(|(name, min, max)| feature(name, *min, *max))
-                .collect(),
+            milena_metadata::image::registered_features().map(|(name, min, max)| feature(name, *min, *max)).collect(),
         )
         .with_rack(config.rack.as_deref().map(text))
         .with_log_dirs(directory_ids.to_vec())

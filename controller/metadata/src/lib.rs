@@ -3,14 +3,20 @@
 //! Everything here is pure: no IO, no clock, no global randomness, no hash order. The controller asks [`decide()`] what a
 //! request comes to, has the records committed, and every node gets its next [`MetadataImage`] from them.
 
+pub mod acl;
+pub mod client_metrics_config;
 pub mod config_def;
 pub mod decide;
+pub mod delegation_token;
 pub mod group_config;
 pub mod image;
 pub mod partition_change;
 pub mod placement;
+pub mod quota;
 pub mod reassignment;
+pub mod recently_used;
 pub mod record;
+pub mod scram;
 pub mod topic_config;
 
 use uuid::Uuid;

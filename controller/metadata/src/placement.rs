@@ -55,13 +55,18 @@ pub(crate) fn rng(seed: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed)
 }
 
-/// An id for a new topic: like `Uuid.randomUuid`, never reserved, never starting with a dash, and not taken.
+/// An id for a new topic.
 pub(crate) fn topic_id(image: &MetadataImage, rng: &mut impl Rng) -> Uuid {
+    new_id(rng, |id| image.topics.by_id(id).is_some())
+}
+
+/// A new id: like `Uuid.randomUuid`, never reserved, never starting with a dash, and not taken.
+pub(crate) fn new_id(rng: &mut impl Rng, is_taken: impl Fn(Uuid) -> bool) -> Uuid {
     loop {
         let id = uuid::Builder::from_random_bytes(rng.random()).into_uuid();
         // The text form is URL-safe base64, whose 62nd digit is the dash: six leading bits of 111110.
         let starts_with_dash = id.as_bytes().first().is_some_and(|byte| byte >> 2 == 62);
-        if !starts_with_dash && image.topics.by_id(id).is_none() {
+        if !starts_with_dash && !is_taken(id) {
             return id;
         }
     }

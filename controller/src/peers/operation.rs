@@ -1,20 +1,23 @@
 //! Operations and their answers as bytes, for a node that forwards to the active controller.
 //!
-//! Kafka's own requests travel in Kafka's encoding under their own keys; the three operations without a request have keys
+//! Kafka's own requests travel in Kafka's encoding under their own keys; operations without a request have keys
 //! below zero. Every body passes the guard before it is decoded, as one from a client does.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
-    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    AllocateProducerIdsRequest, AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
+    AlterPartitionRequest, AlterUserScramCredentialsRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, CreateAclsRequest, CreateDelegationTokenRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteAclsRequest, DeleteTopicsRequest, ElectLeadersRequest, ExpireDelegationTokenRequest,
+    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, RenewDelegationTokenRequest,
+    UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Response};
-use milena_protocol::guard;
+use milena_metadata::quota::QuotaClient;
+use milena_protocol::{guard, principal::Principal};
 
 use super::fields::{get_text, get_uuid, get_vec, put_text, put_uuid, put_vec, rest};
 use crate::log::frame::{get_option, put_option};
@@ -22,6 +25,8 @@ use crate::log::frame::{get_option, put_option};
 const AUTO_CREATE_TOPICS: i16 = -1;
 const CORDON_LOG_DIRS: i16 = -2;
 const FENCE_BROKER: i16 = -3;
+const REMOVE_EXPIRED_TOKENS: i16 = -4;
+const CHARGED: i16 = -5;
 
 /// Why an operation cannot travel or be read.
 #[derive(Debug, thiserror::Error)]
@@ -46,12 +51,16 @@ impl Encoded {
     }
 }
 
-/// `Variant(Request);` for every operation that is one of Kafka's requests.
+/// `Variant(Request);` for every operation that is one of Kafka's requests; `Variant(Request, field);` if it also has a principal.
 macro_rules! requests {
-    ($($name:ident($request:ty);)*) => {
+    ($($name:ident($request:ty $(, $principal:ident)?);)*) => {
         fn encode(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecError> {
             match operation {
-                $(Operation::$name { version, request } => put_request(*version, request, buffer),)*
+                $(Operation::$name { version, request $(, $principal)? } => {
+                    buffer.put_i16(<$request as Request>::KEY);
+                    $(put_text(buffer, $principal.as_str());)?
+                    put_request(*version, request, buffer)
+                })*
                 other => put_own(other, buffer),
             }
         }
@@ -60,8 +69,9 @@ macro_rules! requests {
             let key = body.try_get_i16().map_err(CodecError::new)?;
             $(
                 if key == <$request as Request>::KEY {
+                    $(let $principal = get_principal(&mut body)?;)?
                     let (version, request) = get_request(key, &mut body)?;
-                    return Ok(Operation::$name { version, request });
+                    return Ok(Operation::$name { version, request $(, $principal)? });
                 }
             )*
             get_own(key, &mut body).ok_or_else(|| CodecError(format!("no operation with key {key} can be read here")))
@@ -102,12 +112,18 @@ requests! {
     UnregisterBroker(UnregisterBrokerRequest);
     AllocateProducerIds(AllocateProducerIdsRequest);
     UpdateFeatures(UpdateFeaturesRequest);
+    CreateAcls(CreateAclsRequest);
+    DeleteAcls(DeleteAclsRequest);
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest);
+    AlterClientQuotas(AlterClientQuotasRequest);
+    CreateDelegationToken(CreateDelegationTokenRequest, requester);
+    RenewDelegationToken(RenewDelegationTokenRequest, requester);
+    ExpireDelegationToken(ExpireDelegationTokenRequest, requester);
 }
 
 /// The version that the client asked in, which decides parts of the answer, and the one that its request is encoded in.
 fn put_request<T: Request>(asked: i16, request: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
     let version = asked.clamp(T::VERSIONS.min, T::VERSIONS.max);
-    buffer.put_i16(T::KEY);
     buffer.put_i16(asked);
     buffer.put_i16(version);
     request.encode(buffer, version).map_err(CodecError::new)
@@ -118,6 +134,10 @@ fn get_request<T: Decodable>(key: i16, body: &mut Bytes) -> Result<(i16, T), Cod
     let version = body.try_get_i16().map_err(CodecError::new)?;
     guard::check(key, version, body).map_err(CodecError::new)?;
     Ok((asked, T::decode(body, version).map_err(CodecError::new)?))
+}
+
+fn get_principal(body: &mut Bytes) -> Result<Principal, CodecError> {
+    get_text(body).and_then(|text| Principal::parse(&text)).ok_or_else(|| CodecError::new("invalid principal"))
 }
 
 /// Every field of the answer travels: whoever asked leaves out what the client's version lacks.
@@ -159,6 +179,13 @@ fn put_own(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecErro
             buffer.put_i32(*broker_id);
             buffer.put_i64(*broker_epoch);
         }
+        Operation::RemoveExpiredTokens => buffer.put_i16(REMOVE_EXPIRED_TOKENS),
+        Operation::Charged { client, operation } => {
+            buffer.put_i16(CHARGED);
+            put_text(buffer, &client.user);
+            put_text(buffer, &client.client_id);
+            encode(operation, buffer)?;
+        }
         other => return Err(CodecError(format!("{other:?} has no encoding"))),
     }
     Ok(())
@@ -178,6 +205,15 @@ fn get_own(key: i16, body: &mut Bytes) -> Option<Operation> {
         }),
         FENCE_BROKER => {
             Some(Operation::FenceBroker { broker_id: body.try_get_i32().ok()?, broker_epoch: body.try_get_i64().ok()? })
+        }
+        REMOVE_EXPIRED_TOKENS => Some(Operation::RemoveExpiredTokens),
+        CHARGED => {
+            let client = QuotaClient { user: get_text(body)?.into(), client_id: get_text(body)?.into() };
+            // Nesting would let a message exhaust the stack.
+            if body.starts_with(&CHARGED.to_be_bytes()) {
+                return None;
+            }
+            Some(Operation::Charged { client, operation: Box::new(decode(body.clone()).ok()?) })
         }
         _ => None,
     }
@@ -201,6 +237,7 @@ fn put_own_response(response: &Response, buffer: &mut BytesMut) -> Result<(), Co
         }
         Response::CordonLogDirs => buffer.put_i16(CORDON_LOG_DIRS),
         Response::FenceBroker => buffer.put_i16(FENCE_BROKER),
+        Response::RemoveExpiredTokens => buffer.put_i16(REMOVE_EXPIRED_TOKENS),
         other => return Err(CodecError(format!("{other:?} has no encoding"))),
     }
     Ok(())
@@ -221,6 +258,7 @@ fn get_own_response(key: i16, body: &mut Bytes) -> Option<Response> {
         }
         CORDON_LOG_DIRS => Some(Response::CordonLogDirs),
         FENCE_BROKER => Some(Response::FenceBroker),
+        REMOVE_EXPIRED_TOKENS => Some(Response::RemoveExpiredTokens),
         _ => None,
     }
 }
@@ -269,6 +307,15 @@ mod tests {
             )),
             Operation::CordonLogDirs { broker_id: 3, broker_epoch: 9, cordoned: vec![Uuid::from_u128(5)] },
             Operation::FenceBroker { broker_id: 3, broker_epoch: 9 },
+            Operation::RenewDelegationToken {
+                version: 2,
+                request: RenewDelegationTokenRequest::default().with_renew_period_ms(5),
+                requester: Principal::user("alice"),
+            },
+            Operation::Charged {
+                client: QuotaClient { user: "alice".into(), client_id: "app".into() },
+                operation: Box::new(Operation::RemoveExpiredTokens),
+            },
         ] {
             assert_eq!(there(&operation), operation);
         }

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-use super::Context;
+use super::{Context, MAX_RECORDS_PER_USER_OP};
 
 /// A refusal: Kafka's code and the text that goes with it (`ApiError`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,10 @@ impl ApiError {
         ApiError { code: error.code(), message: Some(message.into()) }
     }
 
+    pub(super) fn invalid_request(message: impl Into<String>) -> Self {
+        ApiError::new(ResponseError::InvalidRequest, message)
+    }
+
     pub(super) fn without_message(error: ResponseError) -> Self {
         ApiError { code: error.code(), message: None }
     }
@@ -24,6 +28,20 @@ impl ApiError {
     pub(super) fn message(&self) -> Option<StrBytes> {
         self.message.clone().map(StrBytes::from_string)
     }
+}
+
+/// Refuses an operation that would make too many records.
+pub(super) fn check_record_count(records: usize) -> Result<(), ApiError> {
+    if records > MAX_RECORDS_PER_USER_OP {
+        let message = "Unable to perform excessively large batch operation.";
+        return Err(ApiError::new(ResponseError::PolicyViolation, message));
+    }
+    Ok(())
+}
+
+/// A copy of `text` for an answer.
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }
 
 /// A number of the static configuration; the default where it is not set or none.

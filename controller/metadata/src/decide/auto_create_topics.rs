@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::answer::static_number;
 use super::topic_name::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
-use super::{Context, Decision, Response, create_topics};
+use super::{Allowance, Context, Decision, Response, create_topics};
 
 /// Any version that answers topic ids.
 const CREATE_TOPICS_VERSION: i16 = 7;
@@ -117,7 +117,8 @@ pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics) -> Decis
     let create = CreateTopicsRequest::default()
         .with_topics(missing.into_iter().map(|name| described(context, name)).collect())
         .with_timeout_ms(i32::MAX);
-    let Decision { records, response } = create_topics::decide(context, CREATE_TOPICS_VERSION, &create);
+    let Decision { records, response } =
+        create_topics::decide(context, CREATE_TOPICS_VERSION, &create, &mut Allowance::unlimited());
     let rows = match response {
         Response::CreateTopics(response) => response.topics,
         _ => Vec::new(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
+use crate::client_metrics_config::{InvalidSubscription, Subscription};
 use crate::image::{ConfigMap, ConfigResource, ConfigResourceType};
 use crate::record::{ClearElrRecord, ConfigRecord, Record};
 use crate::{group_config, topic_config};
@@ -113,9 +114,10 @@ pub(super) fn check(
         ConfigResourceType::ClientMetrics if resource.name.is_empty() => invalid("Subscription name can't be empty"),
         ConfigResourceType::Group => group_config::validate(&all, &context.layers())
             .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string())),
-        ConfigResourceType::ClientMetrics => match changes.keys().next() {
-            None => Ok(()),
-            Some(key) => invalid(&format!("Unknown client metrics configuration: {key}")),
+        ConfigResourceType::ClientMetrics => match Subscription::parse(&all) {
+            Ok(_) => Ok(()),
+            Err(InvalidSubscription::Value(error)) => Err(ApiError::new(ResponseError::InvalidConfig, error.0)),
+            Err(error) => invalid(&error.to_string()),
         },
         ConfigResourceType::BrokerLogger => invalid("Unexpected resource type BROKER_LOGGER"),
     }

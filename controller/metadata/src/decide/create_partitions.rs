@@ -17,9 +17,9 @@ use crate::record::Record;
 
 use super::answer::ApiError;
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
-use super::{Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
+use super::{Allowance, Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
 
-pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest) -> Decision {
+pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest, allowance: &mut Allowance) -> Decision {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &request.topics {
@@ -36,7 +36,7 @@ pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest) -
         .collect();
     let topics: Vec<_> = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str())).collect();
     let mut records = Vec::new();
-    match create_all(context, request, &topics) {
+    match create_all(context, request, &topics, allowance) {
         Ok((made, rows)) => {
             records = made;
             results.extend(rows);
@@ -46,7 +46,8 @@ pub(super) fn decide(context: &Context<'_>, request: &CreatePartitionsRequest) -
     if request.validate_only {
         records.clear();
     }
-    let response = CreatePartitionsResponse::default().with_results(results);
+    let response =
+        CreatePartitionsResponse::default().with_results(results).with_throttle_time_ms(allowance.throttle_time_ms);
     Decision { records, response: Response::CreatePartitions(response) }
 }
 
@@ -54,6 +55,7 @@ fn create_all(
     context: &Context<'_>,
     request: &CreatePartitionsRequest,
     topics: &[&CreatePartitionsTopic],
+    allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatePartitionsTopicResult>), ApiError> {
     if request.timeout_ms <= 0 {
         return Err(ApiError::without_message(ResponseError::RequestTimedOut));
@@ -62,7 +64,7 @@ fn create_all(
     let mut records = Vec::new();
     let mut rows = Vec::new();
     for topic in topics {
-        match create_one(context, topic, MAX_RECORDS_PER_USER_OP - records.len(), &mut rng) {
+        match create_one(context, topic, MAX_RECORDS_PER_USER_OP - records.len(), &mut rng, allowance) {
             Ok(made) => {
                 records.extend(made);
                 rows.push(row(&topic.name, None));
@@ -79,6 +81,7 @@ fn create_one(
     wanted: &CreatePartitionsTopic,
     records_left: usize,
     rng: &mut impl Rng,
+    allowance: &mut Allowance,
 ) -> Result<Vec<Record>, ApiError> {
     let Some(topic) = context.image.topics.by_name(wanted.name.as_str()) else {
         return Err(ApiError::without_message(ResponseError::UnknownTopicOrPartition));
@@ -107,6 +110,7 @@ fn create_one(
     if additional as usize > records_left {
         return Err(ApiError::without_message(ResponseError::UnknownServerError));
     }
+    allowance.spend(additional as usize)?;
     let replication_factor = topic.replication_factor();
     let partitions = match &wanted.assignments {
         None => placed_partitions(context.image, topic.id, present, additional, replication_factor, rng),

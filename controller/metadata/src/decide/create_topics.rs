@@ -22,18 +22,23 @@ use crate::placement;
 use crate::record::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::topic_config;
 
-use super::answer::{ApiError, static_number};
+use super::answer::{ApiError, check_record_count, static_number};
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
 use super::topic_name::{collision_key, validate_topic_name};
-use super::{Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
+use super::{Allowance, Context, Decision, Response};
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 /// `ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`.
 const MAX_PARTITIONS_PER_BATCH: i64 = 10_000;
 
-pub(super) fn decide(context: &Context<'_>, version: i16, request: &CreateTopicsRequest) -> Decision {
+pub(super) fn decide(
+    context: &Context<'_>,
+    version: i16,
+    request: &CreateTopicsRequest,
+    allowance: &mut Allowance,
+) -> Decision {
     let (topics, refused) = split_refused(&request.topics);
-    let (mut records, mut results) = match create_all(context, request, &topics) {
+    let (mut records, mut results) = match create_all(context, request, &topics, allowance) {
         Ok(created) => created,
         Err(error) => (Vec::new(), topics.iter().map(|topic| error_row(&topic.name, &error)).collect()),
     };
@@ -46,7 +51,9 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &CreateTopics
             result.configs = None;
         }
     }
-    Decision { records, response: Response::CreateTopics(CreateTopicsResponse::default().with_topics(results)) }
+    let response =
+        CreateTopicsResponse::default().with_topics(results).with_throttle_time_ms(allowance.throttle_time_ms);
+    Decision { records, response: Response::CreateTopics(response) }
 }
 
 /// The topics to look at, and one row for each name that came twice or is the metadata topic's.
@@ -78,6 +85,7 @@ fn create_all(
     context: &Context<'_>,
     request: &CreateTopicsRequest,
     topics: &[&CreatableTopic],
+    allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, Vec<CreatableTopicResult>), ApiError> {
     if request.timeout_ms <= 0 {
         return Err(ApiError::without_message(ResponseError::RequestTimedOut));
@@ -93,19 +101,14 @@ fn create_all(
     let mut records = Vec::new();
     let mut results = Vec::new();
     for topic in topics {
-        match create_one(context, topic, &existing_keys, &mut rng) {
+        match create_one(context, topic, &existing_keys, &mut rng, allowance) {
             Ok((topic_records, result)) => {
                 records.extend(topic_records);
                 results.push(result);
             }
             Err(error) => results.push(error_row(&topic.name, &error)),
         }
-        if records.len() > MAX_RECORDS_PER_USER_OP {
-            return Err(ApiError::new(
-                ResponseError::PolicyViolation,
-                "Unable to perform excessively large batch operation.",
-            ));
-        }
+        check_record_count(records.len())?;
     }
     Ok((records, results))
 }
@@ -128,6 +131,7 @@ fn create_one(
     topic: &CreatableTopic,
     existing_keys: &BTreeMap<String, &str>,
     rng: &mut impl Rng,
+    allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, CreatableTopicResult), ApiError> {
     let name = topic.name.as_str();
     validate_topic_name(name)
@@ -148,6 +152,7 @@ fn create_one(
     } else {
         by_assignment(context, topic, topic_id)?
     };
+    allowance.spend(partitions.len())?;
     let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len() as i16);
     let result = CreatableTopicResult::default()
         .with_name(topic.name.clone())

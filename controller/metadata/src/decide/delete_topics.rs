@@ -16,12 +16,17 @@ use uuid::Uuid;
 use crate::record::{Record, RemoveTopicRecord};
 
 use super::answer::ApiError;
-use super::{Context, Decision, Response};
+use super::{Allowance, Context, Decision, Response};
 
 /// What a row of the request names.
 type Wanted = (Option<TopicName>, Uuid);
 
-pub(super) fn decide(context: &Context<'_>, version: i16, request: &DeleteTopicsRequest) -> Decision {
+pub(super) fn decide(
+    context: &Context<'_>,
+    version: i16,
+    request: &DeleteTopicsRequest,
+    allowance: &mut Allowance,
+) -> Decision {
     let wanted: Vec<Wanted> = if version >= 6 {
         request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect()
     } else {
@@ -42,13 +47,18 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &DeleteTopics
             let error = ApiError::without_message(error);
             (Vec::new(), wanted.into_iter().map(|(name, id)| row(name, id, Some(&error))).collect())
         }
-        None => delete_all(context, &wanted),
+        None => delete_all(context, &wanted, allowance),
     };
-    let response = DeleteTopicsResponse::default().with_responses(responses);
+    let response =
+        DeleteTopicsResponse::default().with_responses(responses).with_throttle_time_ms(allowance.throttle_time_ms);
     Decision { records, response: Response::DeleteTopics(response) }
 }
 
-fn delete_all(context: &Context<'_>, wanted: &[Wanted]) -> (Vec<Record>, Vec<DeletableTopicResult>) {
+fn delete_all(
+    context: &Context<'_>,
+    wanted: &[Wanted],
+    allowance: &mut Allowance,
+) -> (Vec<Record>, Vec<DeletableTopicResult>) {
     let topics = &context.image.topics;
     let invalid = |message: &str| ApiError::new(ResponseError::InvalidRequest, message);
     let mut seen = BTreeSet::new();
@@ -102,9 +112,14 @@ fn delete_all(context: &Context<'_>, wanted: &[Wanted]) -> (Vec<Record>, Vec<Del
         };
         responses.push(response);
     }
-    let deleted = responses.iter().filter(|response| response.error_code == 0);
-    let records =
-        deleted.map(|response| Record::RemoveTopic(RemoveTopicRecord { topic_id: response.topic_id })).collect();
+    let mut records = Vec::new();
+    for response in responses.iter_mut().filter(|response| response.error_code == 0) {
+        let topic_id = response.topic_id;
+        match allowance.spend(topics.by_id(topic_id).map_or(0, |topic| topic.partitions.len())) {
+            Ok(()) => records.push(Record::RemoveTopic(RemoveTopicRecord { topic_id })),
+            Err(error) => *response = row(response.name.take(), topic_id, Some(&error)),
+        }
+    }
     (records, responses)
 }
 

@@ -5,26 +5,33 @@
 //! applies the records of each to a copy of the image for the next. An error in the answer comes with the records of
 //! what did succeed (Kafka's requests are not all or nothing), usually none.
 //!
-//! Absent here: authorization and quotas (the handlers'), dynamic validation of broker keys (the broker's), waiting.
+//! Absent here: authorization (the handlers'), dynamic validation of broker keys (the broker's), waiting.
 
 mod allocate_producer_ids;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_configs_legacy;
 mod alter_partition;
 mod alter_partition_reassignments;
+mod alter_user_scram_credentials;
 mod answer;
 mod assign_replicas_to_dirs;
 mod auto_create_topics;
 mod bootstrap;
 mod broker_heartbeat;
 mod config_change;
+mod create_acls;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
+mod delete_acls;
 mod delete_topics;
 mod elect_leaders;
 mod leadership;
 mod list_partition_reassignments;
+mod mutation_quota;
 mod new_partitions;
+mod older_brokers;
 mod register_broker;
 mod topic_name;
 mod unregister_broker;
@@ -33,23 +40,31 @@ mod update_features;
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterConfigsRequest, AlterConfigsResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
-    AlterPartitionResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
-    BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
-    UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    AlterPartitionRequest, AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, CreateAclsRequest, CreateAclsResponse,
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, CreatePartitionsRequest, CreatePartitionsResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest,
+    DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, RenewDelegationTokenRequest,
+    RenewDelegationTokenResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
+use milena_protocol::principal::Principal;
 use uuid::Uuid;
 
 use crate::image::MetadataImage;
+use crate::quota::QuotaClient;
 use crate::record::Record;
 use crate::topic_config::Layers;
+use mutation_quota::Allowance;
 
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::bootstrap_records;
+pub use mutation_quota::MutationQuotas;
 pub use topic_name::{InvalidTopicName, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name};
 pub use update_features::raises_kraft_version;
 
@@ -182,6 +197,44 @@ pub enum Operation {
         version: i16,
         request: UpdateFeaturesRequest,
     },
+    CreateAcls {
+        version: i16,
+        request: CreateAclsRequest,
+    },
+    DeleteAcls {
+        version: i16,
+        request: DeleteAclsRequest,
+    },
+    AlterUserScramCredentials {
+        version: i16,
+        request: AlterUserScramCredentialsRequest,
+    },
+    AlterClientQuotas {
+        version: i16,
+        request: AlterClientQuotasRequest,
+    },
+    CreateDelegationToken {
+        version: i16,
+        request: CreateDelegationTokenRequest,
+        requester: Principal,
+    },
+    RenewDelegationToken {
+        version: i16,
+        request: RenewDelegationTokenRequest,
+        requester: Principal,
+    },
+    ExpireDelegationToken {
+        version: i16,
+        request: ExpireDelegationTokenRequest,
+        requester: Principal,
+    },
+    /// Removes expired delegation tokens; decided by the controller itself.
+    RemoveExpiredTokens,
+    /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
+    Charged {
+        client: QuotaClient,
+        operation: Box<Operation>,
+    },
 }
 
 /// The answer to an [`Operation`] of the same name.
@@ -206,15 +259,27 @@ pub enum Response {
     UnregisterBroker(UnregisterBrokerResponse),
     AllocateProducerIds(AllocateProducerIdsResponse),
     UpdateFeatures(UpdateFeaturesResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
+    AlterUserScramCredentials(AlterUserScramCredentialsResponse),
+    AlterClientQuotas(AlterClientQuotasResponse),
+    CreateDelegationToken(CreateDelegationTokenResponse),
+    RenewDelegationToken(RenewDelegationTokenResponse),
+    ExpireDelegationToken(ExpireDelegationTokenResponse),
+    RemoveExpiredTokens,
 }
 
-/// Decides an operation.
+/// Decides an operation, without a quota.
 pub fn decide(context: &Context<'_>, operation: Operation) -> Decision {
+    decide_within(context, operation, &mut Allowance::unlimited())
+}
+
+fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Allowance) -> Decision {
     match operation {
-        Operation::CreateTopics { version, request } => create_topics::decide(context, version, &request),
+        Operation::CreateTopics { version, request } => create_topics::decide(context, version, &request, allowance),
         Operation::AutoCreateTopics(request) => auto_create_topics::decide(context, &request),
-        Operation::DeleteTopics { version, request } => delete_topics::decide(context, version, &request),
-        Operation::CreatePartitions { request, .. } => create_partitions::decide(context, &request),
+        Operation::DeleteTopics { version, request } => delete_topics::decide(context, version, &request, allowance),
+        Operation::CreatePartitions { request, .. } => create_partitions::decide(context, &request, allowance),
         Operation::IncrementalAlterConfigs { request, .. } => alter_configs::decide(context, &request),
         Operation::AlterConfigs { request, .. } => alter_configs_legacy::decide(context, &request),
         Operation::ElectLeaders { version, request } => elect_leaders::decide(context, version, &request),
@@ -235,5 +300,20 @@ pub fn decide(context: &Context<'_>, operation: Operation) -> Decision {
         Operation::UnregisterBroker { request, .. } => unregister_broker::decide(context, &request),
         Operation::AllocateProducerIds { request, .. } => allocate_producer_ids::decide(context, &request),
         Operation::UpdateFeatures { version, request } => update_features::decide(context, version, &request),
+        Operation::CreateAcls { request, .. } => create_acls::decide(context, &request),
+        Operation::DeleteAcls { request, .. } => delete_acls::decide(context, &request),
+        Operation::AlterUserScramCredentials { request, .. } => alter_user_scram_credentials::decide(context, &request),
+        Operation::AlterClientQuotas { request, .. } => alter_client_quotas::decide(context, &request),
+        Operation::CreateDelegationToken { request, requester, .. } => {
+            delegation_tokens::create(context, &request, requester)
+        }
+        Operation::RenewDelegationToken { request, requester, .. } => {
+            delegation_tokens::renew(context, &request, &requester)
+        }
+        Operation::ExpireDelegationToken { request, requester, .. } => {
+            delegation_tokens::expire(context, &request, &requester)
+        }
+        Operation::RemoveExpiredTokens => delegation_tokens::remove_expired(context),
+        Operation::Charged { operation, .. } => decide_within(context, *operation, allowance),
     }
 }

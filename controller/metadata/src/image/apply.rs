@@ -84,6 +84,21 @@ impl MetadataImage {
                 };
             }
             Record::Cluster(record) => self.cluster = Some(record.clone()),
+            Record::AccessControlEntry(record) => self.acls.insert(record.id, &record.acl)?,
+            Record::RemoveAccessControlEntry { id } => self.acls.remove(*id)?,
+            Record::UserScramCredential(record) => {
+                self.scram.by_user.insert((Arc::clone(&record.name), record.mechanism), record.credential.clone());
+            }
+            Record::RemoveUserScramCredential { name, mechanism } => {
+                self.scram.by_user.remove(&(Arc::clone(name), *mechanism))?;
+            }
+            Record::DelegationToken(token) => {
+                self.delegation_tokens.by_id.insert(Arc::clone(&token.token_id), token.clone());
+            }
+            Record::RemoveDelegationToken { token_id } => {
+                self.delegation_tokens.by_id.remove(token_id)?;
+            }
+            Record::ClientQuota(record) => self.client_quotas.replay(record),
             Record::NoOp => {}
         }
         Some(())

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{ConfigResource, MetadataImage, TopicImage};
 
-/// What changed between two images.
+/// What changed between two images. ACLs and credentials are not listed: their readers always use the newest image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataDelta {
     /// Topics that came, changed or went.
@@ -24,6 +24,8 @@ pub struct MetadataDelta {
     pub features: BTreeSet<Arc<str>>,
     /// Whether a block of producer ids was handed out.
     pub producer_ids: bool,
+    /// Whether a client quota changed.
+    pub client_quotas: bool,
 }
 
 /// Resources whose dynamic configuration changed.
@@ -83,6 +85,7 @@ impl MetadataDelta {
         delta.features =
             before.features.finalized.diff(&after.features.finalized).map(|item| Arc::clone(key(&item))).collect();
         delta.producer_ids = before.producer_ids != after.producer_ids;
+        delta.client_quotas = before.client_quotas.by_entity.diff(&after.client_quotas.by_entity).next().is_some();
         delta
     }
 

@@ -18,7 +18,7 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that says how transactions end (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// What this version can serve: (feature, lowest level, highest level). What a broker registers with.
+/// What this version can serve: (feature, lowest level, highest level).
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (METADATA_VERSION, 7, 30),
     (KRAFT_VERSION, 0, 1),
@@ -26,6 +26,14 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (TRANSACTION_VERSION, 0, 2),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
 ];
+
+/// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
+pub const SECURITY_RECORDS: &str = "milena.security.records";
+
+/// The features that a broker registers with.
+pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
+    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0)])
+}
 
 /// The finalized feature levels. A feature at level 0 is not listed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -8,21 +8,27 @@
 //! [`MetadataImage::records`] is the inverse: records that rebuild the same image, which is what a snapshot holds.
 //! No IO, no clock, no hash order: the same records give the same image, byte for byte, on every node.
 
+mod acls;
 mod apply;
 mod brokers;
+mod client_quotas;
 mod configs;
+mod credentials;
 mod delta;
 mod features;
 mod topics;
 
 use crate::record::{ClusterRecord, ProducerIdsRecord, Record};
 
+pub use acls::AclsImage;
 pub use brokers::{BrokerRegistration, BrokersImage};
+pub use client_quotas::ClientQuotasImage;
 pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
+pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    SUPPORTED_FEATURES, TRANSACTION_VERSION,
+    ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, SECURITY_RECORDS,
+    SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 
@@ -45,6 +51,14 @@ pub struct MetadataImage {
     pub producer_ids: ProducerIdsImage,
     /// Which cluster this is; None in metadata that was written before several controllers were possible.
     pub cluster: Option<ClusterRecord>,
+    /// The access control entries.
+    pub acls: AclsImage,
+    /// The SCRAM credentials.
+    pub scram: ScramImage,
+    /// The delegation tokens.
+    pub delegation_tokens: DelegationTokensImage,
+    /// The quotas of users, client ids and addresses.
+    pub client_quotas: ClientQuotasImage,
 }
 
 /// How far producer ids have been handed out.
@@ -81,6 +95,10 @@ impl MetadataImage {
         self.brokers.records(&mut records);
         self.topics.records(&mut records);
         self.configs.records(&mut records);
+        self.acls.records(&mut records);
+        self.scram.records(&mut records);
+        records.extend(self.delegation_tokens.iter().cloned().map(Record::DelegationToken));
+        self.client_quotas.records(&mut records);
         if self.producer_ids != MetadataImage::empty().producer_ids {
             records.push(Record::ProducerIds(ProducerIdsRecord {
                 broker_id: self.producer_ids.last_broker_id,

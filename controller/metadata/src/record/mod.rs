@@ -7,6 +7,7 @@
 //! metadata must not be half understood. Unknown tagged fields are skipped, as the protocol promises.
 
 mod broker;
+mod security;
 mod topic;
 
 use std::sync::Arc;
@@ -15,10 +16,15 @@ use bytes::BytesMut;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 use uuid::Uuid;
 
+use crate::delegation_token::DelegationToken;
+use crate::scram::ScramMechanism;
+use security::{decode_mechanism, end};
+
 pub use broker::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, FenceBrokerRecord, RegisterBrokerRecord,
     UnfenceBrokerRecord, UnregisterBrokerRecord,
 };
+pub use security::{AccessControlEntryRecord, ClientQuotaRecord, UserScramCredentialRecord};
 pub use topic::{
     ClearElrRecord, LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
     PartitionRecord, RemoveTopicRecord, TopicRecord,
@@ -90,6 +96,20 @@ pub enum Record {
     NoOp,
     ClearElr(ClearElrRecord),
     Cluster(ClusterRecord),
+    AccessControlEntry(AccessControlEntryRecord),
+    RemoveAccessControlEntry {
+        id: Uuid,
+    },
+    UserScramCredential(UserScramCredentialRecord),
+    RemoveUserScramCredential {
+        name: Arc<str>,
+        mechanism: ScramMechanism,
+    },
+    DelegationToken(DelegationToken),
+    RemoveDelegationToken {
+        token_id: Arc<str>,
+    },
+    ClientQuota(ClientQuotaRecord),
 }
 
 /// Why bytes are not a metadata record.
@@ -106,6 +126,8 @@ pub enum RecordError {
     UnsupportedVersion { api_key: u32, version: u32, highest: u32 },
     #[error("found {0} byte(s) of garbage after the metadata record")]
     TrailingBytes(usize),
+    #[error("invalid {0} in a metadata record")]
+    InvalidField(&'static str),
 }
 
 impl Record {
@@ -121,10 +143,17 @@ impl Record {
             Record::FenceBroker(_) => 7,
             Record::UnfenceBroker(_) => 8,
             Record::RemoveTopic(_) => 9,
+            Record::DelegationToken(_) => 10,
+            Record::UserScramCredential(_) => 11,
             Record::FeatureLevel(_) => 12,
+            Record::ClientQuota(_) => 14,
             Record::ProducerIds(_) => 15,
             Record::BrokerRegistrationChange(_) => 17,
+            Record::AccessControlEntry(_) => 18,
+            Record::RemoveAccessControlEntry { .. } => 19,
             Record::NoOp => 20,
+            Record::RemoveUserScramCredential { .. } => 22,
+            Record::RemoveDelegationToken { .. } => 26,
             Record::ClearElr(_) => 28,
             Record::Cluster(_) => CLUSTER_RECORD,
         }
@@ -145,7 +174,7 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7 | 8 | 9 | 12 | 15 | 20 | 28 | CLUSTER_RECORD => Some(0),
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD => Some(0),
             _ => None,
         }
     }
@@ -194,6 +223,23 @@ impl Record {
                 writer.uuid(record.founder);
                 writer.no_tagged_fields();
             }
+            Record::AccessControlEntry(record) => record.encode(&mut writer),
+            Record::RemoveAccessControlEntry { id } => {
+                writer.uuid(*id);
+                writer.no_tagged_fields();
+            }
+            Record::UserScramCredential(record) => record.encode(&mut writer),
+            Record::RemoveUserScramCredential { name, mechanism } => {
+                writer.string(name);
+                writer.int8(mechanism.id());
+                writer.no_tagged_fields();
+            }
+            Record::DelegationToken(token) => token.encode(&mut writer),
+            Record::RemoveDelegationToken { token_id } => {
+                writer.string(token_id);
+                writer.no_tagged_fields();
+            }
+            Record::ClientQuota(record) => record.encode(&mut writer),
         }
         bytes.into()
     }
@@ -247,11 +293,14 @@ impl Record {
                 Record::UnfenceBroker(UnfenceBrokerRecord { id, epoch })
             }
             9 => Record::RemoveTopic(RemoveTopicRecord::decode(reader)?),
+            10 => Record::DelegationToken(DelegationToken::decode(reader)?),
+            11 => Record::UserScramCredential(UserScramCredentialRecord::decode(reader)?),
             12 => {
                 let record = FeatureLevelRecord { name: reader.string()?, feature_level: reader.int16()? };
                 reader.skip_tagged_fields()?;
                 Record::FeatureLevel(record)
             }
+            14 => Record::ClientQuota(ClientQuotaRecord::decode(reader)?),
             15 => {
                 let record = ProducerIdsRecord {
                     broker_id: reader.int32()?,
@@ -262,10 +311,17 @@ impl Record {
                 Record::ProducerIds(record)
             }
             17 => Record::BrokerRegistrationChange(BrokerRegistrationChangeRecord::decode(reader, version)?),
+            18 => Record::AccessControlEntry(AccessControlEntryRecord::decode(reader)?),
+            19 => end(Record::RemoveAccessControlEntry { id: reader.uuid()? }, reader)?,
             20 => {
                 reader.skip_tagged_fields()?;
                 Record::NoOp
             }
+            22 => {
+                let (name, mechanism) = (reader.string()?, decode_mechanism(reader)?);
+                end(Record::RemoveUserScramCredential { name, mechanism }, reader)?
+            }
+            26 => end(Record::RemoveDelegationToken { token_id: reader.string()? }, reader)?,
             28 => Record::ClearElr(ClearElrRecord::decode(reader)?),
             CLUSTER_RECORD => {
                 let record = ClusterRecord { cluster_id: reader.string()?, founder: reader.uuid()? };

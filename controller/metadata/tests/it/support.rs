@@ -7,7 +7,7 @@ use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::decide::bootstrap_records;
-use milena_metadata::image::SUPPORTED_FEATURES;
+use milena_metadata::image::registered_features;
 use milena_metadata::{Context, Decision, MetadataDelta, MetadataImage, Operation, Record, Response, decide};
 use uuid::Uuid;
 
@@ -95,7 +95,7 @@ impl Cluster {
                     .with_port(9092)
                     .with_security_protocol(0),
             ])
-            .with_features(SUPPORTED_FEATURES.iter().map(feature).collect())
+            .with_features(registered_features().map(feature).collect())
             .with_log_dirs(vec![directory(id)])
             .with_previous_broker_epoch(previous_epoch)
     }

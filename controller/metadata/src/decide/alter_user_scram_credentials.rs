@@ -1,0 +1,80 @@
+//! AlterUserScramCredentials (key 51): sets or deletes one credential for each user (KIP-554).
+//!
+//! As in `ScramControlManager`, a user that is named twice gets an error, even with two different mechanisms.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+
+use super::answer::ApiError;
+use super::older_brokers::check_security_records;
+use super::{Context, Decision, Response};
+use crate::image::MetadataImage;
+use crate::record::{Record, UserScramCredentialRecord};
+use crate::scram::{ITERATIONS, ScramCredential, ScramMechanism};
+
+pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsRequest) -> Decision {
+    let deletions = request.deletions.iter().map(|deletion| (&deletion.name, delete(context.image, deletion)));
+    let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(context.image, upsertion)));
+    let mut outcomes = BTreeMap::new();
+    for (user, outcome) in deletions.chain(upsertions) {
+        match outcomes.entry(user) {
+            Entry::Vacant(first) => _ = first.insert(outcome),
+            Entry::Occupied(mut earlier) if earlier.get().is_ok() => {
+                let message = "A user credential cannot be altered twice in the same request";
+                *earlier.get_mut() = Err(ApiError::new(ResponseError::DuplicateResource, message));
+            }
+            Entry::Occupied(_) => {}
+        }
+    }
+    let results = outcomes.iter().map(|(user, outcome)| {
+        let row = AlterUserScramCredentialsResult::default().with_user((*user).clone());
+        match outcome {
+            Ok(_) => row.with_error_message(None),
+            Err(error) => row.with_error_code(error.code).with_error_message(error.message()),
+        }
+    });
+    let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
+    let records = outcomes.into_values().flatten().collect();
+    Decision { records, response: Response::AlterUserScramCredentials(response) }
+}
+
+fn delete(image: &MetadataImage, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {
+    let mechanism = validate(&deletion.name, deletion.mechanism)?;
+    if image.scram.get(&deletion.name, mechanism).is_none() {
+        let message = "Attempt to delete a user credential that does not exist";
+        return Err(ApiError::new(ResponseError::ResourceNotFound, message));
+    }
+    Ok(Record::RemoveUserScramCredential { name: deletion.name.as_str().into(), mechanism })
+}
+
+fn upsert(image: &MetadataImage, upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
+    let ScramCredentialUpsertion { name, iterations, salt, salted_password, .. } = upsertion;
+    check_security_records(image)?;
+    let mechanism = validate(name, upsertion.mechanism)?;
+    if iterations < ITERATIONS.start() {
+        return Err(ApiError::new(ResponseError::UnacceptableCredential, "Too few iterations"));
+    }
+    if iterations > ITERATIONS.end() {
+        return Err(ApiError::new(ResponseError::UnacceptableCredential, "Too many iterations"));
+    }
+    if salted_password.is_empty() {
+        return Err(ApiError::without_message(ResponseError::UnknownServerError));
+    }
+    let credential = ScramCredential::new(mechanism, salt, salted_password, *iterations);
+    Ok(Record::UserScramCredential(UserScramCredentialRecord { name: name.as_str().into(), mechanism, credential }))
+}
+
+fn validate(user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
+    if user.is_empty() {
+        return Err(ApiError::new(ResponseError::UnacceptableCredential, "Username must not be empty"));
+    }
+    ScramMechanism::from_id(mechanism)
+        .ok_or_else(|| ApiError::new(ResponseError::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"))
+}

@@ -1,0 +1,87 @@
+//! CreateAcls (key 30): new ACLs, each for itself. Creating an ACL that exists succeeds and writes nothing.
+//!
+//! Order of checks, as in `AclApis` and `AclControlManager`. A value that only filters may have fails the whole request.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_acls_response::AclCreationResult;
+use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+
+use super::answer::{ApiError, check_record_count};
+use super::older_brokers::check_security_records;
+use super::{Context, Decision, Response};
+use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
+use crate::placement;
+use crate::record::{AccessControlEntryRecord, Record};
+
+pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
+    let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
+    let (records, results) = match create_all(context, &acls) {
+        Ok(records) => (records, acls.iter().map(|acl| row(validate(acl))).collect()),
+        Err(error) => (Vec::new(), vec![row(Err(error)); acls.len()]),
+    };
+    Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
+}
+
+/// The records of the valid ACLs that are new.
+fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiError> {
+    if !acls.iter().all(is_specific) {
+        return Err(ApiError::without_message(ResponseError::UnknownServerError));
+    }
+    check_security_records(context.image)?;
+    let existing = &context.image.acls;
+    let new: BTreeSet<_> = acls.iter().filter(|acl| validate(acl).is_ok() && existing.id_of(acl).is_none()).collect();
+    check_record_count(new.len())?;
+    let mut rng = placement::rng(context.seed);
+    let record = |acl: &Acl| {
+        let id = placement::new_id(&mut rng, |id| existing.has_id(id));
+        Record::AccessControlEntry(AccessControlEntryRecord { id, acl: acl.clone() })
+    };
+    Ok(new.into_iter().map(record).collect())
+}
+
+fn acl_of(creation: &AclCreation) -> Acl {
+    Acl {
+        resource_type: ResourceType::from_id(creation.resource_type),
+        resource_name: creation.resource_name.as_str().into(),
+        pattern_type: PatternType::from_id(creation.resource_pattern_type),
+        principal: creation.principal.as_str().into(),
+        host: creation.host.as_str().into(),
+        operation: AclOperation::from_id(creation.operation),
+        permission: Permission::from_id(creation.permission_type),
+    }
+}
+
+fn is_specific(acl: &Acl) -> bool {
+    acl.resource_type != ResourceType::Any
+        && !matches!(acl.pattern_type, PatternType::Any | PatternType::Match)
+        && acl.operation != AclOperation::Any
+        && acl.permission != Permission::Any
+}
+
+fn validate(acl: &Acl) -> Result<(), ApiError> {
+    Err(match acl {
+        Acl { resource_type: ResourceType::Cluster, .. } if &*acl.resource_name != CLUSTER_NAME => {
+            ApiError::invalid_request(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"))
+        }
+        _ if acl.resource_name.is_empty() => ApiError::invalid_request("Invalid empty resource name"),
+        Acl { resource_type: ResourceType::Unknown, .. } => ApiError::invalid_request("Invalid resourceType UNKNOWN"),
+        Acl { pattern_type: PatternType::Unknown, .. } => ApiError::invalid_request("Invalid patternType UNKNOWN"),
+        Acl { operation: AclOperation::Unknown, .. } => ApiError::invalid_request("Invalid operation UNKNOWN"),
+        Acl { permission: Permission::Unknown, .. } => ApiError::invalid_request("Invalid permissionType UNKNOWN"),
+        Acl { principal, .. } if !principal.contains(':') => ApiError::invalid_request(format!(
+            "Could not parse principal from `{principal}` (no colon is present separating the principal type from \
+             the principal name)"
+        )),
+        _ => return Ok(()),
+    })
+}
+
+fn row(outcome: Result<(), ApiError>) -> AclCreationResult {
+    match outcome {
+        Ok(()) => AclCreationResult::default(),
+        Err(error) => AclCreationResult::default().with_error_code(error.code).with_error_message(error.message()),
+    }
+}
