@@ -1,1 +1,30 @@
-//! SASL mechanisms and JAAS configuration, without IO.
+//! SASL as Kafka speaks it: PLAIN, SCRAM and OAUTHBEARER, for servers and clients.
+//!
+//! A [`Server`] is the configuration of one listener, a [`Login`] that of a client. [`ServerExchange`] and
+//! [`ClientExchange`] take the frames of one authentication, without their lengths, and return the frames to send.
+//!
+//! Absent: sockets, files and clocks. Nonces come from the operating system. No error or `Debug` output contains a
+//! secret.
+
+mod client_exchange;
+mod frames;
+pub mod jaas;
+mod login;
+mod mechanism;
+pub mod oauth;
+mod plain;
+pub mod scram;
+mod secret;
+mod server;
+mod server_exchange;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+pub use client_exchange::{ClientError, ClientExchange, ClientStep, Opening};
+pub use jaas::JaasFile;
+pub use login::Login;
+pub use scram::{Credentials, NoCredentials, token_hmac};
+pub use server::Server;
+pub use server_exchange::{ServerExchange, ServerStep, Session};
+pub use settings::{BUILT_IN_CLASSES, ConfigError};

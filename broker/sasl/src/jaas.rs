@@ -1,0 +1,231 @@
+//! JAAS configuration: the value of `sasl.jaas.config`, and the file that `java.security.auth.login.config` names.
+//!
+//! ```text
+//! file:   { section "{" { module } "}" ";" }
+//! module: class flag { option "=" value } ";"
+//! ```
+//!
+//! Errors do not quote the text: after a misplaced quote any word may be a part of a password.
+
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::str::Chars;
+
+use crate::mechanism::Mechanism;
+use crate::secret::Secret;
+use crate::settings::{ConfigError, Settings};
+
+const KEY: &str = "sasl.jaas.config";
+const PROPERTY: &str = "java.security.auth.login.config";
+
+/// The file that the JVM options in `KAFKA_OPTS` name.
+pub fn path_in(kafka_opts: &str) -> Option<&str> {
+    let mut options = kafka_opts.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
+    let path = options.find_map(|option| option.strip_prefix("-D")?.strip_prefix(PROPERTY)?.strip_prefix('='))?;
+    // Java also takes `==path` and a URL.
+    let path = path.trim_start_matches(['=', '"', '\'']);
+    Some(path.strip_prefix("file:").unwrap_or(path))
+}
+
+/// The sections of a JAAS file.
+#[derive(Debug, Clone)]
+pub struct JaasFile(BTreeMap<String, Vec<Module>>);
+
+impl JaasFile {
+    /// Reads the text of a file.
+    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+        let mut tokens = tokens(text)?;
+        let mut sections = BTreeMap::new();
+        while let Some(first) = tokens.next() {
+            let (Token::Text(name), Some(Token::Sign('{'))) = (first, tokens.next()) else {
+                return Err(invalid("a section of a JAAS file must begin with its name and '{'"));
+            };
+            let mut modules = Vec::new();
+            while tokens.next_if_eq(&Token::Sign('}')).is_none() {
+                modules.push(Module::parse(&mut tokens)?);
+            }
+            tokens.next_if_eq(&Token::Sign(';'));
+            if sections.insert(name, modules).is_some() {
+                return Err(invalid("two sections of the JAAS file have the same name"));
+            }
+        }
+        Ok(Self(sections))
+    }
+
+    /// Replaces `${name}` in values with the system property that `kafka_opts` sets by `-Dname=value`, as Java does.
+    #[must_use]
+    pub fn with_properties(mut self, kafka_opts: &str) -> Self {
+        let options = kafka_opts.split_whitespace().rev();
+        for (name, value) in options.filter_map(|option| option.strip_prefix("-D")?.split_once('=')) {
+            for option in self.0.values_mut().flatten().flat_map(|module| module.options.values_mut()) {
+                *option = Secret::new(&option.expose().replace(&format!("${{{name}}}"), value));
+            }
+        }
+        self
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Module {
+    class: String,
+    options: BTreeMap<String, Secret>,
+}
+
+impl Module {
+    fn parse(tokens: &mut Tokens) -> Result<Self, ConfigError> {
+        let Some(Token::Text(class)) = tokens.next() else {
+            return Err(invalid("Login module not specified in JAAS config"));
+        };
+        let Some(Token::Text(flag)) = tokens.next() else {
+            return Err(invalid("Login module control flag not specified in JAAS config"));
+        };
+        if !["required", "requisite", "sufficient", "optional"].contains(&flag.to_lowercase().as_str()) {
+            return Err(invalid("Invalid login module control flag in JAAS config"));
+        }
+        let mut options = BTreeMap::new();
+        loop {
+            let name = match tokens.next() {
+                Some(Token::Sign(';')) => return Ok(Self { class, options }),
+                Some(Token::Text(name)) => name,
+                _ => return Err(invalid("JAAS config entry not terminated by semi-colon")),
+            };
+            let (Some(Token::Sign('=')), Some(Token::Text(value))) = (tokens.next(), tokens.next()) else {
+                return Err(invalid(&format!("Value not specified for option {} in JAAS config", options.len() + 1)));
+            };
+            options.insert(name, Secret::new(&value));
+        }
+    }
+}
+
+/// The login modules of one section or key.
+pub(crate) struct Modules(Vec<Module>);
+
+impl Modules {
+    /// Those of a listener: its key for the mechanism, else its section of the file, else the section of all listeners.
+    pub(crate) fn of_listener(
+        listener: &str,
+        settings: Settings<'_>,
+        file: Option<&JaasFile>,
+    ) -> Result<Self, ConfigError> {
+        let listener = listener.to_lowercase();
+        let own = format!("{listener}.KafkaServer");
+        Self::find(settings.prefixed(KEY), file, &[&own, "KafkaServer"])?.ok_or_else(|| {
+            let mechanism = settings.mechanism.map_or("", Mechanism::name).to_lowercase();
+            ConfigError(format!(
+                "Could not find a 'KafkaServer' or '{own}' entry in the JAAS configuration: set \
+                 listener.name.{listener}.{mechanism}.{KEY}, or name a file with such an entry by \
+                 KAFKA_OPTS=-D{PROPERTY}=FILE"
+            ))
+        })
+    }
+
+    pub(crate) fn of_client(settings: Settings<'_>, file: Option<&JaasFile>) -> Result<Self, ConfigError> {
+        Self::find(settings.text(KEY), file, &["KafkaClient"])?.ok_or_else(|| {
+            ConfigError(format!("Could not find a 'KafkaClient' entry in the JAAS configuration: set {KEY}"))
+        })
+    }
+
+    fn find(text: Option<&str>, file: Option<&JaasFile>, sections: &[&str]) -> Result<Option<Self>, ConfigError> {
+        let modules = if let Some(text) = text {
+            let mut tokens = tokens(text)?;
+            let module = Module::parse(&mut tokens)?;
+            if tokens.next().is_some() {
+                return Err(invalid("JAAS config property contains several login modules, should be 1 module"));
+            }
+            vec![module]
+        } else {
+            let Some(modules) = sections.iter().find_map(|name| file?.0.get(*name)) else { return Ok(None) };
+            // Java refuses the file. Here the reference would become a password that anybody can guess.
+            let is_reference = |value: &str| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}'));
+            if modules.iter().flat_map(|module| module.options.values()).any(|value| is_reference(value.expose())) {
+                return Err(invalid("the JAAS file refers to a system property that KAFKA_OPTS does not set"));
+            }
+            modules.clone()
+        };
+        let known = Mechanism::ALL.map(Mechanism::login_module);
+        match modules.iter().find(|module| !known.contains(&module.class.as_str())) {
+            Some(Module { class, .. }) => Err(ConfigError(format!(
+                "the login module {class} is not supported: only Kafka's own for PLAIN, SCRAM and OAUTHBEARER are"
+            ))),
+            None => Ok(Some(Self(modules))),
+        }
+    }
+
+    /// The options of a mechanism's own modules whose names begin with `prefix`, without it.
+    pub(crate) fn with_prefix(&self, mechanism: Mechanism, prefix: &str) -> BTreeMap<String, Secret> {
+        // In reverse, so that the first module wins.
+        let own = self.0.iter().rev().filter(|module| module.class == mechanism.login_module());
+        let options = own.flat_map(|module| &module.options);
+        options.filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
+    }
+
+    /// An option of the mechanism's own module, else of any: Kafka's PLAIN and SCRAM share their credentials.
+    pub(crate) fn option(&self, mechanism: Mechanism, name: &str) -> Option<&str> {
+        let own = self.0.iter().filter(|module| module.class == mechanism.login_module());
+        own.chain(&self.0).find_map(|module| module.options.get(name)).map(Secret::expose)
+    }
+}
+
+#[derive(PartialEq)]
+enum Token {
+    /// A word, or text in quotes.
+    Text(String),
+    Sign(char),
+}
+
+type Tokens = Peekable<std::vec::IntoIter<Token>>;
+
+fn tokens(text: &str) -> Result<Tokens, ConfigError> {
+    let is_in_word = |char: &char| !char.is_whitespace() && !"{};=\"'/".contains(*char);
+    let mut chars = text.trim_start_matches('\u{feff}').chars().peekable();
+    let mut tokens = Vec::new();
+    while let Some(first) = chars.next() {
+        match first {
+            '{' | '}' | ';' | '=' => tokens.push(Token::Sign(first)),
+            '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first)?)),
+            '/' if chars.next_if_eq(&'*').is_some() => {
+                while chars.next().is_some_and(|char| char != '*' || chars.next_if_eq(&'/').is_none()) {}
+            }
+            // For Java's `StreamTokenizer` one slash begins a comment, too.
+            '/' => while chars.next_if(|char| *char != '\n').is_some() {},
+            _ if first.is_whitespace() => {}
+            _ => tokens.push(Token::Text(std::iter::successors(Some(first), |_| chars.next_if(is_in_word)).collect())),
+        }
+    }
+    Ok(tokens.into_iter().peekable())
+}
+
+/// The text up to the closing quote, with the escapes of `StreamTokenizer`.
+fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, ConfigError> {
+    let mut text = String::new();
+    while let Some(char) = chars.next_if(|char| *char != '\n') {
+        match char {
+            '\\' => text.extend(escaped(chars)),
+            _ if char == quote => return Ok(text),
+            _ => text.push(char),
+        }
+    }
+    Err(invalid("a quote is not closed in JAAS config"))
+}
+
+fn escaped(chars: &mut Peekable<Chars<'_>>) -> Option<char> {
+    Some(match chars.next()? {
+        'a' => '\x07',
+        'b' => '\x08',
+        'f' => '\x0c',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'v' => '\x0b',
+        first @ '0'..='7' => {
+            let more = std::iter::from_fn(|| chars.next_if(|char| char.is_digit(8))?.to_digit(8));
+            let more = more.take(if first <= '3' { 2 } else { 1 });
+            char::from_u32(more.fold(first.to_digit(8)?, |code, digit| code * 8 + digit))?
+        }
+        other => other,
+    })
+}
+
+fn invalid(reason: &str) -> ConfigError {
+    ConfigError(reason.to_owned())
+}

@@ -1,0 +1,73 @@
+//! The SASL configuration of a client: a tool, or a node that connects to another one.
+
+use std::collections::BTreeMap;
+
+use crate::jaas::{JaasFile, Modules};
+use crate::mechanism::Mechanism;
+use crate::oauth::unsigned::Template;
+use crate::scram::client::Account;
+use crate::secret::Secret;
+use crate::settings::{ConfigError, LOGIN_HANDLER, Settings, UNSECURED_LOGIN};
+
+/// A mechanism, and the credentials for it.
+#[derive(Debug, Clone)]
+pub struct Login {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) proof: Proof,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Proof {
+    Plain { user: String, password: Secret },
+    Scram(Account),
+    UnsignedToken(Template),
+}
+
+impl Login {
+    /// Reads a client's properties.
+    pub fn of_client(keys: &BTreeMap<String, String>, file: Option<&JaasFile>) -> Result<Self, ConfigError> {
+        Self::new(keys, "sasl.mechanism", |settings| Modules::of_client(settings, file))
+    }
+
+    /// The login of a node at the `listener` of other nodes. `keys` are as for [`Server`](crate::Server), and
+    /// `mechanism_key` is the one that names the mechanism.
+    pub fn of_node(
+        listener: &str,
+        keys: &BTreeMap<String, String>,
+        mechanism_key: &str,
+        file: Option<&JaasFile>,
+    ) -> Result<Self, ConfigError> {
+        Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file))
+    }
+
+    fn new(
+        keys: &BTreeMap<String, String>,
+        mechanism_key: &str,
+        modules: impl FnOnce(Settings<'_>) -> Result<Modules, ConfigError>,
+    ) -> Result<Self, ConfigError> {
+        let mechanism =
+            Mechanism::configured(mechanism_key, keys.get(mechanism_key).map_or("GSSAPI", |name| name.trim()))?;
+        let settings = Settings::of(keys, mechanism)?;
+        let modules = modules(settings)?;
+        let option = |name| {
+            let missing = || ConfigError(format!("the JAAS configuration lacks the option {name}"));
+            modules.option(mechanism, name).ok_or_else(missing)
+        };
+        let (user, password) = (option("username").map(str::to_owned), option("password").map(Secret::new));
+        let proof = match mechanism {
+            Mechanism::Plain => Proof::Plain { user: user?, password: password? },
+            Mechanism::Scram(hash) => {
+                let is_token = option("tokenauth").is_ok_and(|value| value.eq_ignore_ascii_case("true"));
+                Proof::Scram(Account { hash, user: user?, password: password?, is_token })
+            }
+            Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {
+                return Err(ConfigError(format!(
+                    "this program cannot get tokens from an identity provider: set {mechanism_key} to PLAIN, \
+                     SCRAM-SHA-256 or SCRAM-SHA-512, or use a certificate"
+                )));
+            }
+            Mechanism::OAuthBearer => Proof::UnsignedToken(Template::configure(&modules)?),
+        };
+        Ok(Self { mechanism, proof })
+    }
+}

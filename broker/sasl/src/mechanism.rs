@@ -1,0 +1,93 @@
+//! The mechanisms, and the outcomes that all of them share.
+
+use crate::scram::Hash;
+use crate::settings::ConfigError;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mechanism {
+    Plain,
+    Scram(Hash),
+    OAuthBearer,
+}
+
+impl Mechanism {
+    /// In the order of Kafka's SaslHandshake answer, which clients print.
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Plain, Self::Scram(Hash::Sha512), Self::Scram(Hash::Sha256), Self::OAuthBearer];
+
+    /// The mechanism that the configuration key `key` names.
+    pub(crate) fn configured(key: &str, name: &str) -> Result<Self, ConfigError> {
+        Self::ALL.into_iter().find(|mechanism| mechanism.name() == name).ok_or_else(|| {
+            let note = if name == "GSSAPI" { " (Kerberos, Kafka's default)" } else { "" };
+            ConfigError(format!(
+                "the SASL mechanism {name}{note} is not supported: set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or \
+                 OAUTHBEARER"
+            ))
+        })
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::Scram(Hash::Sha256) => "SCRAM-SHA-256",
+            Self::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+            Self::OAuthBearer => "OAUTHBEARER",
+        }
+    }
+
+    /// The class that JAAS names for it.
+    pub(crate) fn login_module(self) -> &'static str {
+        match self {
+            Self::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
+            Self::Scram(_) => "org.apache.kafka.common.security.scram.ScramLoginModule",
+            Self::OAuthBearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+        }
+    }
+}
+
+/// The user that a client has proved to be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) user: String,
+    /// When the credential expires, by the wall clock.
+    pub(crate) expiry_ms: Option<i64>,
+    /// Whether the credential is a delegation token.
+    pub(crate) by_token: bool,
+}
+
+impl Identity {
+    pub(crate) fn user(name: &str) -> Self {
+        Self { user: name.to_owned(), expiry_ms: None, by_token: false }
+    }
+}
+
+/// Why a mechanism refuses a client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The client gets this text.
+    Told(String),
+    /// Only the log gets this text. The client is told that its credentials are invalid.
+    Hidden(&'static str),
+    /// A text for the client, and one for the log.
+    Both(String, &'static str),
+}
+
+impl Refusal {
+    pub(crate) fn failed(reason: &str) -> Self {
+        Self::Told(format!("Authentication failed: {reason}"))
+    }
+}
+
+/// A client cannot act for another user (CVE-2017-12610).
+pub(crate) fn check_authorization_id(requested: &str, user: &str) -> Result<(), Refusal> {
+    if requested.is_empty() || requested == user {
+        return Ok(());
+    }
+    Err(Refusal::failed("Client requested an authorization id that is different from username"))
+}
+
+/// Splits `n,[a=<authorization id>],<rest>` (RFC 5801, without channel binding). An absent id is empty.
+pub(crate) fn split_gs2_header(message: &[u8]) -> Option<(&str, &str)> {
+    let (id, rest) = str::from_utf8(message).ok()?.strip_prefix("n,")?.split_once(',')?;
+    Some((if id.is_empty() { id } else { id.strip_prefix("a=")? }, rest))
+}

@@ -1,0 +1,143 @@
+//! The public keys of an identity provider: a JSON Web Key Set (RFC 7517).
+//!
+//! The type of a key decides which algorithms it verifies. `none` and HMAC match no key.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
+
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde_json::Value;
+
+use super::jwt::{Jwt, decode};
+use crate::jaas::Modules;
+use crate::mechanism::Mechanism;
+use crate::secret::Secret;
+use crate::settings::{ConfigError, Settings};
+
+/// The keys of one listener. The owner of the listener fetches them and calls [`replace`](Self::replace).
+#[derive(Debug)]
+pub struct Jwks {
+    /// Where they are published.
+    pub url: String,
+    /// How often to fetch them.
+    pub refresh: Duration,
+    /// The first pause after a failed fetch.
+    pub backoff: Duration,
+    /// The longest such pause.
+    pub backoff_max: Duration,
+    ssl_options: BTreeMap<String, Secret>,
+    keys: RwLock<Vec<Key>>,
+    has_missed: AtomicBool,
+}
+
+impl Jwks {
+    pub(super) fn configure(url: &str, settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
+        let duration = |key, default| settings.number(key, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
+        Ok(Self {
+            url: url.to_owned(),
+            refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
+            backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
+            backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
+            ssl_options: modules.with_prefix(Mechanism::OAuthBearer, "ssl."),
+            keys: RwLock::default(),
+            has_missed: AtomicBool::new(false),
+        })
+    }
+
+    /// The `ssl.*` options of the login module, which are for the connection to the provider.
+    pub fn ssl_options(&self) -> BTreeMap<String, String> {
+        self.ssl_options.iter().map(|(name, value)| (format!("ssl.{name}"), value.expose().to_owned())).collect()
+    }
+
+    /// Takes the keys of a document and returns how many are usable. After an error the old keys stay.
+    pub fn replace(&self, document: &[u8]) -> Result<usize, &'static str> {
+        let document: Value = serde_json::from_slice(document).unwrap_or_default();
+        let keys = document["keys"].as_array().ok_or("it is no JSON Web Key Set")?;
+        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
+        let count = keys.len();
+        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        Ok(count)
+    }
+
+    /// Whether a token has named an unknown key since the last call: the provider may have a new one.
+    pub fn take_miss(&self) -> bool {
+        self.has_missed.swap(false, Ordering::Relaxed)
+    }
+
+    pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), &'static str> {
+        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let id = jwt.header["kid"].as_str();
+        let mut named = keys.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
+        if named.peek().is_none() {
+            self.has_missed.store(true, Ordering::Relaxed);
+            return Err("the token is signed with an unknown key");
+        }
+        named.any(|key| key.verifies(jwt)).then_some(()).ok_or("the token has no valid signature")
+    }
+}
+
+#[derive(Debug)]
+struct Key {
+    id: Option<String>,
+    /// The only algorithm for this key, if the provider names one.
+    algorithm: Option<String>,
+    public: Public,
+}
+
+#[derive(Debug)]
+enum Public {
+    Rsa(RsaPublicKeyComponents<Vec<u8>>),
+    Point { curve: String, bytes: Vec<u8> },
+}
+
+impl Key {
+    /// `None` for a key of another type or use.
+    fn parse(json: &Value) -> Option<Self> {
+        let text = |name: &str| json[name].as_str().map(str::to_owned);
+        let bytes = |name: &str| decode(json[name].as_str()?);
+        // Some providers write the sign byte of Java's `BigInteger`.
+        let integer = |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
+        const UNCOMPRESSED: u8 = 4;
+        let public = match json["kty"].as_str()? {
+            "RSA" => Public::Rsa(RsaPublicKeyComponents { n: integer("n")?, e: integer("e")? }),
+            "EC" => {
+                Public::Point { curve: text("crv")?, bytes: [vec![UNCOMPRESSED], bytes("x")?, bytes("y")?].concat() }
+            }
+            "OKP" => Public::Point { curve: text("crv")?, bytes: bytes("x")? },
+            _ => return None,
+        };
+        text("use").is_none_or(|usage| usage == "sig").then(|| Self { id: text("kid"), algorithm: text("alg"), public })
+    }
+
+    fn verifies(&self, jwt: &Jwt<'_>) -> bool {
+        let name = jwt.header["alg"].as_str().unwrap_or_default();
+        if self.algorithm.as_ref().is_some_and(|only| only != name) {
+            return false;
+        }
+        match &self.public {
+            Public::Rsa(key) => {
+                let algorithm = match name {
+                    "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+                    "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+                    "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+                    "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+                    "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+                    "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+                    _ => return false,
+                };
+                key.verify(algorithm, jwt.signed.as_bytes(), &jwt.signature).is_ok()
+            }
+            Public::Point { curve, bytes } => {
+                let algorithm: &dyn VerificationAlgorithm = match (name, curve.as_str()) {
+                    ("ES256", "P-256") => &signature::ECDSA_P256_SHA256_FIXED,
+                    ("ES384", "P-384") => &signature::ECDSA_P384_SHA384_FIXED,
+                    ("EdDSA", "Ed25519") => &signature::ED25519,
+                    _ => return false,
+                };
+                UnparsedPublicKey::new(algorithm, bytes).verify(jwt.signed.as_bytes(), &jwt.signature).is_ok()
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): the client shows a JSON Web Token.
+//!
+//! ```text
+//! client: n,[a=<user>],^Aauth=Bearer <token>^A{<key>=<value>^A}^A
+//! server: nothing, or an error as JSON
+//! client: ^A, after an error
+//! ```
+//!
+//! Kafka accepts unsigned tokens if no handler is configured. Here its development handler must be named for that.
+
+mod jwks;
+mod jwt;
+mod signed;
+pub(crate) mod unsigned;
+
+pub use jwks::Jwks;
+pub(crate) use jwt::Rejection;
+
+use crate::jaas::Modules;
+use crate::mechanism::{Identity, Refusal, split_gs2_header};
+use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR};
+use jwt::Jwt;
+
+/// The rules for the tokens of one listener.
+#[derive(Debug)]
+pub(crate) enum Validator {
+    Signed(signed::Rules),
+    Unsigned(unsigned::Rules),
+}
+
+impl Validator {
+    pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
+        if settings.text(SERVER_HANDLER) == Some(UNSECURED_VALIDATOR) {
+            unsigned::Rules::configure(modules).map(Self::Unsigned)
+        } else {
+            signed::Rules::configure(settings, modules).map(Self::Signed)
+        }
+    }
+
+    /// Checks the client's first message. A [`Rejection`] is sent as a challenge before the authentication fails.
+    pub(crate) fn check(&self, message: &[u8], now_ms: i64) -> Result<Result<Identity, Rejection>, Refusal> {
+        let (requested, token) = parse(message).ok_or(Refusal::Hidden("the OAUTHBEARER message is malformed"))?;
+        let checked = Jwt::parse(token).and_then(|jwt| match self {
+            Self::Signed(rules) => rules.check(&jwt, now_ms),
+            Self::Unsigned(rules) => rules.check(&jwt, now_ms),
+        });
+        match checked {
+            Ok(Identity { user, .. }) if !requested.is_empty() && requested != user => Err(Refusal::failed(&format!(
+                "Client requested an authorization id ({requested:.1000}) that is different from the token's principal \
+                 name ({user:.1000})"
+            ))),
+            checked => Ok(checked),
+        }
+    }
+}
+
+/// The client's first message.
+pub(crate) fn message(token: &str) -> String {
+    format!("n,,\x01auth=Bearer {token}\x01\x01")
+}
+
+/// The authorization id and the token.
+fn parse(message: &[u8]) -> Option<(&str, &str)> {
+    let (authorization_id, pairs) = split_gs2_header(message)?;
+    let mut pairs = pairs.strip_prefix('\x01')?.strip_suffix("\x01\x01")?.split('\x01');
+    let (scheme, token) = pairs.find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+    let token = token.trim_start();
+    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some((authorization_id, token))
+}

@@ -1,0 +1,93 @@
+//! The server's two steps. Source: `ScramSaslServer`.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use subtle::ConstantTimeEq;
+
+use super::{Credential, Credentials, Hash, attributes, token_hmac, xor};
+use crate::mechanism::{Identity, Refusal, check_authorization_id, split_gs2_header};
+use crate::secret::Secret;
+
+/// The first message is kept until the second one arrives. Real ones have about 100 bytes.
+const FIRST_MESSAGE_BYTES_MAX: usize = 4096;
+
+const MALFORMED: Refusal = Refusal::Hidden("the SCRAM message is malformed");
+
+/// Where the credential of a client is found.
+pub(crate) struct Lookup<'a> {
+    pub(crate) hash: Hash,
+    pub(crate) credentials: &'a dyn Credentials,
+    /// `delegation.token.secret.key`
+    pub(crate) token_key: Option<&'a Secret>,
+    pub(crate) now_ms: i64,
+}
+
+impl Lookup<'_> {
+    fn user(&self, name: &str) -> Result<(Identity, Credential), Refusal> {
+        let credential = self.credentials.user(name, self.hash);
+        Ok((Identity::user(name), credential.ok_or(Refusal::Hidden("the user has no credential for this mechanism"))?))
+    }
+
+    fn token(&self, token_id: &str) -> Result<(Identity, Credential), Refusal> {
+        let key = self.token_key.ok_or(Refusal::Hidden("delegation tokens are disabled"))?;
+        let token = self.credentials.token(token_id).filter(|token| token.expiry_ms > self.now_ms);
+        let token = token.ok_or(Refusal::Hidden("the delegation token is unknown or has expired"))?;
+        let password = BASE64_STANDARD.encode(token_hmac(key.expose(), token_id));
+        let identity = Identity { user: token.owner, expiry_ms: Some(token.expiry_ms), by_token: true };
+        Ok((identity, Credential::of_password(self.hash, &password)))
+    }
+}
+
+/// A server that waits for the client's proof.
+pub(crate) struct Challenge {
+    hash: Hash,
+    claimed: Identity,
+    credential: Credential,
+    client_nonce: String,
+    nonce: String,
+    /// The first message of each side, which the proof covers.
+    transcript: String,
+}
+
+impl Challenge {
+    /// Answers the client's first message.
+    pub(crate) fn new(message: &[u8], lookup: &Lookup<'_>, server_nonce: &str) -> Result<(Self, String), Refusal> {
+        let (authorization_id, bare) = split_gs2_header(message).ok_or(MALFORMED)?;
+        let [name, client_nonce] = attributes(bare, ["n=", "r="]).ok_or(MALFORMED)?;
+        if message.len() > FIRST_MESSAGE_BYTES_MAX || client_nonce.is_empty() {
+            return Err(MALFORMED);
+        }
+        let name = unescaped(name)?;
+        let is_token = bare.split(',').any(|extension| extension.eq_ignore_ascii_case("tokenauth=true"));
+        let (claimed, credential) = if is_token { lookup.token(&name) } else { lookup.user(&name) }?;
+        check_authorization_id(&unescaped(authorization_id)?, &name)?;
+        let nonce = format!("{client_nonce}{server_nonce}");
+        let answer = format!("r={nonce},s={},i={}", BASE64_STANDARD.encode(&credential.salt), credential.iterations);
+        let (client_nonce, transcript) = (client_nonce.to_owned(), format!("{bare},{answer}"));
+        Ok((Self { hash: lookup.hash, claimed, credential, client_nonce, nonce, transcript }, answer))
+    }
+
+    /// Checks the client's final message and answers it.
+    pub(crate) fn verify(self, message: &[u8]) -> Result<(Identity, String), Refusal> {
+        let Self { hash, credential, .. } = self;
+        let (covered, proof) =
+            str::from_utf8(message).ok().and_then(|text| text.rsplit_once(",p=")).ok_or(MALFORMED)?;
+        let [_, nonce] = attributes(covered, ["c=", "r="]).ok_or(MALFORMED)?;
+        // CVE-2024-56128. librdkafka before 2.6.1 repeats its own nonce in front, which Kafka 3.9 accepts, too.
+        if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
+            return Err(Refusal::Hidden("the nonce is not that of this exchange"));
+        }
+        let transcript = format!("{},{covered}", self.transcript);
+        let signature = hash.hmac(&credential.stored_key, &transcript);
+        let proof =
+            BASE64_STANDARD.decode(proof).ok().filter(|proof| proof.len() == signature.len()).ok_or(MALFORMED)?;
+        if !bool::from(hash.digest(&xor(&proof, &signature)).ct_eq(&credential.stored_key)) {
+            return Err(Refusal::Hidden("the password is wrong"));
+        }
+        Ok((self.claimed, format!("v={}", BASE64_STANDARD.encode(hash.hmac(&credential.server_key, &transcript)))))
+    }
+}
+
+fn unescaped(name: &str) -> Result<String, Refusal> {
+    let is_valid = name.split('=').skip(1).all(|rest| rest.starts_with("2C") || rest.starts_with("3D"));
+    is_valid.then(|| name.replace("=2C", ",").replace("=3D", "=")).ok_or(MALFORMED)
+}

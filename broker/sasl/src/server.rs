@@ -1,0 +1,94 @@
+//! The SASL configuration of one listener.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::jaas::{JaasFile, Modules};
+use crate::mechanism::Mechanism;
+use crate::oauth::{Jwks, Validator};
+use crate::scram::Hash;
+use crate::secret::Secret;
+use crate::settings::{ConfigError, Settings, list};
+
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+
+/// The mechanisms of a listener, and its limits for peers that have not authenticated.
+#[derive(Debug)]
+pub struct Server {
+    pub(crate) enabled: Vec<Arc<Enabled>>,
+    receive_bytes_max: usize,
+    failure_delay: Duration,
+}
+
+/// One of `sasl.enabled.mechanisms`.
+#[derive(Debug)]
+pub(crate) struct Enabled {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) check: Check,
+    /// `connections.max.reauth.ms`, if it is positive.
+    pub(crate) lifetime_ms_max: Option<i64>,
+}
+
+/// What a mechanism needs to check a client.
+#[derive(Debug)]
+pub(crate) enum Check {
+    Plain { users: BTreeMap<String, Secret> },
+    Scram { hash: Hash, token_key: Option<Secret> },
+    OAuthBearer(Validator),
+}
+
+impl Server {
+    /// Reads the keys as this listener sees them: without `listener.name.<listener>.` in front.
+    pub fn configure(
+        listener: &str,
+        keys: &BTreeMap<String, String>,
+        file: Option<&JaasFile>,
+    ) -> Result<Self, ConfigError> {
+        let common = Settings { keys, mechanism: None };
+        let named = list(common.text(MECHANISMS).unwrap_or("GSSAPI"));
+        let named = named.map(|name| Mechanism::configured(MECHANISMS, name)).collect::<Result<Vec<_>, _>>()?;
+        let mut enabled = Vec::new();
+        for mechanism in Mechanism::ALL.into_iter().filter(|mechanism| named.contains(mechanism)) {
+            let settings = Settings::of(keys, mechanism)?;
+            let modules = Modules::of_listener(listener, settings, file)?;
+            let check = match mechanism {
+                Mechanism::Plain => Check::Plain { users: modules.with_prefix(mechanism, "user_") },
+                Mechanism::Scram(hash) => {
+                    Check::Scram { hash, token_key: common.text("delegation.token.secret.key").map(Secret::new) }
+                }
+                Mechanism::OAuthBearer => Check::OAuthBearer(Validator::configure(settings, &modules)?),
+            };
+            let lifetime_ms_max = Some(settings.number("connections.max.reauth.ms", 0)?).filter(|ms| *ms > 0);
+            enabled.push(Arc::new(Enabled { mechanism, check, lifetime_ms_max }));
+        }
+        Ok(Self {
+            enabled,
+            receive_bytes_max: common.number("sasl.server.max.receive.size", 512 * 1024)?,
+            failure_delay: Duration::from_millis(common.number("connection.failed.authentication.delay.ms", 100)?),
+        })
+    }
+
+    /// The names of the enabled mechanisms.
+    pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
+        self.enabled.iter().map(|enabled| enabled.mechanism.name())
+    }
+
+    /// The largest frame that a peer may send while it authenticates.
+    pub fn receive_bytes_max(&self) -> usize {
+        self.receive_bytes_max
+    }
+
+    /// How long a peer waits until it learns that it has failed.
+    pub fn failure_delay(&self) -> Duration {
+        self.failure_delay
+    }
+
+    /// The keys of the identity provider, if OAUTHBEARER is enabled for signed tokens.
+    pub fn jwks(&self) -> Option<&Arc<Jwks>> {
+        self.enabled.iter().find_map(|enabled| match &enabled.check {
+            Check::OAuthBearer(Validator::Signed(rules)) => Some(&rules.jwks),
+            _ => None,
+        })
+    }
+}

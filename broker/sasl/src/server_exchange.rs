@@ -1,0 +1,258 @@
+//! The server's side of one authentication. Source: `SaslServerAuthenticator`.
+//!
+//! A client may send ApiVersions once, then SaslHandshake, then the messages of its mechanism. These are bare frames
+//! after version 0 of the handshake (KIP-43), and SaslAuthenticate requests after version 1 (KIP-152). Any other request
+//! ends the connection. A re-authentication (KIP-368) must keep the mechanism and the principal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_protocol::RequestHead;
+use milena_protocol::api::{self, API_VERSIONS};
+use milena_protocol::kafka_protocol::ResponseError;
+use milena_protocol::kafka_protocol::messages::{
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use milena_protocol::principal::Principal;
+
+use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
+use crate::mechanism::{Identity, Mechanism, Refusal};
+use crate::oauth::Rejection;
+use crate::plain;
+use crate::scram::server::{Challenge, Lookup};
+use crate::scram::{Credentials, random_text};
+use crate::server::{Check, Enabled, Server};
+
+/// The result of a successful authentication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Session {
+    /// The identity of the peer.
+    pub principal: Principal,
+    /// Whether it has shown a delegation token.
+    pub by_token: bool,
+    /// The time after which it must authenticate again.
+    pub lifetime: Option<Duration>,
+    mechanism: Mechanism,
+}
+
+/// What the caller does next.
+#[derive(Debug)]
+pub enum ServerStep {
+    /// Send this frame and go on.
+    Send(Bytes),
+    /// The frame is an ApiVersions request. Answer it and go on.
+    ApiVersions,
+    /// The peer has authenticated.
+    Done {
+        /// The last frame to send.
+        answer: Bytes,
+        /// Who it is.
+        session: Session,
+    },
+    /// Wait for [`Server::failure_delay`], send the answer and close the connection.
+    Failed {
+        /// The error, if the protocol has a way to tell it.
+        answer: Option<Bytes>,
+        /// For the log. It may contain text of the peer, but no secret.
+        reason: String,
+    },
+}
+
+/// One authentication of one connection.
+pub struct ServerExchange {
+    server: Arc<Server>,
+    previous: Option<Session>,
+    state: State,
+}
+
+enum State {
+    VersionsOrHandshake,
+    Handshake,
+    Messages { enabled: Arc<Enabled>, is_bare: bool, awaited: Awaited },
+    Ended,
+}
+
+/// The next message of a mechanism.
+enum Awaited {
+    First,
+    ScramProof(Box<Challenge>),
+    /// The client confirms that it has read why its token is not accepted.
+    Confirmation(Rejection),
+}
+
+enum Progress {
+    Awaits(Awaited),
+    Done(Session),
+}
+
+impl ServerExchange {
+    /// For a new connection.
+    pub fn new(server: Arc<Server>) -> Self {
+        Self { server, previous: None, state: State::VersionsOrHandshake }
+    }
+
+    /// For a connection that authenticates again.
+    pub fn renewing(server: Arc<Server>, previous: Session) -> Self {
+        Self { server, previous: Some(previous), state: State::Handshake }
+    }
+
+    /// Takes the peer's next frame. `now_ms` is the wall clock.
+    pub fn receive(&mut self, mut frame: Bytes, credentials: &dyn Credentials, now_ms: i64) -> ServerStep {
+        let state = std::mem::replace(&mut self.state, State::Ended);
+        if let State::Messages { enabled, is_bare: true, awaited } = state {
+            let outcome = self.evaluate(&enabled, awaited, &frame, credentials, now_ms);
+            return self.answer(None, enabled, outcome);
+        }
+        let Ok(head) = RequestHead::parse(&mut frame) else { return malformed() };
+        match (state, head.api_key) {
+            (State::VersionsOrHandshake, API_VERSIONS) => {
+                // A client that is too new asks again in a lower version.
+                self.state =
+                    if frames::has_known_version(&head) { State::Handshake } else { State::VersionsOrHandshake };
+                ServerStep::ApiVersions
+            }
+            (_, API_VERSIONS | HANDSHAKE | AUTHENTICATE) if !frames::has_known_version(&head) => malformed(),
+            (State::VersionsOrHandshake | State::Handshake, HANDSHAKE) => self.handshake(&head, frame),
+            (State::Messages { enabled, awaited, .. }, AUTHENTICATE) => {
+                let Some(SaslAuthenticateRequest { auth_bytes, .. }) = frames::read_request(&head, frame) else {
+                    return malformed();
+                };
+                if self.previous.as_ref().is_some_and(|previous| previous.mechanism != enabled.mechanism) {
+                    return closed("a re-authentication cannot change the SASL mechanism");
+                }
+                let outcome = self.evaluate(&enabled, awaited, &auth_bytes, credentials, now_ms);
+                self.answer(Some(&head), enabled, outcome)
+            }
+            (State::Messages { .. }, _) => unexpected(&head, "authentication", illegal_state(&head)),
+            _ => unexpected(&head, "handshake", None),
+        }
+    }
+
+    fn handshake(&mut self, head: &RequestHead, body: Bytes) -> ServerStep {
+        let Some(SaslHandshakeRequest { mechanism, .. }) = frames::read_request(head, body) else { return malformed() };
+        let response =
+            SaslHandshakeResponse::default().with_mechanisms(self.server.mechanisms().map(Into::into).collect());
+        let Some(enabled) = self.server.enabled.iter().find(|enabled| enabled.mechanism.name() == &*mechanism) else {
+            let answer =
+                frames::answer(head, &response.with_error_code(ResponseError::UnsupportedSaslMechanism.code()));
+            let reason = format!("Unsupported SASL mechanism {:.100}", &*mechanism);
+            return ServerStep::Failed { answer: Some(answer), reason };
+        };
+        // Clients that send bare frames are older than re-authentication.
+        let is_bare = head.api_version == 0 && self.previous.is_none();
+        self.state = State::Messages { enabled: Arc::clone(enabled), is_bare, awaited: Awaited::First };
+        ServerStep::Send(frames::answer(head, &response))
+    }
+
+    /// Gives a message to its mechanism, and returns that mechanism's answer.
+    fn evaluate(
+        &self,
+        enabled: &Enabled,
+        awaited: Awaited,
+        message: &[u8],
+        credentials: &dyn Credentials,
+        now_ms: i64,
+    ) -> Result<(String, Progress), Refusal> {
+        let (identity, answer) = match (awaited, &enabled.check) {
+            (Awaited::First, Check::Plain { users }) => (plain::check(users, message)?, String::new()),
+            (Awaited::First, Check::Scram { hash, token_key }) => {
+                let lookup = Lookup { hash: *hash, credentials, token_key: token_key.as_ref(), now_ms };
+                let (challenge, answer) = Challenge::new(message, &lookup, &random_text())?;
+                return Ok((answer, Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
+            }
+            (Awaited::ScramProof(challenge), _) => challenge.verify(message)?,
+            (Awaited::First, Check::OAuthBearer(validator)) => match validator.check(message, now_ms)? {
+                Ok(identity) => (identity, String::new()),
+                Err(rejection) => {
+                    return Ok((rejection.json.clone(), Progress::Awaits(Awaited::Confirmation(rejection))));
+                }
+            },
+            (Awaited::Confirmation(Rejection { json, reason }), _) => return Err(Refusal::Both(json, reason)),
+        };
+        Ok((answer, Progress::Done(self.session(enabled, &identity, now_ms)?)))
+    }
+
+    fn session(&self, enabled: &Enabled, identity: &Identity, now_ms: i64) -> Result<Session, Refusal> {
+        let principal = Principal::user(&identity.user);
+        if let Some(previous) = self.previous.as_ref().filter(|previous| previous.principal != principal) {
+            return Err(Refusal::Told(format!(
+                "Cannot change principals during re-authentication from User.{:.1000}: User.{:.1000}",
+                previous.principal.name(),
+                principal.name()
+            )));
+        }
+        let remaining_ms = identity.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now_ms).max(0));
+        let lifetime_ms = remaining_ms.into_iter().chain(enabled.lifetime_ms_max).min();
+        let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms as u64));
+        Ok(Session { principal, by_token: identity.by_token, lifetime, mechanism: enabled.mechanism })
+    }
+
+    /// Frames the mechanism's answer. `head` is absent if the frames are bare.
+    fn answer(
+        &mut self,
+        head: Option<&RequestHead>,
+        enabled: Arc<Enabled>,
+        outcome: Result<(String, Progress), Refusal>,
+    ) -> ServerStep {
+        let framed = |message: String, lifetime: Option<Duration>| {
+            let Some(head) = head else { return Bytes::from(message) };
+            let lifetime_ms = lifetime.filter(|_| head.api_version >= 1).unwrap_or_default().as_millis() as i64;
+            let response = SaslAuthenticateResponse::default().with_auth_bytes(message.into());
+            frames::answer(head, &response.with_session_lifetime_ms(lifetime_ms))
+        };
+        match outcome {
+            Ok((message, Progress::Awaits(awaited))) => {
+                self.state = State::Messages { enabled, is_bare: head.is_none(), awaited };
+                ServerStep::Send(framed(message, None))
+            }
+            Ok((message, Progress::Done(session))) => {
+                ServerStep::Done { answer: framed(message, session.lifetime), session }
+            }
+            Err(refusal) => {
+                let (reason, told) = self.texts(enabled.mechanism, refusal);
+                let response = SaslAuthenticateResponse::default()
+                    .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+                    .with_error_message(Some(told.into()));
+                ServerStep::Failed { answer: head.map(|head| frames::answer(head, &response)), reason }
+            }
+        }
+    }
+
+    /// The text for the log, and the one for the client.
+    fn texts(&self, mechanism: Mechanism, refusal: Refusal) -> (String, String) {
+        let invalid = format!(
+            "Authentication failed during {} due to invalid credentials with SASL mechanism {}",
+            if self.previous.is_some() { "re-authentication" } else { "authentication" },
+            mechanism.name()
+        );
+        match refusal {
+            Refusal::Told(text) => (text.clone(), text),
+            Refusal::Hidden(reason) => (format!("{invalid}: {reason}"), invalid),
+            Refusal::Both(text, reason) => (format!("{invalid}: {reason}"), text),
+        }
+    }
+}
+
+/// The answer to a request that belongs before the mechanism's messages.
+fn illegal_state(head: &RequestHead) -> Option<Bytes> {
+    let code = ResponseError::IllegalSaslState.code();
+    match head.api_key {
+        HANDSHAKE => Some(frames::answer(head, &SaslHandshakeResponse::default().with_error_code(code))),
+        API_VERSIONS => Some(frames::answer(head, &ApiVersionsResponse::default().with_error_code(code))),
+        _ => None,
+    }
+}
+
+fn unexpected(head: &RequestHead, phase: &str, answer: Option<Bytes>) -> ServerStep {
+    let Some(api) = api::find(head.api_key) else { return malformed() };
+    ServerStep::Failed { answer, reason: format!("Unexpected Kafka request of type {} during SASL {phase}.", api.name) }
+}
+
+fn malformed() -> ServerStep {
+    closed("the request is malformed; the client may use another security protocol")
+}
+
+fn closed(reason: &str) -> ServerStep {
+    ServerStep::Failed { answer: None, reason: reason.to_owned() }
+}

@@ -1,0 +1,91 @@
+//! Reads the keys of one mechanism.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use crate::mechanism::Mechanism;
+
+pub(crate) const SERVER_HANDLER: &str = "sasl.server.callback.handler.class";
+pub(crate) const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
+
+pub(crate) const UNSECURED_VALIDATOR: &str =
+    "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+pub(crate) const UNSECURED_LOGIN: &str =
+    "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
+
+/// Kafka's own classes that a configuration may name. Those in `secured` are the names of Kafka 3.
+pub const BUILT_IN_CLASSES: &[&str] = &[
+    UNSECURED_VALIDATOR,
+    UNSECURED_LOGIN,
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
+
+const CLASS_KEYS: [&str; 6] = [
+    SERVER_HANDLER,
+    LOGIN_HANDLER,
+    "sasl.client.callback.handler.class",
+    "sasl.login.class",
+    "sasl.oauthbearer.jwt.validator.class",
+    "principal.builder.class",
+];
+const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
+/// Why a SASL configuration cannot be used, in one line.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(pub String);
+
+/// The keys of a listener or a client. `<mechanism>.<key>` takes the place of `<key>`.
+#[derive(Clone, Copy)]
+pub(crate) struct Settings<'a> {
+    pub(crate) keys: &'a BTreeMap<String, String>,
+    pub(crate) mechanism: Option<Mechanism>,
+}
+
+impl<'a> Settings<'a> {
+    /// The keys of a mechanism, unless they name a Java class that is not built in.
+    pub(crate) fn of(keys: &'a BTreeMap<String, String>, mechanism: Mechanism) -> Result<Self, ConfigError> {
+        let settings = Self { keys, mechanism: Some(mechanism) };
+        let is_foreign = |class: &&str| !BUILT_IN_CLASSES.contains(class) && *class != DEFAULT_PRINCIPAL_BUILDER;
+        for key in CLASS_KEYS {
+            if let Some(class) = settings.text(key).filter(is_foreign) {
+                return Err(ConfigError(format!(
+                    "{key}={class} is not supported: a plug-in written in Java cannot run in this program"
+                )));
+            }
+        }
+        Ok(settings)
+    }
+
+    /// The value of `<mechanism>.<key>` alone.
+    pub(crate) fn prefixed(self, key: &str) -> Option<&'a str> {
+        self.exactly(&format!("{}.{key}", self.mechanism?.name().to_lowercase()))
+    }
+
+    pub(crate) fn text(self, key: &str) -> Option<&'a str> {
+        self.prefixed(key).or_else(|| self.exactly(key))
+    }
+
+    pub(crate) fn number<T: FromStr>(self, key: &str, default: T) -> Result<T, ConfigError> {
+        number(key, self.text(key), default)
+    }
+
+    fn exactly(self, key: &str) -> Option<&'a str> {
+        self.keys.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+}
+
+pub(crate) fn number<T: FromStr>(key: &str, text: Option<&str>, default: T) -> Result<T, ConfigError> {
+    let Some(text) = text else { return Ok(default) };
+    text.trim().parse().map_err(|_| ConfigError(format!("Invalid value {text} for configuration {key}")))
+}
+
+pub(crate) fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+}

@@ -1,0 +1,65 @@
+//! JAAS, and configurations that are refused.
+
+use super::{ALICE, SCRAM, configure, keys, login, module};
+use crate::jaas::{JaasFile, Modules, path_in};
+use crate::mechanism::Mechanism::Plain;
+use crate::settings::Settings;
+
+fn password(listener: &str, set: &[(&str, &str)], file: Option<&JaasFile>) -> Option<String> {
+    let modules = Modules::of_listener(listener, Settings::of(&keys(set), Plain).ok()?, file).ok()?;
+    modules.option(Plain, "password").map(str::to_owned)
+}
+
+#[test]
+fn values_are_read_as_java_reads_them() {
+    for (options, expected) in [
+        ("password = a-b_$.c", "a-b_$.c"),
+        (r#"password="a;b//c'{}=""#, "a;b//c'{}="),
+        (r#"password='\"\\\t\101\477'"#, "\"\\\tA'7"),
+        ("/* password=a **/ password=b // password=c\n", "b"),
+    ] {
+        assert_eq!(password("A", &[("plain.sasl.jaas.config", &module(Plain, options))], None).unwrap(), expected);
+    }
+}
+
+#[test]
+fn the_key_wins_over_the_listeners_section_and_that_over_the_common_one() {
+    let [common, own, key] = ["'${common}'", "own", "key"].map(|word| module(Plain, &format!("password={word}")));
+    let text = format!("KafkaServer {{ {common} }};\na.KafkaServer {{ {own} }};\nClient {{ of.ZooKeeper required; }};");
+    let file = JaasFile::parse(&text).unwrap();
+    assert_eq!(password("A", &[("plain.sasl.jaas.config", &key)], Some(&file)).unwrap(), "key");
+    assert_eq!(password("A", &[("sasl.jaas.config", &key)], Some(&file)).unwrap(), "own");
+    assert_eq!(password("B", &[], Some(&file)), None, "the property is not set");
+    assert_eq!(password("B", &[], Some(&file.with_properties("-Dcommon=set"))).unwrap(), "set");
+}
+
+#[test]
+fn the_file_is_found_among_other_options() {
+    for value in ["/a.conf", "=/a.conf", "file:/a.conf", "\"/a.conf\""] {
+        assert_eq!(path_in(&format!("-Xmx1g -Djava.security.auth.login.config={value} -Da=b")), Some("/a.conf"));
+    }
+    assert_eq!(path_in("-Djava.security.auth.login.configs=a"), None);
+}
+
+#[test]
+fn cve_2023_25194_and_cve_2025_27819_no_foreign_class_is_accepted() {
+    for (key, value) in [
+        ("plain.sasl.jaas.config", "com.sun.security.auth.module.JndiLoginModule required;"),
+        ("plain.sasl.jaas.config", "com.sun.security.auth.module.LdapLoginModule required;"),
+        ("plain.sasl.server.callback.handler.class", "my.Handler"),
+        ("principal.builder.class", "my.Builder"),
+        ("sasl.enabled.mechanisms", "PLAIN,GSSAPI"),
+    ] {
+        assert!(configure(&[(key, value)]).unwrap_err().0.contains("is not supported"), "{value}");
+    }
+}
+
+#[test]
+fn cve_2023_24619_errors_and_debug_output_show_no_secret() {
+    let server = configure(&[("delegation.token.secret.key", "pencil")]).unwrap();
+    let mut shown = format!("{server:?} {:?} {:?}", login(Plain, ALICE), login(SCRAM, ALICE));
+    for options in ["password='a'pencil", "password='pencil", "password=a; pencil"] {
+        shown += &configure(&[("plain.sasl.jaas.config", &module(Plain, options))]).unwrap_err().0;
+    }
+    assert!(!shown.contains("pencil"), "{shown}");
+}

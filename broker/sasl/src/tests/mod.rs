@@ -1,0 +1,148 @@
+//! Whole exchanges between our client and our server. `compat run --only sasl/` compares the frames with Kafka's.
+
+mod configuration;
+mod scram;
+mod tokens;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+
+use crate::mechanism::Mechanism;
+use crate::scram::{Credential, Hash, Token};
+use crate::settings::{SERVER_HANDLER, UNSECURED_VALIDATOR};
+use crate::*;
+
+const NOW_MS: i64 = 1_800_000_000_000;
+const SCRAM: Mechanism = Mechanism::Scram(Hash::Sha256);
+const ALICE: &str = "username=alice password=pencil unsecuredLoginStringClaim_sub=alice";
+
+/// The users `alice` and `a=b,c`, and two tokens of `bob`.
+struct Known;
+
+impl Credentials for Known {
+    fn user(&self, name: &str, hash: Hash) -> Option<Credential> {
+        ["alice", "a=b,c"].contains(&name).then(|| Credential::of_password(hash, "pencil"))
+    }
+
+    fn token(&self, token_id: &str) -> Option<Token> {
+        let (_, expiry_ms) = [("fresh", NOW_MS + 5000), ("old", NOW_MS)].into_iter().find(|(id, _)| *id == token_id)?;
+        Some(Token { owner: "bob".to_owned(), expiry_ms })
+    }
+}
+
+fn keys(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+fn module(mechanism: Mechanism, options: &str) -> String {
+    format!("{} required {options};", mechanism.login_module())
+}
+
+/// A listener with all mechanisms.
+fn configure(more: &[(&str, &str)]) -> Result<Server, ConfigError> {
+    let file = format!("KafkaServer {{ {} }};", module(Mechanism::Plain, "user_alice=pencil user_bob=pen"));
+    let all = Mechanism::ALL.map(Mechanism::name).join(",");
+    let mut set = keys(&[("sasl.enabled.mechanisms", &all), (SERVER_HANDLER, UNSECURED_VALIDATOR)]);
+    set.extend(keys(more));
+    Server::configure("SECURE", &set, Some(&JaasFile::parse(&file)?))
+}
+
+fn server(more: &[(&str, &str)]) -> ServerExchange {
+    ServerExchange::new(Arc::new(configure(more).unwrap()))
+}
+
+fn login(mechanism: Mechanism, options: &str) -> Login {
+    let set = keys(&[("sasl.mechanism", mechanism.name()), ("sasl.jaas.config", &module(mechanism, options))]);
+    Login::of_client(&set, None).unwrap()
+}
+
+/// Runs an exchange in which every frame passes `wire`. An error is the client's.
+fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -> Bytes) -> Result<Session, String> {
+    let (mut client, mut frame) = ClientExchange::start(login, "", Opening::Handshake, NOW_MS);
+    loop {
+        let (answer, session) = match server.receive(wire(frame), &Known, NOW_MS) {
+            ServerStep::Send(answer) | ServerStep::Failed { answer: Some(answer), .. } => (answer, None),
+            ServerStep::Done { answer, session } => (answer, Some(session)),
+            ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),
+        };
+        match client.receive(wire(answer)).map_err(|error| error.to_string())? {
+            ClientStep::Send(next) => frame = next,
+            ClientStep::Done { lifetime } => {
+                return session.filter(|session| session.lifetime == lifetime).ok_or("the sides disagree".to_owned());
+            }
+        }
+    }
+}
+
+fn exchange(server: ServerExchange, mechanism: Mechanism, options: &str) -> Result<Session, String> {
+    over(server, &login(mechanism, options), |frame| frame)
+}
+
+#[test]
+fn every_mechanism_finds_the_user() {
+    for mechanism in Mechanism::ALL {
+        assert_eq!(exchange(server(&[]), mechanism, ALICE).unwrap().principal.as_str(), "User:alice");
+    }
+    assert_eq!(exchange(server(&[]), SCRAM, "username='a=b,c' password=pencil").unwrap().principal.name(), "a=b,c");
+}
+
+#[test]
+fn a_wrong_password_and_an_unknown_user_get_the_same_error() {
+    for mechanism in [Mechanism::Plain, SCRAM] {
+        let error = |options| exchange(server(&[]), mechanism, options).unwrap_err();
+        assert_eq!(error("username=alice password=pen"), error("username=carol password=pencil"));
+        assert!(error("username=carol password=''").starts_with("Authentication failed"));
+    }
+}
+
+#[test]
+fn a_delegation_token_acts_for_its_owner_until_it_expires() {
+    let with = |key, id, is_token: bool| {
+        let password = BASE64_STANDARD.encode(token_hmac("key", id));
+        let options = format!("username={id} password='{password}' tokenauth={is_token}");
+        exchange(server(&[("delegation.token.secret.key", key)]), SCRAM, &options)
+    };
+    let Session { principal, by_token, lifetime, .. } = with("key", "fresh", true).unwrap();
+    assert_eq!((principal.name(), by_token, lifetime), ("bob", true, Some(Duration::from_secs(5))));
+    for (key, id) in [("key", "old"), ("key", "unknown"), ("other", "fresh"), ("", "fresh")] {
+        assert!(with(key, id, true).is_err(), "{key} {id}");
+    }
+    assert!(with("key", "fresh", false).is_err());
+}
+
+#[test]
+fn a_session_ends_with_the_limit_or_the_credential() {
+    let limits = [("connections.max.reauth.ms", "7200000"), ("plain.connections.max.reauth.ms", "0")];
+    let hours = |mechanism| Some(exchange(server(&limits), mechanism, ALICE).unwrap().lifetime?.as_secs() / 3600);
+    assert_eq!([Mechanism::Plain, SCRAM, Mechanism::OAuthBearer].map(hours), [None, Some(2), Some(1)]);
+}
+
+#[test]
+fn a_re_authentication_keeps_principal_and_mechanism() {
+    let session = exchange(server(&[]), Mechanism::Plain, ALICE).unwrap();
+    let again = || ServerExchange::renewing(Arc::new(configure(&[]).unwrap()), session.clone());
+    assert_eq!(exchange(again(), Mechanism::Plain, ALICE).unwrap(), session);
+    assert!(exchange(again(), Mechanism::Plain, "username=bob password=pen").unwrap_err().starts_with("Cannot change"));
+    assert!(exchange(again(), SCRAM, ALICE).is_err());
+}
+
+#[test]
+fn a_damaged_frame_causes_no_panic_and_admits_no_wrong_password() {
+    let rejected = "username=alice password=wrong unsecuredLoginStringClaim_name=alice";
+    for (mechanism, frames) in [(Mechanism::Plain, 4), (SCRAM, 6), (Mechanism::OAuthBearer, 4)] {
+        let (server, login) = (Arc::new(configure(&[]).unwrap()), login(mechanism, rejected));
+        for (damaged, at) in (0..frames).flat_map(|frame| (0..40).map(move |at| (frame, at))) {
+            let mut numbers = 0..;
+            let wire = |frame: Bytes| match numbers.next() {
+                Some(number) if number != damaged || at >= frame.len() => frame,
+                _ if at % 3 == 0 => frame.slice(..at),
+                _ => [&frame[..at], &[0x7f], &frame[at + 1..]].concat().into(),
+            };
+            assert!(over(ServerExchange::new(Arc::clone(&server)), &login, wire).is_err());
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Signed tokens of OAUTHBEARER.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::{Value, json};
+
+use super::{NOW_MS, configure};
+use crate::server::{Check, Server};
+use crate::settings::SERVER_HANDLER;
+
+const NOW: i64 = NOW_MS / 1000;
+const SETTINGS: [(&str, &str); 4] = [
+    (SERVER_HANDLER, ""),
+    ("sasl.oauthbearer.jwks.endpoint.url", "file:keys.json"),
+    ("sasl.oauthbearer.expected.issuer", "provider"),
+    ("sasl.oauthbearer.expected.audience", "kafka, milena"),
+];
+
+fn key(number: u8) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[number; 32]).unwrap()
+}
+
+fn publish(server: &Server, number: u8) {
+    let public = BASE64.encode(key(number).public_key());
+    let keys =
+        json!({"keys": [{"kty": "oct"}, {"kty": "OKP", "crv": "Ed25519", "kid": number.to_string(), "x": public}]});
+    assert_eq!(server.jwks().unwrap().replace(keys.to_string().as_bytes()), Ok(1));
+}
+
+fn server() -> Server {
+    let server = configure(&SETTINGS).unwrap();
+    publish(&server, 1);
+    server
+}
+
+/// A valid token with these changes of its claims; null removes one.
+fn token(algorithm: &str, key_id: &str, signer: Option<u8>, changes: &Value) -> String {
+    let mut claims = json!({"sub": "alice", "iss": "provider", "aud": "kafka", "iat": NOW - 100, "exp": NOW + 60});
+    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+    let signed =
+        [json!({"alg": algorithm, "kid": key_id}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
+    let signature = signer.map(|number| BASE64.encode(key(number).sign(signed.as_bytes())));
+    format!("{signed}.{}", signature.unwrap_or_default())
+}
+
+/// The user, or why there is none.
+fn verdict(server: &Server, token: &str) -> String {
+    let Check::OAuthBearer(validator) = &server.enabled[3].check else { panic!("OAUTHBEARER is the last") };
+    let checked = validator.check(crate::oauth::message(token).as_bytes(), NOW_MS).unwrap();
+    checked.map_or_else(|rejection| rejection.reason.to_owned(), |identity| identity.user)
+}
+
+#[test]
+fn every_claim_is_checked() {
+    for (changes, expected) in [
+        (json!({}), "alice"),
+        (json!({"aud": ["other", "milena"], "exp": NOW - 29}), "alice"),
+        (json!({"exp": NOW - 30}), "the token has expired"),
+        (json!({"exp": null}), "the token has no expiry"),
+        (json!({"nbf": NOW + 31}), "the token is not valid yet"),
+        (json!({"iat": null}), "the token has no time of issue"),
+        (json!({"iss": null}), "the token is of another issuer"),
+        (json!({"aud": "other"}), "the token is for another audience"),
+        (json!({"sub": " "}), "the token names no user"),
+    ] {
+        assert_eq!(verdict(&server(), &token("EdDSA", "1", Some(1), &changes)), expected, "{changes}");
+    }
+}
+
+#[test]
+fn cve_2026_33557_a_token_needs_the_signature_of_the_provider() {
+    for (algorithm, signer) in [("none", None), ("EdDSA", None), ("EdDSA", Some(2)), ("HS256", Some(1))] {
+        assert_eq!(verdict(&server(), &token(algorithm, "1", signer, &json!({}))), "the token has no valid signature");
+    }
+}
+
+#[test]
+fn cve_2026_110985_keys_issuer_and_audience_are_required() {
+    for (key, _) in &SETTINGS[1..] {
+        let error = configure(&[&SETTINGS[..], &[(key, "")]].concat()).unwrap_err();
+        assert!(error.0.starts_with(&format!("OAUTHBEARER needs {key}")), "{error}");
+    }
+}
+
+#[test]
+fn new_keys_replace_the_old_ones_and_a_broken_document_does_not() {
+    let server = server();
+    let accepts =
+        |number: u8| verdict(&server, &token("EdDSA", &number.to_string(), Some(number), &json!({}))) == "alice";
+    let jwks = server.jwks().unwrap();
+    assert!(jwks.replace(b"<html>").is_err());
+    assert_eq!([accepts(1), jwks.take_miss(), accepts(2), jwks.take_miss()], [true, false, false, true]);
+    publish(&server, 2);
+    assert_eq!([accepts(1), accepts(2)], [false, true]);
+}
