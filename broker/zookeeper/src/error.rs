@@ -1,0 +1,61 @@
+//! Why a meeting fails.
+
+use std::io;
+
+/// Why the ensemble was of no use.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The connect string cannot be read.
+    #[error("\"{0}\" is not of the form host:port,host:port/chroot")]
+    ConnectString(String),
+    /// No server opened a session. The text names each one with its reason.
+    #[error("ZooKeeper does not answer at {0}")]
+    Unreachable(String),
+    /// The configuration forbids a plain connection.
+    #[error("zookeeper.ssl.client.enable is set, and Milena does not speak TLS to ZooKeeper")]
+    NeedsTls,
+    /// A request has no answer. It may have been carried out.
+    #[error("the connection to ZooKeeper broke: {0}")]
+    Broken(#[from] io::Error),
+    /// The ensemble answered with an error.
+    #[error("ZooKeeper refuses a request for {path}: {reason}")]
+    Refused {
+        /// The znode.
+        path: String,
+        /// What the error code means.
+        reason: String,
+    },
+    /// Another program wrote the roster.
+    #[error("the znode {0} cannot be read; delete it, or name another chroot in zookeeper.connect")]
+    Unreadable(String),
+    /// Neither Milena nor Apache Kafka has registered a broker.
+    #[error("no broker is registered in ZooKeeper at {0}; check the chroot, or use --bootstrap-server")]
+    NoBrokers(String),
+    /// Brokers of an Apache Kafka have sessions under the chroot.
+    #[error(
+        "an Apache Kafka is running under zookeeper.connect={ensemble} (broker ids {ids}), and this node cannot join it; nothing was \
+         written. Stop that Kafka, or change the line on all new nodes to zookeeper.connect={ensemble}/milena-cluster"
+    )]
+    KafkaRuns {
+        /// The connect string.
+        ensemble: String,
+        /// The ids of its brokers.
+        ids: String,
+    },
+    /// A node with another disk has a session under this node's id.
+    #[error(
+        "another node with broker.id={0} is running under this zookeeper.connect. Give each node a broker.id of its own"
+    )]
+    IdTaken(i32),
+    /// The roster is not that of this node's cluster.
+    #[error(
+        "this node belongs to the cluster {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. To join that \
+         one, the node needs empty log.dirs and no other CLUSTER_ID; to stay apart, it needs another chroot"
+    )]
+    OtherCluster {
+        /// The cluster id of this node.
+        ours: String,
+        /// The cluster id in the roster.
+        theirs: String,
+    },
+}

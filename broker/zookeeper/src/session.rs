@@ -1,0 +1,155 @@
+//! One session with one server of an ensemble: a request and its answer at a time.
+//!
+//! Requests keep the session alive. A session whose connection broke is not resumed; the caller opens a new one.
+
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use milena_net::PeerStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    ensemble::{Address, Ensemble},
+    error::Error,
+    wire::{self, Lifetime, Request, Znode},
+};
+
+/// Asked of the server. The id of a node that was killed stays taken for so long.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long one server may take to accept a connection before the next is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const TRY_AGAIN: Duration = Duration::from_millis(200);
+/// Twice ZooKeeper's `jute.maxbuffer`.
+const ANSWER_BYTES_MAX: usize = 2 << 20;
+
+// `KeeperException.Code`
+const CONNECTION_LOSS: i32 = -4;
+const NO_NODE: i32 = -101;
+const NO_AUTH: i32 = -102;
+const BAD_VERSION: i32 = -103;
+const NODE_EXISTS: i32 = -110;
+const SESSION_EXPIRED: i32 = -112;
+const AUTH_REQUIRED: i32 = -124;
+
+/// An open session. No call is cancel-safe: after a dropped one, the next fails.
+#[derive(Debug)]
+pub(crate) struct Session {
+    stream: PeerStream,
+    xid: i32,
+    pub(crate) id: i64,
+    pub(crate) server: Address,
+    /// The server ends the session after such a silence.
+    pub(crate) timeout: Duration,
+}
+
+impl Session {
+    /// Tries the servers in their order, each at least once, until `deadline`. Loopback addresses that refuse are not awaited.
+    pub(crate) async fn open(ensemble: &Ensemble, deadline: Instant) -> Result<Self, Error> {
+        loop {
+            let (mut reasons, mut may_come) = (Vec::new(), false);
+            for server in &ensemble.servers {
+                let error = match Self::open_at(server).await {
+                    Ok(session) => return Ok(session),
+                    Err(error) => error,
+                };
+                may_come |= !(server.is_loopback() && is_refusal(&error));
+                reasons.push(format!("{server} ({error})"));
+            }
+            if !may_come || Instant::now() >= deadline {
+                return Err(Error::Unreachable(reasons.join(", ")));
+            }
+            sleep(TRY_AGAIN).await;
+        }
+    }
+
+    async fn open_at(server: &Address) -> io::Result<Self> {
+        let mut stream = PeerStream::connect(&server.host, server.port, CONNECT_TIMEOUT).await?;
+        let answer = exchange(&mut stream, &wire::connect_request(SESSION_TIMEOUT)).await?;
+        let (id, timeout) = understood(wire::connect_response(answer))?;
+        Ok(Self { stream, xid: 0, id, server: server.clone(), timeout })
+    }
+
+    /// `None` if there is no such znode.
+    pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Znode>, Error> {
+        let body = self.call(path, Request::GetData).await?;
+        Ok(body.map(|body| understood(wire::znode(body))).transpose()?)
+    }
+
+    /// The names of the children in their order; none if there is no such znode.
+    pub(crate) async fn children(&mut self, path: &str) -> Result<Vec<String>, Error> {
+        let Some(body) = self.call(path, Request::GetChildren).await? else { return Ok(Vec::new()) };
+        let mut names = understood(wire::children(body))?;
+        names.sort();
+        Ok(names)
+    }
+
+    /// Creates a znode and those above it. Returns false if it exists.
+    pub(crate) async fn create(&mut self, path: &str, data: &[u8], lifetime: Lifetime) -> Result<bool, Error> {
+        for (end, _) in path.match_indices('/').skip(1) {
+            // An ACL may forbid to create a znode above the chroot, even one that exists.
+            if self.get(&path[..end]).await?.is_none() {
+                self.call(&path[..end], Request::Create { data: &[], lifetime: Lifetime::Persistent }).await?;
+            }
+        }
+        Ok(self.call(path, Request::Create { data, lifetime }).await?.is_some())
+    }
+
+    /// Writes a znode if it still has `version`, or is still absent if that is `None`. Returns whether it did.
+    pub(crate) async fn compare_and_set(
+        &mut self,
+        path: &str,
+        version: Option<i32>,
+        data: &[u8],
+    ) -> Result<bool, Error> {
+        match version {
+            Some(version) => Ok(self.call(path, Request::SetData { data, version }).await?.is_some()),
+            None => self.create(path, data, Lifetime::Persistent).await,
+        }
+    }
+
+    pub(crate) async fn delete(&mut self, path: &str) -> Result<(), Error> {
+        self.call(path, Request::Delete).await.map(drop)
+    }
+
+    /// Ends the session, and with it its ephemeral znodes.
+    pub(crate) async fn close(mut self) {
+        // If this fails, the session expires.
+        let _ = self.call("", Request::CloseSession).await;
+    }
+
+    /// The body of the answer; `None` if the znode is absent, present or changed against the request's expectation.
+    async fn call(&mut self, path: &str, request: Request<'_>) -> Result<Option<Bytes>, Error> {
+        // Negative numbers are reserved.
+        self.xid = self.xid % i32::MAX + 1;
+        let frame = exchange(&mut self.stream, &request.encode(self.xid, path)).await?;
+        let (code, body) = understood(wire::reply(frame, self.xid))?;
+        let reason = match code {
+            0 => return Ok(Some(body)),
+            NO_NODE | NODE_EXISTS | BAD_VERSION => return Ok(None),
+            CONNECTION_LOSS | SESSION_EXPIRED => return Err(io::Error::other("the session has ended").into()),
+            NO_AUTH | AUTH_REQUIRED => {
+                "it asks for authentication, which Milena does not offer to ZooKeeper".to_owned()
+            }
+            code => format!("error {code}"),
+        };
+        Err(Error::Refused { path: path.to_owned(), reason })
+    }
+}
+
+async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> {
+    let answer = async {
+        stream.send(request).await?;
+        stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    };
+    timeout(SESSION_TIMEOUT, answer).await?
+}
+
+fn understood<T>(decoded: Option<T>) -> io::Result<T> {
+    decoded.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer is not ZooKeeper's"))
+}
+
+/// `localhost` may also mean `::1` on a machine without IPv6.
+fn is_refusal(error: &io::Error) -> bool {
+    use io::ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
+    matches!(error.kind(), ConnectionRefused | AddrNotAvailable | NetworkUnreachable)
+}
