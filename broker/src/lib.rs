@@ -4,6 +4,7 @@
 //! following a request: `server` cuts frames, `handlers` decide what they mean, `replica` holds the partitions,
 //! `fetch` the sessions and long polls; the metadata is the controller's.
 
+mod authorizer_log;
 pub mod brokers;
 pub mod cli;
 pub mod config;

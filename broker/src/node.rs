@@ -16,6 +16,7 @@ use milena_storage::env::Clock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::authorizer_log::AuthorizerLog;
 use crate::config::{BrokerSettings, LiveConfig, ServerConfig};
 use crate::coordinators::Coordinators;
 use crate::departed::Departed;
@@ -55,6 +56,8 @@ pub struct Node {
     pub followers: FollowerSessions,
     /// Leaders that have just gone.
     pub(crate) departed: Departed,
+    /// The log of denied and allowed operations.
+    pub(crate) authorizer_log: AuthorizerLog,
     /// Limits for single replicas.
     pub replication_quotas: ReplicationQuotas,
     /// Conversions for consumers that know no batches.

@@ -25,6 +25,7 @@ use uuid::Uuid;
 pub use error::StartError;
 use registration::{register, unfence, unless_refused};
 
+use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::config::{Bind, Listener, LiveConfig, ServerConfig, Voter};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
@@ -125,6 +126,7 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
         fetch_sessions: Mutex::new(fetch_sessions),
         followers: FollowerSessions::default(),
         departed: Departed::default(),
+        authorizer_log: AuthorizerLog::default(),
         replication_quotas,
         fetch_conversions: Conversions::default(),
         log_cleaner_metrics: LogCleanerMetrics::default(),

@@ -218,10 +218,10 @@ fn a_bad_start_is_one_line_and_touches_nothing() {
     );
     refused_start(
         dir.path(),
-        &["--override", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"],
+        &["--override", "authorizer.class.name=com.example.Authorizer"],
         &[],
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer is not supported: this release \
-         has no authorizer; it does not start rather than let everybody in",
+        "authorizer.class.name=com.example.Authorizer is not supported: an authorizer written in Java cannot run in \
+         this broker; it has org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     );
 }
 

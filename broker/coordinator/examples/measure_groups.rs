@@ -96,7 +96,7 @@ impl World {
             .with_rebalance_timeout_ms(if joins { 300_000 } else { -1 })
             .with_subscribed_topic_names(joins.then(topics))
             .with_topic_partitions(Some(member.owned.clone()));
-        let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 1 };
+        let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 1, requester: None };
         let (settings, image, now) = (&self.settings, &self.image, self.now);
         let at = Moment { now, wall: 1_700_000_000_000 + now, image, settings, room: usize::MAX };
         self.heartbeats += 1;

@@ -21,7 +21,7 @@ use milena_metadata::image::MetadataImage;
 const NAMES: u64 = 100_000;
 
 fn main() {
-    let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 9 };
+    let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 9, requester: None };
     let text = StrBytes::from_string;
     // All are held to the end: what one gives back another would take.
     let _groups = measure::<GroupShard>("a group with an offset", &GroupSettings::default(), |index| {

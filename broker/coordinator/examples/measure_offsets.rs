@@ -41,7 +41,7 @@ fn measure_load(name: &str, groups: u64, order: impl Fn(u64) -> u64) {
 fn measure_commits() {
     let (settings, image) = (GroupSettings::default(), MetadataImage::default());
     let at = Moment { now: 0, wall: 1_700_000_000_000, image: &image, settings: &settings, room: usize::MAX };
-    let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 9 };
+    let client = Client { id: "client".into(), host: "/127.0.0.1".into(), version: 9, requester: None };
     let mut shard = GroupShard::new(0);
     let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
     let started = processor_ms();

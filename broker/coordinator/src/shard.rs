@@ -17,6 +17,7 @@
 
 use std::sync::Arc;
 
+use milena_metadata::authorizer::Requester;
 use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_protocol::control_record::TransactionResult;
 use milena_protocol::{Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -67,6 +68,8 @@ pub struct Client {
     pub host: Arc<str>,
     /// The version of the API that it speaks.
     pub version: i16,
+    /// Decides which topics it may see; `None` without an authorizer.
+    pub requester: Option<Requester>,
 }
 
 /// A producer at one moment of its life.

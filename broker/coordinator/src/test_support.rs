@@ -191,5 +191,5 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
 
 /// A client of this version, as tests see it.
 pub(crate) fn client(id: &str, version: i16) -> Client {
-    Client { id: id.into(), host: "/127.0.0.1".into(), version }
+    Client { id: id.into(), host: "/127.0.0.1".into(), version, requester: None }
 }

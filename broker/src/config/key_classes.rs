@@ -40,7 +40,7 @@ const PLUG_INS: [(&str, &[&str]); 11] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -106,7 +106,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
             "delegation.token.",
         ],
     ),
-    ("there is no authorizer yet", &["super.users", "allow.everyone.if.no.acl.found"]),
     ("only connection limits of a single listener are served yet", &["listener.name."]),
     (
         "Kafka 4 removed them",
@@ -132,7 +131,9 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 6] = [
+const SPOKEN_FOR: [&str; 8] = [
+    "super.users",
+    "allow.everyone.if.no.acl.found",
     "host.name",
     "port",
     "advertised.host.name",
@@ -231,14 +232,6 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
              a replica in their rack, and without the key they read from leaders"
         );
         return refused("replica.selector.class", selector, &reason);
-    }
-    let authorizer = values.text("authorizer.class.name");
-    if !authorizer.is_empty() {
-        return refused(
-            "authorizer.class.name",
-            authorizer,
-            "this release has no authorizer; it does not start rather than let everybody in",
-        );
     }
     if values.boolean(TIERED_STORAGE) {
         return refused(TIERED_STORAGE, "true", "tiered storage is not served");

@@ -132,6 +132,7 @@ fn check_set(
         controller_listeners: network.controller_listeners,
         inter_broker_listener_name: network.inter_broker_listener_name,
         rack: values.optional_text("broker.rack").map(str::to_owned),
+        authorizer: super::authorizer::read(&set, &mut warnings)?,
         log_dirs,
         metadata_log_dir,
         quorum: QuorumConfig {

@@ -9,6 +9,7 @@
 //!
 //! Absent: reading the wall clock, sockets, log directories.
 
+mod authorizer;
 pub mod broker_keys;
 mod describe;
 mod dynamic;

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
+use milena_metadata::authorizer::Authorizer;
+
 use super::{BrokerSettings, Endpoint, Listener};
 
 /// `process.roles`.
@@ -63,6 +65,8 @@ pub struct ServerConfig {
     pub inter_broker_listener_name: String,
     /// `broker.rack`.
     pub rack: Option<String>,
+    /// `authorizer.class.name` with its settings. Without one, every client may do everything.
+    pub authorizer: Option<Arc<Authorizer>>,
     /// `log.dirs`, else `log.dir`, each once and in their order.
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first log dir.

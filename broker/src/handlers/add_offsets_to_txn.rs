@@ -12,12 +12,22 @@ use milena_coordinator::transaction::request::{Partitions, TransactionReply, Tra
 
 use super::context::Context;
 use super::errors::fenced_since;
+use super::permission::{OnGroup, OnTransactionalId};
 use crate::coordinators::{Answer, OFFSETS_TOPIC};
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
 
-pub(super) async fn handle(context: &Context<'_>, request: AddOffsetsToTxnRequest) -> Answer<AddOffsetsToTxnResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: AddOffsetsToTxnRequest,
+    write: OnTransactionalId,
+    read: OnGroup,
+) -> Answer<AddOffsetsToTxnResponse> {
+    let allowed = write.check(context, &request.transactional_id).and_then(|()| read.check(context, &request.group_id));
+    if let Err(error) = allowed {
+        return Answer::Now(AddOffsetsToTxnResponse::default().with_error_code(error.code()));
+    }
     let coordinators = &context.node.coordinators;
     let Some(partition) = coordinators.groups.partition_of(&context.node.image(), &request.group_id) else {
         let error = ResponseError::CoordinatorNotAvailable;

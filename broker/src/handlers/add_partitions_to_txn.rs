@@ -17,6 +17,7 @@ use milena_coordinator::transaction::request::{Partitions, TransactionReply, Tra
 
 use super::context::Context;
 use super::errors::fenced_since;
+use super::permission::{OnCluster, OnTopic, OnTransactionalId};
 use super::wire::topic_name;
 use crate::coordinators::Answer;
 use milena_metadata::decide::is_internal;
@@ -31,12 +32,18 @@ type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 pub(super) async fn handle(
     context: &Context<'_>,
     request: AddPartitionsToTxnRequest,
+    write_transaction: OnTransactionalId,
+    write_topic: OnTopic,
+    cluster_action: OnCluster,
 ) -> Answer<AddPartitionsToTxnResponse> {
     let response = AddPartitionsToTxnResponse::default();
     if context.version >= MANY_TRANSACTIONS {
+        if let Err(error) = cluster_action.check(context) {
+            return Answer::Now(response.with_error_code(error.code()));
+        }
         let mut results = Vec::with_capacity(request.transactions.len());
         for transaction in request.transactions {
-            let topics = add(context, &transaction).await;
+            let topics = add(context, &transaction, |_| Ok(())).await;
             let result = AddPartitionsToTxnResult::default().with_transactional_id(transaction.transactional_id);
             results.push(result.with_topic_results(topics));
         }
@@ -47,10 +54,29 @@ pub(super) async fn handle(
         .with_producer_id(request.v3_and_below_producer_id)
         .with_producer_epoch(request.v3_and_below_producer_epoch)
         .with_topics(request.v3_and_below_topics);
-    Answer::Now(response.with_results_by_topic_v3_and_below(add(context, &transaction).await))
+    let allowed = write_transaction.check(context, &transaction.transactional_id);
+    let authorize = |topic: &str| {
+        allowed?;
+        // Clients do not write to internal topics themselves.
+        if is_internal(topic) {
+            Err(ResponseError::TopicAuthorizationFailed)
+        } else {
+            write_topic.check(context, topic)
+        }
+    };
+    // Without a partition the answer has no row for the denial.
+    let is_empty = transaction.topics.iter().all(|topic| topic.partitions.is_empty());
+    if allowed.is_err() && is_empty {
+        return Answer::Now(response);
+    }
+    Answer::Now(response.with_results_by_topic_v3_and_below(add(context, &transaction, authorize).await))
 }
 
-async fn add(context: &Context<'_>, transaction: &AddPartitionsToTxnTransaction) -> Vec<AddPartitionsToTxnTopicResult> {
+async fn add(
+    context: &Context<'_>,
+    transaction: &AddPartitionsToTxnTransaction,
+    authorize: impl Fn(&str) -> Result<(), ResponseError>,
+) -> Vec<AddPartitionsToTxnTopicResult> {
     let image = context.node.image();
     let partitions = partitions(&transaction.topics);
     let exists = |topic: &str, index: i32| {
@@ -60,15 +86,13 @@ async fn add(context: &Context<'_>, transaction: &AddPartitionsToTxnTransaction)
         let each = partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
         each.filter_map(|(topic, index)| Some(((Arc::clone(topic), index), error(topic, index)?))).collect()
     };
-    let error_of = |topic: &str, index: i32| match topic {
-        // Clients do not write there themselves.
-        topic if context.version < MANY_TRANSACTIONS && is_internal(topic) => {
-            Some(ResponseError::TopicAuthorizationFailed)
-        }
-        topic if !exists(topic, index) => Some(ResponseError::UnknownTopicOrPartition),
-        _ => None,
+    let denied: BTreeMap<&str, ResponseError> =
+        partitions.keys().filter_map(|topic| Some((&**topic, authorize(topic).err()?))).collect();
+    let error_of = |topic: &str, index: i32| {
+        let unknown = (!exists(topic, index)).then_some(ResponseError::UnknownTopicOrPartition);
+        denied.get(topic).copied().or(unknown)
     };
-    if !all(&error_of).is_empty() {
+    if !denied.is_empty() || !all(&error_of).is_empty() {
         return rows(
             &partitions,
             &all(&|topic, index| error_of(topic, index).or(Some(ResponseError::OperationNotAttempted))),

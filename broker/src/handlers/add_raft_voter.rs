@@ -10,10 +10,11 @@ use milena_controller::{Endpoint, Endpoints, NodeId, VoterChange, VoterRequest};
 use milena_protocol::messages::add_raft_voter::{decode_request, encode_response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::timeout;
 use super::{Reply, encode_with, undecodable, voters};
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
     let request = match decode_request(&mut body.freeze(), context.version) {
         Ok(decoded) => decoded.request,
         Err(error) => return undecodable(context, &error),
@@ -29,7 +30,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         voter: NodeId { id: request.voter_id, directory_id: request.voter_directory_id },
         change: VoterChange::Add(Endpoints(request.listeners.into_iter().map(endpoint).collect())),
     };
-    let (error_code, message) = voters::change(context, request, patience).await;
+    let (error_code, message) = voters::change(context, request, patience, alter).await;
     let response = AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(message);
     encode_with(context.head(), 0, |frame| encode_response(frame, &response))
 }

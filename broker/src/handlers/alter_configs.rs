@@ -9,19 +9,27 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_metadata::decide::{Operation, Response};
 
-use super::config_resources::{BROKER, altered_broker, in_order};
+use super::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
 use super::context::Context;
+use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
 use crate::config::{InvalidAlteration, validate_broker_replace};
 
 type Key = (i8, String);
 
-pub(super) async fn handle(context: &Context<'_>, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: AlterConfigsRequest,
+    topic: OnTopic,
+    group: OnGroup,
+    cluster: OnCluster,
+) -> AlterConfigsResponse {
+    let permissions = OnConfigs { topic, group, cluster };
     let order: Vec<Key> = request.resources.iter().map(key).collect();
     let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
     let mut forwarded = request.clone();
-    forwarded.resources.retain(|resource| match validate(context, resource) {
+    forwarded.resources.retain(|resource| match validate(context, resource, permissions) {
         Ok(()) => true,
         Err((error, message)) => {
             rows.push((key(resource), row(resource, error, &message)));
@@ -56,7 +64,12 @@ fn row(resource: &AlterConfigsResource, error: ResponseError, message: &str) -> 
         .with_error_message(Some(text(message)))
 }
 
-fn validate(context: &Context<'_>, resource: &AlterConfigsResource) -> Result<(), (ResponseError, String)> {
+fn validate(
+    context: &Context<'_>,
+    resource: &AlterConfigsResource,
+    permissions: OnConfigs,
+) -> Result<(), (ResponseError, String)> {
+    permissions.check(context, resource.resource_type, &resource.resource_name)?;
     if resource.resource_type != BROKER {
         return Ok(());
     }

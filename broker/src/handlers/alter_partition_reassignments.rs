@@ -2,17 +2,33 @@
 //!
 //! Versions 0-1: v1 can forbid another replication factor.
 
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::timeout;
 use super::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: AlterPartitionReassignmentsRequest,
+    alter: OnCluster,
 ) -> AlterPartitionReassignmentsResponse {
+    if let Err((code, message)) = alter.require(context) {
+        let row = ReassignablePartitionResponse::default().with_error_code(code).with_error_message(message.clone());
+        let topics = request.topics.into_iter().map(|topic| {
+            let rows = topic.partitions.iter().map(|asked| row.clone().with_partition_index(asked.partition_index));
+            ReassignableTopicResponse::default().with_name(topic.name).with_partitions(rows.collect())
+        });
+        return AlterPartitionReassignmentsResponse::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_responses(topics.collect());
+    }
     let timeout = timeout(request.timeout_ms).unwrap_or_default();
     let operation = Operation::AlterPartitionReassignments { version: context.version, request };
     match context.node.submit(operation, timeout).await {

@@ -14,11 +14,17 @@ use milena_protocol::TopicPartition;
 
 use super::context::Context;
 use super::errors::code_of_refusal;
+use super::permission::OnCluster;
 use super::wire::topic_name;
 use crate::replica::moving::AlterLogDirError;
 use crate::replica::partition::Refusal;
 
-pub(super) fn handle(context: &Context<'_>, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: AlterReplicaLogDirsRequest,
+    alter: OnCluster,
+) -> AlterReplicaLogDirsResponse {
+    let allowed = alter.check(context);
     // Of a partition that is named twice, the last log dir counts.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for dir in &request.dirs {
@@ -30,6 +36,9 @@ pub(super) fn handle(context: &Context<'_>, request: AlterReplicaLogDirsRequest)
         let of_topic = |(topic, partitions): (&str, BTreeMap<i32, &str>)| {
             let rows = partitions.into_iter().map(|(index, path)| {
                 let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);
+                if let Err(error) = allowed {
+                    return row.with_error_code(error.code());
+                }
                 match context.node.replicas.alter_log_dir(&TopicPartition::new(topic, index), path) {
                     Ok(()) => row,
                     Err(error) => row.with_error_code(code(&error).code()),

@@ -5,12 +5,44 @@ use std::collections::{BTreeMap, VecDeque};
 use kafka_protocol::ResponseError;
 
 use super::context::Context;
+use super::errors::denial_message;
+use super::permission::{OnCluster, OnGroup, OnTopic};
 use crate::config::BrokerScope;
 
+/// `ConfigResource.Type.TOPIC`
+pub(super) const TOPIC: i8 = 2;
 /// `ConfigResource.Type.BROKER`
 pub(super) const BROKER: i8 = 4;
 /// `ConfigResource.Type.BROKER_LOGGER`
 pub(super) const BROKER_LOGGER: i8 = 8;
+/// `ConfigResource.Type.GROUP`
+pub(super) const GROUP: i8 = 32;
+
+/// The permissions to describe, or to alter, each type of resource.
+#[derive(Clone, Copy)]
+pub(super) struct OnConfigs {
+    pub(super) topic: OnTopic,
+    pub(super) group: OnGroup,
+    /// For brokers, loggers and client metrics.
+    pub(super) cluster: OnCluster,
+}
+
+impl OnConfigs {
+    /// Checks the permission for a resource.
+    pub(super) fn check(
+        self,
+        context: &Context<'_>,
+        resource_type: i8,
+        name: &str,
+    ) -> Result<(), (ResponseError, String)> {
+        let allowed = match resource_type {
+            TOPIC => self.topic.check(context, name),
+            GROUP => self.group.check(context, name),
+            _ => self.cluster.check(context),
+        };
+        allowed.map_err(|error| (error, denial_message(error).to_owned()))
+    }
+}
 
 /// The broker configuration that a resource name stands for: an empty name is the cluster's default.
 ///

@@ -10,20 +10,26 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescri
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
-use super::authorization::GROUP_OPERATIONS;
 use super::context::Context;
+use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
+use super::wire::text;
 use crate::coordinators::Answer;
+
+const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ConsumerGroupDescribeRequest,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
 ) -> Answer<ConsumerGroupDescribeResponse> {
     let mut groups = Vec::with_capacity(request.group_ids.len());
     let is_enabled = context.node.is_consumer_protocol_enabled();
     for group in TwiceAtMost::of(request.group_ids) {
-        if !is_enabled || group.is_empty() {
-            let error = if is_enabled { ResponseError::InvalidGroupId } else { ResponseError::UnsupportedVersion };
+        let allowed =
+            if is_enabled { describe_group.check(context, &group) } else { Err(ResponseError::UnsupportedVersion) };
+        if let Some(error) = allowed.err().or(group.is_empty().then_some(ResponseError::InvalidGroupId)) {
             groups.push(DescribedGroup::default().with_group_id(group).with_error_code(error.code()));
             continue;
         }
@@ -35,10 +41,23 @@ pub(super) async fn handle(
         let id = group.clone();
         let refused = |error: ResponseError| DescribedGroup::default().with_group_id(id).with_error_code(error.code());
         let mut described = ask_group(context, &group, asked, answer, refused).await.settled().await;
+        if let Err(error) = check_topics(context, &described, describe_topic) {
+            described = DescribedGroup::default()
+                .with_group_id(group.clone())
+                .with_error_code(error.code())
+                .with_error_message(Some(text(HIDDEN_TOPICS)));
+        }
         if request.include_authorized_operations && described.error_code == 0 {
-            described.authorized_operations = GROUP_OPERATIONS;
+            described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
         groups.push(described);
     }
     Answer::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
+}
+
+/// A group is hidden as a whole if one of its assigned topics is.
+fn check_topics(context: &Context<'_>, group: &DescribedGroup, describe: OnTopic) -> Result<(), ResponseError> {
+    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    topics.try_for_each(|topic| describe.check(context, &topic.topic_name))
 }

@@ -8,14 +8,22 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ConsumerGroupHeartbeatRequest,
+    read: OnGroup,
+    describe: OnTopic,
 ) -> Answer<ConsumerGroupHeartbeatResponse> {
     if !context.node.is_consumer_protocol_enabled() {
         let error = ResponseError::UnsupportedVersion;
+        return Answer::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
+    }
+    let mut topics = request.subscribed_topic_names.iter().flatten();
+    let allowed = read.check(context, &request.group_id);
+    if let Err(error) = allowed.and_then(|()| topics.try_for_each(|topic| describe.check(context, topic))) {
         return Answer::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(error.code()));
     }
     let group = request.group_id.clone();

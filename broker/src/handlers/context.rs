@@ -63,6 +63,7 @@ impl Context<'_> {
             id: Arc::from(self.client_id),
             host: Arc::from(format!("/{}", self.connection.peer.ip().to_canonical())),
             version: self.version,
+            requester: super::permission::requester(self),
         }
     }
 

@@ -1,17 +1,36 @@
-//! CreateAcls (key 30): refused, one row for every creation, while no authorizer is configured.
+//! CreateAcls (key 30): decided by the controller. An ACL that exists already counts as created.
 //!
-//! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `CreateAclsRequest.getErrorResponse`.
+//! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `AclApis.handleCreateAcls`.
 
-use kafka_protocol::ResponseError;
+use bytes::BytesMut;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use milena_metadata::decide::{Operation, Response};
 
-use super::authorization::NO_AUTHORIZER;
 use super::context::Context;
+use super::permission::OnCluster;
+use super::{Reply, acls, answer};
 
-pub(super) fn handle(_: &Context<'_>, request: CreateAclsRequest) -> CreateAclsResponse {
-    let refused = AclCreationResult::default()
-        .with_error_code(ResponseError::SecurityDisabled.code())
-        .with_error_message(Some(NO_AUTHORIZER));
-    CreateAclsResponse::default().with_results(vec![refused; request.creations.len()])
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
+    match acls::decode_known(context, body, codes) {
+        Ok(request) => answer(context, &Box::pin(create(context, request, alter)).await),
+        Err(reply) => reply,
+    }
+}
+
+fn codes(request: &CreateAclsRequest) -> Vec<[i8; 4]> {
+    let acls = request.creations.iter();
+    acls.map(|acl| [acl.resource_type, acl.resource_pattern_type, acl.operation, acl.permission_type]).collect()
+}
+
+async fn create(context: &Context<'_>, request: CreateAclsRequest, alter: OnCluster) -> CreateAclsResponse {
+    let count = request.creations.len();
+    match acls::change(context, Operation::CreateAcls { version: context.version, request }, alter).await {
+        Ok(Response::CreateAcls(response)) => response,
+        Ok(_) => unreachable!("the controller answers with the operation's own response"),
+        Err((code, message)) => {
+            let refused = AclCreationResult::default().with_error_code(code).with_error_message(message);
+            CreateAclsResponse::default().with_results(vec![refused; count])
+        }
+    }
 }

@@ -8,9 +8,26 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::OnTopic;
+use super::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::timeouts::timeout;
+use super::wire::text;
 
-pub(super) async fn handle(context: &Context<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: CreatePartitionsRequest,
+    alter: OnTopic,
+) -> CreatePartitionsResponse {
+    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), |name| alter.check(context, name));
+    let mut response = submit(context, request).await;
+    response.results.extend(denied.into_iter().map(|(name, error)| {
+        let message = (error == ResponseError::InvalidRequest).then(|| text(DUPLICATE_NAME));
+        CreatePartitionsTopicResult::default().with_name(name).with_error_code(error.code()).with_error_message(message)
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let refused = |error: ResponseError| {
         let rows = request.topics.iter().map(|topic| {
             CreatePartitionsTopicResult::default()
@@ -20,6 +37,9 @@ pub(super) async fn handle(context: &Context<'_>, request: CreatePartitionsReque
         });
         CreatePartitionsResponse::default().with_results(rows.collect())
     };
+    if request.topics.is_empty() {
+        return CreatePartitionsResponse::default();
+    }
     let Some(timeout) = timeout(request.timeout_ms) else { return refused(ResponseError::RequestTimedOut) };
     let operation = Operation::CreatePartitions { version: context.version, request: request.clone() };
     match context.node.submit(operation, timeout).await {

@@ -5,26 +5,51 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::{OnCluster, OnTopic};
+use super::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::timeouts::timeout;
+use super::wire::text;
 
-pub(super) async fn handle(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
+/// First version whose answer describes the new topics.
+const CONFIGS: i16 = 5;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: CreateTopicsRequest,
+    create_any: OnCluster,
+    create: OnTopic,
+    describe_configs: OnTopic,
+) -> CreateTopicsResponse {
+    let may_create_any = create_any.allows(context);
+    let check = |name: &TopicName| if may_create_any { Ok(()) } else { create.check(context, name) };
+    let denied = take_denied(&mut request.topics, |topic| topic.name.clone(), check);
+    let mut response = submit(context, request).await;
+    for created in response.topics.iter_mut().filter(|row| row.error_code == 0 && context.version >= CONFIGS) {
+        if !describe_configs.allows(context, &created.name) {
+            *created = bare_row(created.name.clone())
+                .with_topic_id(created.topic_id)
+                .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code());
+        }
+    }
+    response.topics.extend(denied.into_iter().map(|(name, error)| {
+        let message = if error == ResponseError::InvalidRequest { DUPLICATE_NAME } else { "Authorization failed." };
+        bare_row(name).with_error_code(error.code()).with_error_message(Some(text(message)))
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let refused = |topics: &[CreatableTopic], error: ResponseError| {
-        let rows = topics.iter().map(|topic| {
-            let mut row = CreatableTopicResult::default()
-                .with_name(topic.name.clone())
-                .with_error_code(error.code())
-                .with_error_message(None);
-            if context.version >= 5 {
-                row = row.with_configs(Some(Vec::new())).with_num_partitions(-1).with_replication_factor(-1);
-            }
-            row
-        });
+        let rows = topics.iter().map(|topic| bare_row(topic.name.clone()).with_error_code(error.code()));
         CreateTopicsResponse::default().with_topics(rows.collect())
     };
+    if request.topics.is_empty() {
+        return CreateTopicsResponse::default();
+    }
     let Some(timeout) = timeout(request.timeout_ms) else {
         return refused(&request.topics, ResponseError::RequestTimedOut);
     };
@@ -35,4 +60,9 @@ pub(super) async fn handle(context: &Context<'_>, request: CreateTopicsRequest) 
         Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => refused(&topics, error),
     }
+}
+
+/// A row without partitions, replicas and configs.
+fn bare_row(name: TopicName) -> CreatableTopicResult {
+    CreatableTopicResult::default().with_name(name).with_error_message(None)
 }

@@ -1,17 +1,36 @@
-//! DeleteAcls (key 31): refused, one row for every filter, while no authorizer is configured.
+//! DeleteAcls (key 31): decided by the controller. The answer lists the ACLs that each filter removed.
 //!
-//! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `DeleteAclsRequest.getErrorResponse`.
+//! Versions 0-3 (v1 pattern types, KIP-290; v2 flexible). Source: `AclApis.handleDeleteAcls`.
 
-use kafka_protocol::ResponseError;
+use bytes::BytesMut;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
+use milena_metadata::decide::{Operation, Response};
 
-use super::authorization::NO_AUTHORIZER;
 use super::context::Context;
+use super::permission::OnCluster;
+use super::{Reply, acls, answer};
 
-pub(super) fn handle(_: &Context<'_>, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let refused = DeleteAclsFilterResult::default()
-        .with_error_code(ResponseError::SecurityDisabled.code())
-        .with_error_message(Some(NO_AUTHORIZER));
-    DeleteAclsResponse::default().with_filter_results(vec![refused; request.filters.len()])
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
+    match acls::decode_known(context, body, codes) {
+        Ok(request) => answer(context, &Box::pin(delete(context, request, alter)).await),
+        Err(reply) => reply,
+    }
+}
+
+fn codes(request: &DeleteAclsRequest) -> Vec<[i8; 4]> {
+    let rows = request.filters.iter();
+    rows.map(|row| [row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type]).collect()
+}
+
+async fn delete(context: &Context<'_>, request: DeleteAclsRequest, alter: OnCluster) -> DeleteAclsResponse {
+    let count = request.filters.len();
+    match acls::change(context, Operation::DeleteAcls { version: context.version, request }, alter).await {
+        Ok(Response::DeleteAcls(response)) => response,
+        Ok(_) => unreachable!("the controller answers with the operation's own response"),
+        Err((code, message)) => {
+            let refused = DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
+            DeleteAclsResponse::default().with_filter_results(vec![refused; count])
+        }
+    }
 }

@@ -11,9 +11,14 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::OnGroup;
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, request: DeleteGroupsRequest) -> Answer<DeleteGroupsResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DeleteGroupsRequest,
+    delete: OnGroup,
+) -> Answer<DeleteGroupsResponse> {
     let mut results = Vec::with_capacity(request.groups_names.len());
     let mut seen = BTreeSet::new();
     for group in request.groups_names {
@@ -25,7 +30,10 @@ pub(super) async fn handle(context: &Context<'_>, request: DeleteGroupsRequest) 
             GroupReply::DeleteGroup(deleted) => Some(deleted),
             _ => None,
         };
-        let deleted = ask_group(context, &group, asked, answer, Err).await.settled().await;
+        let deleted = match delete.check(context, &group) {
+            Ok(()) => ask_group(context, &group, asked, answer, Err).await.settled().await,
+            denied => denied,
+        };
         let error_code = deleted.map_or_else(|error| error.code(), |()| 0);
         results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(error_code));
     }

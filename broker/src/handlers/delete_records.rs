@@ -15,16 +15,25 @@ use tokio::time::{Instant, timeout_at};
 use super::context::Context;
 use super::errors::code_of;
 use super::partitions::partition_by_name;
+use super::permission::OnTopic;
 use crate::replica::partition::Partition;
 use milena_metadata::decide::is_internal;
 
-pub(super) async fn handle(context: &Context<'_>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DeleteRecordsRequest,
+    permission: OnTopic,
+) -> DeleteRecordsResponse {
     let image = context.node.image();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut deleted = Vec::new();
     for topic in &request.topics {
+        let allowed = permission.check(context, &topic.name);
         for asked in &topic.partitions {
-            deleted.push(delete(context, &image, &topic.name, asked.partition_index, asked.offset).await);
+            deleted.push(match allowed {
+                Ok(()) => delete(context, &image, &topic.name, asked.partition_index, asked.offset).await,
+                Err(error) => Err(error),
+            });
         }
     }
     let mut deleted = deleted.into_iter();

@@ -5,15 +5,67 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
-use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use milena_metadata::decide::{Operation, Response};
+use uuid::Uuid;
 
 use super::context::Context;
+use super::errors::{UNKNOWN_TOPIC, denial_message};
+use super::permission::{OnCluster, OnTopic};
+use super::repeated_names::{DUPLICATE_NAME, take_denied};
 use super::timeouts::timeout;
+use super::wire::{text, topic_name};
 
-pub(super) async fn handle(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: DeleteTopicsRequest,
+    delete_any: OnCluster,
+    describe: OnTopic,
+    delete: OnTopic,
+) -> DeleteTopicsResponse {
+    if !context.node.settings().delete_topic_enable || delete_any.allows(context) {
+        return submit(context, request).await;
+    }
+    let image = context.node.image();
+    let check = |(name, id): &(Option<TopicName>, Uuid)| match name {
+        Some(name) if id.is_nil() => {
+            describe.check(context, name)?;
+            let exists = image.topics.by_name(name).is_some();
+            delete
+                .check(context, name)
+                .map_err(|error| if exists { error } else { ResponseError::UnknownTopicOrPartition })
+        }
+        // The controller may know an id that this node does not know yet, and would delete that topic unchecked.
+        None if !id.is_nil() => {
+            delete.check(context, &image.topics.by_id(*id).ok_or(ResponseError::UnknownTopicId)?.name)
+        }
+        // The controller refuses a row with both or neither.
+        _ => Ok(()),
+    };
+    let mut denied = take_denied(&mut request.topic_names, |name| (Some(name.clone()), Uuid::nil()), check);
+    denied.extend(take_denied(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id), check));
+    let mut response = submit(context, request).await;
+    response.responses.extend(denied.into_iter().map(|((name, id), error)| {
+        let message = match error {
+            ResponseError::InvalidRequest if name.is_some() => DUPLICATE_NAME,
+            ResponseError::InvalidRequest => "Duplicate topic id.",
+            ResponseError::UnknownTopicOrPartition => UNKNOWN_TOPIC,
+            ResponseError::UnknownTopicId => "This server does not host this topic ID.",
+            denial => denial_message(denial),
+        };
+        let visible = image.topics.by_id(id).filter(|topic| describe.allows(context, &topic.name));
+        DeletableTopicResult::default()
+            .with_name(visible.map(|topic| topic_name(&topic.name)).or(name))
+            .with_topic_id(id)
+            .with_error_code(error.code())
+            .with_error_message(Some(text(message)))
+    }));
+    response
+}
+
+async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let refused = |error: ResponseError| {
-        let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), uuid::Uuid::nil()));
+        let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
         let by_either = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
         let rows = by_name.chain(by_either).map(|(name, topic_id)| {
             let mut row = DeletableTopicResult::default().with_name(name).with_error_code(error.code());
@@ -28,6 +80,9 @@ pub(super) async fn handle(context: &Context<'_>, request: DeleteTopicsRequest) 
         let error =
             if context.version < 3 { ResponseError::InvalidRequest } else { ResponseError::TopicDeletionDisabled };
         return refused(error);
+    }
+    if request.topics.is_empty() && request.topic_names.is_empty() {
+        return DeleteTopicsResponse::default();
     }
     let Some(timeout) = timeout(request.timeout_ms) else {
         return refused(ResponseError::RequestTimedOut);

@@ -7,13 +7,23 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::authorization::CLUSTER_OPERATIONS;
 use super::context::{Context, EndpointType};
 use super::endpoints::{Endpoint, controllers, endpoint, some_alive_broker};
+use super::permission::OnCluster;
 use super::wire::text;
 
-pub(super) fn handle(context: &Context<'_>, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: DescribeClusterRequest,
+    describe: OnCluster,
+    alter: OnCluster,
+) -> DescribeClusterResponse {
     let here = context.connection.endpoint_type;
+    if here == EndpointType::Controller
+        && let Err((code, message)) = alter.require(context)
+    {
+        return DescribeClusterResponse::default().with_error_code(code).with_error_message(message);
+    }
     let (of_here, other) = match here {
         EndpointType::Broker => ("BROKER", "CONTROLLER"),
         EndpointType::Controller => ("CONTROLLER", "BROKER"),
@@ -60,7 +70,7 @@ pub(super) fn handle(context: &Context<'_>, request: DescribeClusterRequest) -> 
         .with_controller_id(controller_id)
         .with_brokers(nodes);
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = describe.authorized_operations(context);
     }
     response
 }

@@ -17,21 +17,27 @@ use milena_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use milena_metadata::topic_config::{ConfigSource, EffectiveConfig};
 use milena_metadata::{group_config, topic_config};
 
-use super::config_resources::{BROKER, BROKER_LOGGER};
+use super::config_resources::{BROKER, BROKER_LOGGER, GROUP, OnConfigs, TOPIC};
 use super::context::Context;
 use super::errors::INVALID_REQUEST;
+use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::wire::text;
 use crate::config::{self, ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
 use milena_metadata::decide::validate_topic_name;
 
-const TOPIC: i8 = 2;
-const GROUP: i8 = 32;
 /// First version that tells a key's type.
 const TYPES: i16 = 3;
 
 type Refusal = (ResponseError, String);
 
-pub(super) fn handle(context: &Context<'_>, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: DescribeConfigsRequest,
+    topic: OnTopic,
+    group: OnGroup,
+    cluster: OnCluster,
+) -> DescribeConfigsResponse {
+    let permissions = OnConfigs { topic, group, cluster };
     let image = context.node.image();
     // Kafka answers a resource as often as it is named. An answer is thousands of times as large as its name, so a
     // frame of a few megabytes would take all memory; no client of Kafka's names one twice.
@@ -46,7 +52,8 @@ pub(super) fn handle(context: &Context<'_>, request: DescribeConfigsRequest) -> 
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match describe(context, &image, &resource) {
+        let allowed = permissions.check(context, resource.resource_type, &resource.resource_name);
+        match allowed.and_then(|()| describe(context, &image, &resource)) {
             Ok(entries) => {
                 let wanted = wanted_keys(&resource);
                 let documentation = |name: &str| {

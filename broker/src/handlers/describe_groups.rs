@@ -10,15 +10,19 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
-use super::authorization::GROUP_OPERATIONS;
 use super::context::Context;
+use super::permission::OnGroup;
 use super::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
 
 /// First version that can ask for authorized operations.
 const AUTHORIZED_OPERATIONS: i16 = 3;
 
-pub(super) async fn handle(context: &Context<'_>, request: DescribeGroupsRequest) -> Answer<DescribeGroupsResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DescribeGroupsRequest,
+    describe: OnGroup,
+) -> Answer<DescribeGroupsResponse> {
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in TwiceAtMost::of(request.groups) {
         let asked = GroupRequest::DescribeGroup { client: context.client(), group: Arc::from(&**group) };
@@ -30,12 +34,16 @@ pub(super) async fn handle(context: &Context<'_>, request: DescribeGroupsRequest
         let refused = |error: kafka_protocol::ResponseError| {
             DescribedGroup::default().with_group_id(id).with_error_code(error.code())
         };
+        if let Err(error) = describe.check(context, &group) {
+            groups.push(refused(error));
+            continue;
+        }
         let mut described = ask_group(context, &group, asked, answer, refused).await.settled().await;
         if context.version >= AUTHORIZED_OPERATIONS
             && request.include_authorized_operations
             && described.error_code == 0
         {
-            described.authorized_operations = GROUP_OPERATIONS;
+            described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
         groups.push(described);
     }

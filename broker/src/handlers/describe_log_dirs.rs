@@ -15,6 +15,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use milena_protocol::messages::describe_log_dirs::{self, LogDir};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::wire::{text, topic_name};
 use super::{Reply, encode_with};
 use crate::replica::Replicas;
@@ -26,11 +27,19 @@ type Row = (Arc<str>, DescribeLogDirsPartition);
 /// First version that tells the size of the disk.
 const SPACE: i16 = 4;
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster) -> Reply {
     let request = match describe_log_dirs::decode_request(&mut body.freeze(), context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+    let reply = |error_code, log_dirs: Vec<LogDir>| {
+        encode_with(context.head(), 256, |frame| {
+            describe_log_dirs::encode_response(frame, 0, error_code, log_dirs, context.version)
+        })
+    };
+    if let Err(error) = describe.check(context) {
+        return reply(error.code(), Vec::new());
+    }
     let replicas = &context.node.replicas;
     let wanted = wanted(&request);
     let is_wanted = |partition: &Partition| {
@@ -55,7 +64,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         }
         log_dirs.push(LogDir { result, is_cordoned: directory.is_cordoned() });
     }
-    encode_with(context.head(), 256, |frame| describe_log_dirs::encode_response(frame, 0, 0, log_dirs, context.version))
+    reply(0, log_dirs)
 }
 
 /// By topic: a name is kept once, however many partitions it has.

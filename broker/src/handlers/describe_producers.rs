@@ -11,12 +11,17 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
-use super::errors::UNKNOWN_TOPIC;
+use super::errors::{UNKNOWN_TOPIC, denial_message};
 use super::partitions::partition_by_name;
+use super::permission::OnTopic;
 use super::wire::text;
 use milena_metadata::decide::validate_topic_name;
 
-pub(super) async fn handle(context: &Context<'_>, request: DescribeProducersRequest) -> DescribeProducersResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DescribeProducersRequest,
+    read: OnTopic,
+) -> DescribeProducersResponse {
     let image = context.node.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     // A partition is answered once, however often it or its topic is named: an answer may be large.
@@ -26,7 +31,7 @@ pub(super) async fn handle(context: &Context<'_>, request: DescribeProducersRequ
         let answered = answered_of_all.entry(topic.name.clone()).or_default();
         for index in topic.partition_indexes.into_iter().filter(|index| answered.insert(*index)) {
             let row = PartitionResponse::default().with_partition_index(index);
-            rows.push(match describe(context, &image, &topic.name, index).await {
+            rows.push(match describe(context, &image, &topic.name, index, read).await {
                 Ok(producers) => row.with_active_producers(producers),
                 Err((error, message)) => {
                     row.with_error_code(error.code()).with_error_message(message.as_deref().map(text))
@@ -43,10 +48,12 @@ async fn describe(
     image: &MetadataImage,
     topic: &str,
     index: i32,
+    read: OnTopic,
 ) -> Result<Vec<ProducerState>, (ResponseError, Option<String>)> {
     if let Err(error) = validate_topic_name(topic) {
         return Err((ResponseError::InvalidTopicException, Some(error.to_string())));
     }
+    read.check(context, topic).map_err(|error| (error, Some(denial_message(error).to_owned())))?;
     if image.topics.by_name(topic).is_none() {
         return Err((ResponseError::UnknownTopicOrPartition, Some(UNKNOWN_TOPIC.to_owned())));
     }

@@ -13,14 +13,23 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::errors::UNKNOWN_TOPIC;
+use super::errors::{UNKNOWN_TOPIC, denial_message};
+use super::permission::OnCluster;
 use super::wire::{text, topic_name};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Without a leader for so long, the answer is what this node knows.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn handle(context: &Context<'_>, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DescribeQuorumRequest,
+    describe: OnCluster,
+) -> DescribeQuorumResponse {
+    if let Err(error) = describe.check(context) {
+        let message = Some(text(denial_message(error)));
+        return DescribeQuorumResponse::default().with_error_code(error.code()).with_error_message(message);
+    }
     let asks_for_the_log = match &request.topics[..] {
         [topic] => {
             *topic.topic_name == *METADATA_TOPIC && matches!(&topic.partitions[..], [row] if row.partition_index == 0)

@@ -12,33 +12,38 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
 
-use super::authorization::TOPIC_OPERATIONS;
 use super::context::Context;
 use super::endpoints::endpoint;
+use super::permission::OnTopic;
 use super::wire::{broker_ids, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 pub(super) fn handle(
     context: &Context<'_>,
     request: DescribeTopicPartitionsRequest,
+    permission: OnTopic,
 ) -> DescribeTopicPartitionsResponse {
     let image = context.node.image();
     let limit = context.node.settings().max_request_partition_size_limit;
     let mut left = request.response_partition_limit.clamp(1, limit.max(1)) as usize;
     let cursor = request.cursor.as_ref().map(|cursor| (cursor.topic_name.to_string(), cursor.partition_index));
     let mut names: BTreeSet<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
+    let refused = |name, error: ResponseError| {
+        DescribeTopicPartitionsResponseTopic::default().with_error_code(error.code()).with_name(Some(name))
+    };
     if let Err(error) = check(&names, cursor.as_ref()) {
-        let row =
-            |name| DescribeTopicPartitionsResponseTopic::default().with_error_code(error.code()).with_name(Some(name));
-        let rows = request.topics.into_iter().map(|topic| row(topic.name));
+        let rows = request.topics.into_iter().map(|topic| refused(topic.name, error));
         return DescribeTopicPartitionsResponse::default().with_topics(rows.collect());
     }
     if names.is_empty() {
-        names = image.topics.iter().map(|topic| topic.name.to_string()).collect();
+        let visible = image.topics.iter().filter(|topic| permission.allows(context, &topic.name));
+        names = visible.map(|topic| topic.name.to_string()).collect();
     }
     let mut response = DescribeTopicPartitionsResponse::default();
     let from = cursor.as_ref().map(|(name, _)| name.as_str()).unwrap_or_default();
-    for name in names.iter().filter(|name| name.as_str() >= from) {
+    let (allowed, denied): (Vec<_>, Vec<_>) =
+        names.iter().filter(|name| name.as_str() >= from).partition(|name| permission.check(context, name).is_ok());
+    for name in allowed {
         let first = cursor.as_ref().filter(|(topic, _)| topic == name).map_or(0, |(_, partition)| *partition);
         if left == 0 {
             response.next_cursor = Some(cursor_at(name, first));
@@ -52,6 +57,8 @@ pub(super) fn handle(
             break;
         }
     }
+    let denied = denied.into_iter().map(|name| refused(topic_name(name), ResponseError::TopicAuthorizationFailed));
+    response.topics.extend(denied);
     response
 }
 
@@ -82,7 +89,7 @@ fn describe(
     let described = DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(topic_name(name)))
         .with_is_internal(is_internal(name))
-        .with_topic_authorized_operations(TOPIC_OPERATIONS);
+        .with_topic_authorized_operations(OnTopic::authorized_operations(context, name));
     let Some(topic) = image.topics.by_name(name) else {
         let error = if validate_topic_name(name).is_ok() {
             ResponseError::UnknownTopicOrPartition

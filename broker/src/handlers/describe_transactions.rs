@@ -10,12 +10,15 @@ use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
 use super::context::Context;
+use super::permission::{OnTopic, OnTransactionalId};
 use super::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: DescribeTransactionsRequest,
+    describe_transaction: OnTransactionalId,
+    describe_topic: OnTopic,
 ) -> Answer<DescribeTransactionsResponse> {
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     for id in TwiceAtMost::of(request.transactional_ids) {
@@ -23,7 +26,9 @@ pub(super) async fn handle(
             TransactionState::default().with_transactional_id(id.clone()).with_error_code(error.code())
         };
         let asked = TransactionRequest::Describe { transactional_id: Arc::from(&**id) };
-        states.push(if id.is_empty() {
+        states.push(if let Err(error) = describe_transaction.check(context, &id) {
+            refused(error)
+        } else if id.is_empty() {
             refused(ResponseError::InvalidRequest)
         } else {
             match context.node.coordinators.transactions.ask(&id, asked).await.settled().await {
@@ -32,6 +37,9 @@ pub(super) async fn handle(
                 Ok(reply) => unreachable!("{reply:?} answers another question"),
             }
         });
+    }
+    for state in &mut states {
+        state.topics.retain(|topic| describe_topic.allows(context, &topic.topic));
     }
     Answer::Now(DescribeTransactionsResponse::default().with_transaction_states(states))
 }

@@ -13,6 +13,7 @@ use milena_protocol::control_record::TransactionResult;
 use super::ask_coordinator::ask_for_producer;
 use super::context::Context;
 use super::errors::fenced_since;
+use super::permission::OnTransactionalId;
 use crate::coordinators::Answer;
 
 /// First version that knows PRODUCER_FENCED.
@@ -20,7 +21,14 @@ const PRODUCER_FENCED: i16 = 2;
 /// First version with a new epoch for every transaction.
 const EPOCH_BUMP: i16 = 5;
 
-pub(super) async fn handle(context: &Context<'_>, request: EndTxnRequest) -> Answer<EndTxnResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: EndTxnRequest,
+    write: OnTransactionalId,
+) -> Answer<EndTxnResponse> {
+    if let Err(error) = write.check(context, &request.transactional_id) {
+        return Answer::Now(EndTxnResponse::default().with_error_code(error.code()));
+    }
     let version = context.version;
     let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
     let asked = TransactionRequest::EndTransaction {

@@ -9,6 +9,17 @@ pub(super) const UNKNOWN_TOPIC: &str = "This server does not host this topic-par
 /// Kafka's error message for INVALID_REQUEST.
 pub(super) const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
 
+/// Kafka's error message for the error of a failed permission check.
+pub(super) fn denial_message(error: ResponseError) -> &'static str {
+    match error {
+        ResponseError::TopicAuthorizationFailed => "Topic authorization failed.",
+        ResponseError::GroupAuthorizationFailed => "Group authorization failed.",
+        ResponseError::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        ResponseError::DelegationTokenAuthorizationFailed => "Delegation Token authorization failed.",
+        _ => "Cluster authorization failed.",
+    }
+}
+
 /// The error code for a request that a partition refuses. Logs the error if storage failed.
 pub(super) fn code_of(error: &PartitionError) -> ResponseError {
     match error {

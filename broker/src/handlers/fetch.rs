@@ -31,6 +31,7 @@ use uuid::Uuid;
 use super::context::Context;
 use super::endpoints::{current_leader, endpoint};
 use super::errors::{code_of, code_of_refusal};
+use super::permission::{OnCluster, OnTopic};
 use super::{Reply, decode};
 use crate::fetch::convert::ANSWER_BYTES_MAX;
 use crate::fetch::session::{Kind, Sent, SessionRequest, TopicKey, Wanted};
@@ -45,6 +46,30 @@ const TOPIC_IDS: i16 = 13;
 const NODE_ENDPOINTS: i16 = 16;
 /// First version whose clients know KAFKA_STORAGE_ERROR; those before are told to look for the leader again.
 const STORAGE_ERROR: i16 = 6;
+
+/// Which topics the sender of a request may read.
+#[derive(Clone, Copy)]
+enum Access {
+    /// A consumer needs this permission for each topic. Every read checks it again, also within a fetch session.
+    Consumer(OnTopic),
+    /// A replica may read all topics.
+    Replica,
+    /// The sender names a replica id and may not act as a broker (CVE-2018-1288).
+    Denied,
+}
+
+impl Access {
+    fn check(self, context: &Context<'_>, image: &MetadataImage, topic: &TopicKey) -> Result<(), ResponseError> {
+        match (self, topic) {
+            (Self::Consumer(read), TopicKey::Name(name)) => read.check(context, name),
+            (Self::Consumer(read), TopicKey::Id(id)) => {
+                read.check(context, &image.topics.by_id(*id).ok_or(ResponseError::UnknownTopicId)?.name)
+            }
+            (Self::Replica, _) => Ok(()),
+            (Self::Denied, _) => Err(ResponseError::TopicAuthorizationFailed),
+        }
+    }
+}
 
 /// One partition of the answer.
 struct Row {
@@ -76,12 +101,18 @@ impl Row {
     }
 }
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic, cluster_action: OnCluster) -> Reply {
     let request: FetchRequest = match decode(context, body) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
-    if follower::is_follower(context, &request) {
+    let access = if is_follower(&request) {
+        cluster_action.check(context).map_or(Access::Denied, |()| Access::Replica)
+    } else {
+        Access::Consumer(read)
+    };
+    let is_replica = matches!(access, Access::Replica);
+    if is_replica && follower::is_follower(context, &request) {
         return follower::handle(context, request).await;
     }
     let Some(isolation) = isolation(request.isolation_level) else { return refuse_isolation(context, &request) };
@@ -94,7 +125,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
             request.session_epoch
         },
         by_id: context.version >= TOPIC_IDS,
-        privileged: is_follower(&request),
+        privileged: is_replica,
     };
     let begun = context.node.fetch_sessions.lock().begin(session, wanted, &forgotten, context.node.now());
     let (kind, wanted) = match begun {
@@ -102,9 +133,9 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..empty_response() }),
     };
     let (rows, _being_made) = if let Some(magic) = converted::magic(context.version) {
-        converted::read(context, &request, magic, &wanted).await
+        converted::read(context, &request, magic, &wanted, access).await
     } else {
-        let rows = read_when_ready(context, &request, isolation, &wanted, deadline(&request)).await;
+        let rows = read_when_ready(context, &request, isolation, &wanted, deadline(&request), access).await;
         (make_ready(rows).await, None)
     };
     finish(context, kind, rows)
@@ -158,10 +189,11 @@ async fn read_when_ready(
     isolation: Isolation,
     wanted: &[Wanted],
     deadline: Option<Instant>,
+    access: Access,
 ) -> Vec<Row> {
     let max_bytes = request.max_bytes.min(context.node.settings().fetch_max_bytes);
     let min_bytes = i64::from(request.min_bytes.min(max_bytes));
-    let read = || read_all(context, request, isolation, wanted, max_bytes);
+    let read = || read_all(context, request, isolation, wanted, max_bytes, access);
     let rows = read();
     let Some(deadline) = deadline.filter(|_| !is_ready(&rows, isolation, min_bytes)) else { return rows };
     let waiter = FetchWaiter::new();
@@ -204,6 +236,7 @@ fn read_all(
     isolation: Isolation,
     wanted: &[Wanted],
     max_bytes: i32,
+    access: Access,
 ) -> Vec<Row> {
     let (image, now) = (context.node.image(), context.node.now());
     // What is converted is counted then; here each partition is planned to have its say.
@@ -212,7 +245,11 @@ fn read_all(
     let mut left = max_bytes;
     let mut nothing_yet = true;
     let mut rows = Vec::with_capacity(wanted.len());
-    for wanted in wanted {
+    let checked = wanted.chunk_by(|one, next| one.topic == next.topic).flat_map(|of_topic| {
+        let allowed = access.check(context, &image, &of_topic[0].topic);
+        of_topic.iter().map(move |wanted| (wanted, allowed))
+    });
+    for (wanted, allowed) in checked {
         let spec = FetchSpec {
             current_leader_epoch: wanted.current_leader_epoch,
             fetch_offset: wanted.fetch_offset,
@@ -222,7 +259,7 @@ fn read_all(
             min_one_batch: nothing_yet || is_converted,
             now,
         };
-        let row = read_one(context, &image, request, wanted, spec);
+        let row = read_one(context, &image, request, wanted, spec, allowed);
         let bytes = row.bytes();
         left = left.saturating_sub(bytes as i32).max(0);
         nothing_yet &= bytes == 0;
@@ -237,6 +274,7 @@ fn read_one(
     request: &FetchRequest,
     wanted: &Wanted,
     spec: FetchSpec,
+    allowed: Result<(), ResponseError>,
 ) -> Row {
     let (topic, unknown) = match &wanted.topic {
         TopicKey::Name(name) => (image.topics.by_name(name), ResponseError::UnknownTopicOrPartition),
@@ -253,13 +291,13 @@ fn read_one(
             TopicKey::Name(_) => Uuid::nil(),
             TopicKey::Id(id) => *id,
         },
-        outcome: Err(unknown),
+        outcome: allowed.and(Err(unknown)),
         records: None,
         partition: None,
         is_known: false,
         current_leader: None,
     };
-    let Some(topic) = topic else { return row };
+    let (Ok(()), Some(topic)) = (allowed, topic) else { return row };
     if !topic.partitions.contains_key(&wanted.partition) {
         row.outcome = Err(ResponseError::UnknownTopicOrPartition);
         return row;

@@ -12,7 +12,8 @@ use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
 use super::endpoints::{Endpoint, endpoint};
-use super::errors::INVALID_REQUEST;
+use super::errors::{INVALID_REQUEST, denial_message};
+use super::permission::{OnCluster, OnGroup, OnTransactionalId};
 use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 const GROUP: i8 = 0;
@@ -20,26 +21,42 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 /// First version with many keys.
 const MANY_KEYS: i16 = 4;
+/// First version with keys of share groups.
+const SHARE_GROUPS: i16 = 6;
 
-pub(super) async fn handle(context: &Context<'_>, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: FindCoordinatorRequest,
+    describe_group: OnGroup,
+    describe_transaction: OnTransactionalId,
+    cluster_action: OnCluster,
+) -> FindCoordinatorResponse {
+    let authorize = |key: &StrBytes| match request.key_type {
+        GROUP => describe_group.check(context, key),
+        TRANSACTION => describe_transaction.check(context, key),
+        SHARE if context.version >= SHARE_GROUPS => cluster_action.check(context),
+        _ => Ok(()),
+    };
+    let keys = if context.version >= MANY_KEYS { request.coordinator_keys } else { vec![request.key] };
+    let allowed: Vec<_> = keys.iter().map(authorize).collect();
     let topic = match request.key_type {
         GROUP => Some(OFFSETS_TOPIC),
         TRANSACTION => Some(TRANSACTIONS_TOPIC),
         _ => None,
     };
-    if let Some(topic) = topic.filter(|topic| context.node.image().topics.by_name(topic).is_none()) {
+    if let Some(topic) = topic.filter(|topic| context.node.image().topics.by_name(topic).is_none())
+        && allowed.iter().any(Result::is_ok)
+    {
         context.node.create_topics_automatically(vec![topic.to_owned()]).await;
     }
     let image = context.node.image();
+    let found = |index: usize| allowed[index].and_then(|()| find(context, &image, request.key_type, &keys[index]));
     if context.version >= MANY_KEYS {
-        let rows = request.coordinator_keys.into_iter().map(|key| {
-            let found = find(context, &image, request.key_type, &key);
-            row(request.key_type, key, found)
-        });
+        let rows = keys.iter().enumerate().map(|(index, key)| row(request.key_type, key.clone(), found(index)));
         return FindCoordinatorResponse::default().with_coordinators(rows.collect());
     }
     let response = FindCoordinatorResponse::default();
-    let (mut response, message) = match find(context, &image, request.key_type, &request.key) {
+    let (mut response, message) = match found(0) {
         Ok(broker) => {
             let response = response.with_node_id(broker.id).with_host(broker.host).with_port(broker.port);
             (response, StrBytes::from_static_str("NONE"))
@@ -76,12 +93,16 @@ fn row(key_type: i8, key: StrBytes, found: Result<Endpoint, ResponseError>) -> C
             .with_host(broker.host)
             .with_port(broker.port)
             .with_error_message(Some(StrBytes::default())),
-        Err(error) => row
-            .with_node_id(BrokerId(-1))
-            .with_port(-1)
-            .with_error_code(error.code())
-            // Kafka gives no reason for a share group's key that is not one.
-            .with_error_message(Some(if key_type == SHARE { StrBytes::default() } else { text_of(error) })),
+        Err(error) => row.with_node_id(BrokerId(-1)).with_port(-1).with_error_code(error.code()).with_error_message(
+            Some(match error {
+                // Kafka gives no reason for a denied key, or for a share group's key that is not one.
+                ResponseError::GroupAuthorizationFailed | ResponseError::TransactionalIdAuthorizationFailed => {
+                    StrBytes::default()
+                }
+                ResponseError::InvalidRequest if key_type == SHARE => StrBytes::default(),
+                error => text_of(error),
+            }),
+        ),
     }
 }
 
@@ -89,6 +110,7 @@ fn row(key_type: i8, key: StrBytes, found: Result<Endpoint, ResponseError>) -> C
 fn text_of(error: ResponseError) -> StrBytes {
     StrBytes::from_static_str(match error {
         ResponseError::CoordinatorNotAvailable => "The coordinator is not available.",
-        _ => INVALID_REQUEST,
+        ResponseError::InvalidRequest => INVALID_REQUEST,
+        denial => denial_message(denial),
     })
 }

@@ -8,9 +8,17 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::OnGroup;
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, request: HeartbeatRequest) -> Answer<HeartbeatResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: HeartbeatRequest,
+    read: OnGroup,
+) -> Answer<HeartbeatResponse> {
+    if let Err(error) = read.check(context, &request.group_id) {
+        return Answer::Now(HeartbeatResponse::default().with_error_code(error.code()));
+    }
     let group = request.group_id.clone();
     let asked = GroupRequest::Heartbeat { client: context.client(), request };
     let answer = |reply| match reply {

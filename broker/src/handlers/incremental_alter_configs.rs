@@ -11,9 +11,10 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::decide::{Operation, Response};
 
-use super::config_resources::{BROKER, BROKER_LOGGER, altered_broker, in_order};
-use super::context::Context;
+use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order};
+use super::context::{Context, EndpointType};
 use super::errors::INVALID_REQUEST;
+use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
 use crate::config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
@@ -24,11 +25,22 @@ type Refusal = (ResponseError, String);
 pub(super) async fn handle(
     context: &Context<'_>,
     request: IncrementalAlterConfigsRequest,
+    topic: OnTopic,
+    group: OnGroup,
+    cluster: OnCluster,
+    cluster_action: OnCluster,
 ) -> IncrementalAlterConfigsResponse {
+    let is_on_controller = context.connection.endpoint_type == EndpointType::Controller;
+    let loggers = if is_on_controller { cluster_action } else { cluster };
+    let check = |resource: &AlterConfigsResource| {
+        let cluster = if resource.resource_type == BROKER_LOGGER { loggers } else { cluster };
+        OnConfigs { topic, group, cluster }.check(context, resource.resource_type, &resource.resource_name)?;
+        preprocess(context, resource, request.validate_only)
+    };
     let order: Vec<Key> = request.resources.iter().map(key).collect();
     let mut rows: Vec<(Key, AlterConfigsResourceResponse)> = Vec::with_capacity(order.len());
     let mut forwarded = request.clone();
-    forwarded.resources.retain(|resource| match preprocess(context, resource, request.validate_only) {
+    forwarded.resources.retain(|resource| match check(resource) {
         Ok(Road::Controller) => true,
         Ok(Road::Done) => {
             rows.push((key(resource), row(resource, 0, None)));

@@ -14,14 +14,30 @@ use milena_coordinator::transaction::request::TransactionRequest;
 use super::ask_coordinator::ask_for_producer;
 use super::context::Context;
 use super::errors::fenced_since;
+use super::permission::{OnCluster, OnTopic, OnTransactionalId};
 use crate::coordinators::Answer;
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 4;
 
-pub(super) async fn handle(context: &Context<'_>, request: InitProducerIdRequest) -> Answer<InitProducerIdResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: InitProducerIdRequest,
+    write_transaction: OnTransactionalId,
+    idempotent_write: OnCluster,
+    write_topic: OnTopic,
+) -> Answer<InitProducerIdResponse> {
+    let allowed = match &request.transactional_id {
+        Some(id) => write_transaction.check(context, id),
+        None if write_topic.allows_any(context) => Ok(()),
+        None => idempotent_write.check(context),
+    };
+    let answer = match allowed {
+        Ok(()) => init(context, &request).await,
+        Err(error) => Answer::Now(Err(error)),
+    };
     let version = context.version;
-    init(context, &request).await.map(move |producer| match producer {
+    answer.map(move |producer| match producer {
         Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => InitProducerIdResponse::default()
             .with_producer_id(ProducerId(producer_id))
             .with_producer_epoch(producer_epoch),

@@ -11,12 +11,17 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::OnGroup;
 use crate::coordinators::Answer;
 
 /// "No protocol" is null from this version on, and empty before.
 const NULLABLE_PROTOCOL_NAME: i16 = 7;
 
-pub(super) async fn handle(context: &Context<'_>, request: JoinGroupRequest) -> Answer<JoinGroupResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: JoinGroupRequest,
+    read: OnGroup,
+) -> Answer<JoinGroupResponse> {
     let group = request.group_id.clone();
     let asked = GroupRequest::JoinGroup { client: context.client(), request };
     let answer = |reply| match reply {
@@ -27,5 +32,8 @@ pub(super) async fn handle(context: &Context<'_>, request: JoinGroupRequest) -> 
     let refused = |error: ResponseError| {
         JoinGroupResponse::default().with_error_code(error.code()).with_protocol_name(no_protocol)
     };
+    if let Err(error) = read.check(context, &group) {
+        return Answer::Now(refused(error));
+    }
     ask_group(context, &group, asked, answer, refused).await
 }

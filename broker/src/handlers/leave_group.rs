@@ -7,9 +7,17 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::OnGroup;
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, request: LeaveGroupRequest) -> Answer<LeaveGroupResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: LeaveGroupRequest,
+    read: OnGroup,
+) -> Answer<LeaveGroupResponse> {
+    if let Err(error) = read.check(context, &request.group_id) {
+        return Answer::Now(LeaveGroupResponse::default().with_error_code(error.code()));
+    }
     let group = request.group_id.clone();
     let asked = GroupRequest::LeaveGroup { client: context.client(), request };
     let answer = |reply| match reply {

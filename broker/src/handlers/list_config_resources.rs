@@ -11,6 +11,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use milena_metadata::image::ConfigResourceType;
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::wire::text;
 
 const TOPIC: i8 = 2;
@@ -19,7 +20,14 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-pub(super) fn handle(context: &Context<'_>, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: ListConfigResourcesRequest,
+    describe_configs: OnCluster,
+) -> ListConfigResourcesResponse {
+    if let Err(error) = describe_configs.check(context) {
+        return ListConfigResourcesResponse::default().with_error_code(error.code());
+    }
     let supported = BTreeSet::from([TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP]);
     let asked: BTreeSet<i8> = if context.version == 0 {
         BTreeSet::from([CLIENT_METRICS])

@@ -8,9 +8,15 @@ use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
+use super::permission::{OnCluster, OnGroup};
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, request: ListGroupsRequest) -> Answer<ListGroupsResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: ListGroupsRequest,
+    describe_all: OnCluster,
+    describe: OnGroup,
+) -> Answer<ListGroupsResponse> {
     let lower = |filters: &[StrBytes]| filters.iter().map(|filter| filter.to_lowercase()).collect::<Vec<_>>();
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
     let asked = || GroupRequest::ListGroups { client: context.client(), states: states.clone(), types: types.clone() };
@@ -22,6 +28,9 @@ pub(super) async fn handle(context: &Context<'_>, request: ListGroupsRequest) ->
             Ok(_) | Err(ResponseError::NotCoordinator) => {}
             Err(error) => return Answer::Now(ListGroupsResponse::default().with_error_code(error.code())),
         }
+    }
+    if !describe_all.allows(context) {
+        groups.retain(|group| describe.allows(context, &group.group_id));
     }
     Answer::Now(ListGroupsResponse::default().with_groups(groups))
 }

@@ -21,6 +21,7 @@ use milena_storage::LogReader;
 use super::context::Context;
 use super::errors::code_of;
 use super::partitions::partition_by_name;
+use super::permission::OnTopic;
 use super::{Reply, encode_with};
 use crate::replica::partition::{Partition, PartitionError};
 
@@ -45,9 +46,9 @@ struct Found {
 
 const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     if context.version == 0 {
-        return v0::handle(context, body);
+        return v0::handle(context, body, describe);
     }
     let request = match list_offsets::decode_request(&mut body.freeze(), context.version) {
         Ok(request) => request,
@@ -58,10 +59,13 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut rows = Vec::with_capacity(topic.partitions.len());
+        let allowed = describe.check(context, &topic.name);
         let mut said = BTreeSet::new();
         let repeated = repeated.get(topic.name.as_str());
         for asked in &topic.partitions {
-            let found = if repeated.is_some_and(|repeated| repeated.contains(&asked.partition_index)) {
+            let found = if let Err(error) = allowed {
+                Err(error)
+            } else if repeated.is_some_and(|repeated| repeated.contains(&asked.partition_index)) {
                 if !said.insert(asked.partition_index) {
                     continue;
                 }

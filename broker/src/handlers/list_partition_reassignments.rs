@@ -4,17 +4,33 @@
 //! Version 0. The request's timeout bounds nothing: Kafka's controller reads without a deadline, and clients that leave
 //! the field at 0 get their answer.
 
+use kafka_protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ListPartitionReassignmentsRequest,
+    describe: OnCluster,
 ) -> ListPartitionReassignmentsResponse {
+    if let Err((code, message)) = describe.require(context) {
+        let row = |index| OngoingPartitionReassignment::default().with_partition_index(index);
+        let topics = request.topics.into_iter().flatten().map(|topic| {
+            let rows = topic.partition_indexes.into_iter().map(row);
+            OngoingTopicReassignment::default().with_name(topic.name).with_partitions(rows.collect())
+        });
+        return ListPartitionReassignmentsResponse::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_topics(topics.collect());
+    }
     let operation = Operation::ListPartitionReassignments { version: context.version, request };
     match context.node.submit(operation, ADMIN_TIMEOUT).await {
         Ok(Response::ListPartitionReassignments(response)) => response,

@@ -11,12 +11,14 @@ use milena_coordinator::transaction::request::{TransactionFilter, TransactionRep
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::context::Context;
+use super::permission::OnTransactionalId;
 use super::wire::text;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(
     context: &Context<'_>,
     request: ListTransactionsRequest,
+    describe: OnTransactionalId,
 ) -> Answer<ListTransactionsResponse> {
     let response = ListTransactionsResponse::default();
     let filter = TransactionFilter::new(
@@ -43,6 +45,7 @@ pub(super) async fn handle(
             Err(error) => return Answer::Now(response.with_error_code(error.code())),
         }
     }
+    states.retain(|state| describe.allows(context, &state.transactional_id));
     if filter.has_pattern() {
         states = matching(states, filter).await;
     }

@@ -17,50 +17,48 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use uuid::Uuid;
 
-use super::authorization::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use super::context::Context;
 use super::endpoints::{alive_endpoints, endpoint, some_alive_broker};
+use super::permission::{OnCluster, OnTopic};
 use super::wire::{broker_ids, text, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.
 const NOT_ASKED: i32 = i32::MIN;
 
-pub(super) async fn handle(context: &Context<'_>, request: MetadataRequest) -> MetadataResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: MetadataRequest,
+    describe_topic: OnTopic,
+    create_any: OnCluster,
+    create: OnTopic,
+    describe_cluster: OnCluster,
+) -> MetadataResponse {
     if let Err(error) = check(context, &request) {
         return refuse_all(&request, error);
     }
-    let operations = if request.include_topic_authorized_operations { TOPIC_OPERATIONS } else { NOT_ASKED };
-    let asked = Asked::of(context, &request);
+    let mut asked = Asked::of(context, &request);
     let node = context.node;
     node.departed.replaced(node.replicas.changes(), |broker| asked.is_led_by(&node.image(), broker)).await;
     let image = context.node.image();
-    if let Asked::Names(names) = &asked
-        && request.allow_auto_topic_creation
-    {
-        create_missing(context, &image, names).await;
-    }
-    let topics = match asked {
-        Asked::All => image.topics.iter().map(|topic| describe(context, &image, topic, operations)).collect(),
-        Asked::Names(names) => {
-            // Kafka answers what it found first, then what it did not find.
-            let found = names.iter().filter_map(|name| image.topics.by_name(name));
-            let found = found.map(|topic| describe(context, &image, topic, operations));
-            let lost = names.iter().filter(|name| image.topics.by_name(name).is_none());
-            found.chain(lost.map(|name| missing(name, operations))).collect()
+    let mut denied = Vec::new();
+    if let Asked::Names(names) = &mut asked {
+        denied.extend(names.extract_if(.., |name| describe_topic.check(context, name).is_err()));
+        if request.allow_auto_topic_creation && node.settings().auto_create_topics_enable {
+            let may_create = |name: &str| create_any.allows(context) || create.check(context, name).is_ok();
+            denied.extend(names.extract_if(.., |name| image.topics.by_name(name).is_none() && !may_create(name)));
+            create_missing(context, &image, names).await;
         }
-        Asked::Ids(ids) => ids
-            .iter()
-            .map(|id| match image.topics.by_id(*id) {
-                Some(topic) => describe(context, &image, topic, operations),
-                None => MetadataResponseTopic::default()
-                    .with_error_code(ResponseError::UnknownTopicId.code())
-                    .with_name(None)
-                    .with_topic_id(*id)
-                    .with_topic_authorized_operations(operations),
-            })
-            .collect(),
-    };
+    }
+    let mut topics = asked.rows(context, &image, describe_topic);
+    if request.include_topic_authorized_operations {
+        for topic in &mut topics {
+            let Some(name) = &topic.name else { continue };
+            topic.topic_authorized_operations = OnTopic::authorized_operations(context, name);
+        }
+    }
+    let denial = unnamed(ResponseError::TopicAuthorizationFailed);
+    topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
     let brokers = alive_endpoints(context, &image).into_iter().map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(broker.id)
@@ -74,7 +72,7 @@ pub(super) async fn handle(context: &Context<'_>, request: MetadataRequest) -> M
         .with_controller_id(some_alive_broker(&image, context.correlation_id))
         .with_topics(topics);
     if request.include_cluster_authorized_operations && (8..=10).contains(&context.version) {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = describe_cluster.authorized_operations(context);
     }
     response
 }
@@ -98,6 +96,27 @@ impl Asked {
         let mut seen = BTreeSet::new();
         let names = topics.iter().filter_map(|topic| topic.name.as_ref()).map(|name| name.to_string());
         Self::Names(names.filter(|name| seen.insert(name.clone())).collect())
+    }
+
+    /// The rows of the answer. Names are authorized by now; ids and the list of all topics are authorized here.
+    fn rows(&self, context: &Context<'_>, image: &MetadataImage, permission: OnTopic) -> Vec<MetadataResponseTopic> {
+        let row = |topic: &Arc<TopicImage>| describe(context, image, topic);
+        match self {
+            Self::All => image.topics.iter().filter(|topic| permission.allows(context, &topic.name)).map(row).collect(),
+            Self::Names(names) => {
+                // Kafka answers what it found first, then what it did not find.
+                let found = names.iter().filter_map(|name| image.topics.by_name(name));
+                let lost = names.iter().filter(|name| image.topics.by_name(name).is_none());
+                found.map(row).chain(lost.map(|name| missing(name))).collect()
+            }
+            Self::Ids(ids) => {
+                let find = |id| {
+                    let topic = image.topics.by_id(id).ok_or(ResponseError::UnknownTopicId)?;
+                    permission.check(context, &topic.name).map(|()| row(topic))
+                };
+                ids.iter().map(|id| find(*id).unwrap_or_else(|error| unnamed(error).with_topic_id(*id))).collect()
+            }
+        }
     }
 
     /// Whether a broker leads a partition that is asked for.
@@ -139,11 +158,8 @@ fn refuse_all(request: &MetadataRequest, error: ResponseError) -> MetadataRespon
         .with_error_code(error.code())
 }
 
-/// Creates what is missing and may be created. What fails stays missing; the client asks again.
+/// Creates what is missing. What fails stays missing; the client asks again.
 async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[String]) {
-    if !context.node.settings().auto_create_topics_enable {
-        return;
-    }
     let missing: Vec<String> = names
         .iter()
         .filter(|name| validate_topic_name(name).is_ok() && image.topics.by_name(name).is_none())
@@ -154,7 +170,12 @@ async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[S
     }
 }
 
-fn missing(name: &str, operations: i32) -> MetadataResponseTopic {
+/// A row that tells nothing about a topic.
+fn unnamed(error: ResponseError) -> MetadataResponseTopic {
+    MetadataResponseTopic::default().with_error_code(error.code()).with_name(None)
+}
+
+fn missing(name: &str) -> MetadataResponseTopic {
     let error = if validate_topic_name(name).is_ok() {
         ResponseError::UnknownTopicOrPartition
     } else {
@@ -164,22 +185,15 @@ fn missing(name: &str, operations: i32) -> MetadataResponseTopic {
         .with_error_code(error.code())
         .with_name(Some(topic_name(name)))
         .with_is_internal(is_internal(name))
-        .with_topic_authorized_operations(operations)
 }
 
-fn describe(
-    context: &Context<'_>,
-    image: &MetadataImage,
-    topic: &TopicImage,
-    operations: i32,
-) -> MetadataResponseTopic {
+fn describe(context: &Context<'_>, image: &MetadataImage, topic: &TopicImage) -> MetadataResponseTopic {
     let partitions =
         topic.partitions.iter().map(|(index, partition)| describe_partition(context, image, *index, partition));
     let mut described = MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
         .with_is_internal(is_internal(&topic.name))
-        .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(operations);
+        .with_partitions(partitions.collect());
     if context.version >= 10 {
         described.topic_id = topic.id;
     }

@@ -3,6 +3,9 @@
 //! [`apis!`] makes the dispatch, the ApiVersions answer and `docs/compatibility.md` from the same lines. Handlers
 //! never import each other; what two share lives in a module named after it. A handler is a flat ladder of checks, then one call.
 
+#![deny(unused_variables, unused_must_use, reason = "a handler must check the permissions that it is given")]
+
+mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
@@ -11,7 +14,6 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod ask_coordinator;
-mod authorization;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -54,6 +56,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions;
+mod permission;
 mod produce;
 mod remove_raft_voter;
 mod repeated_names;
@@ -78,6 +81,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable};
+use milena_metadata::acl::AclOperation;
 use milena_protocol::file_range::Chunk;
 use milena_protocol::{FrameError, RequestHead, api, guard, legacy};
 
@@ -116,107 +120,117 @@ pub struct Api {
     pub min: i16,
     /// Highest version served.
     pub max: i16,
+    /// The permissions that its handler checks: an operation, and `On` with a type of resource.
+    pub permissions: &'static [(&'static str, &'static str)],
 }
 
-/// The lines: `Name min..=max => module (road);`. The road is `message` (decode, call, encode) or `raw` (the handler
+/// The lines: `Name min..=max => module (road) [permissions];`. The road is `message` (decode, call, encode) or `raw` (the handler
 /// sees the body's bytes and makes the reply), with `async` if the handler may wait and `later` if its answer may.
+/// The handler gets one more argument for each [`permission`].
 macro_rules! apis {
-    ($($(#[$note:meta])* $name:ident $min:literal..=$max:literal => $module:ident ($($road:tt)+);)*) => {
+    ($($(#[$note:meta])* $name:ident $min:literal..=$max:literal => $module:ident ($($road:tt)+)
+        [$($operation:ident $on:ident),*];)*) => {
         /// Everything this broker serves, by API key.
         pub const APIS: &[Api] = &[
-            $(Api { key: ApiKey::$name as i16, name: stringify!($name), min: $min, max: $max },)*
+            $(Api {
+                key: ApiKey::$name as i16,
+                name: stringify!($name),
+                min: $min,
+                max: $max,
+                permissions: &[$((stringify!($operation), stringify!($on))),*],
+            },)*
         ];
 
         async fn route(context: &Context<'_>, key: i16, body: BytesMut) -> Reply {
             $(
                 if key == ApiKey::$name as i16 {
-                    return apis!(@ $($road)+, $module, context, body);
+                    return apis!(@ $($road)+, $module, context, body $(, permission::$on::listed(AclOperation::$operation))*);
                 }
             )*
             Reply::Close(format!("api key {key} has no handler"))
         }
     };
-    (@ message, $module:ident, $context:ident, $body:ident) => {
+    (@ message, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer($context, &$module::handle($context, request)),
+            Ok(request) => answer($context, &$module::handle($context, request $(, $needs)*)),
             Err(reply) => reply,
         }
     };
-    (@ message async, $module:ident, $context:ident, $body:ident) => {
+    (@ message async, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer($context, &Box::pin($module::handle($context, request)).await),
+            Ok(request) => answer($context, &Box::pin($module::handle($context, request $(, $needs)*)).await),
             Err(reply) => reply,
         }
     };
-    (@ message later, $module:ident, $context:ident, $body:ident) => {
+    (@ message later, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
         match decode($context, $body) {
-            Ok(request) => answer_later($context, Box::pin($module::handle($context, request)).await),
+            Ok(request) => answer_later($context, Box::pin($module::handle($context, request $(, $needs)*)).await),
             Err(reply) => reply,
         }
     };
-    (@ raw, $module:ident, $context:ident, $body:ident) => {
-        $module::handle($context, $body)
+    (@ raw, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
+        $module::handle($context, $body $(, $needs)*)
     };
-    (@ raw async, $module:ident, $context:ident, $body:ident) => {
-        $module::handle($context, $body).await
+    (@ raw async, $module:ident, $context:ident, $body:ident $(, $needs:expr)*) => {
+        $module::handle($context, $body $(, $needs)*).await
     };
 }
 
 apis! {
-    Produce 0..=13 => produce (raw async);
-    Fetch 0..=18 => fetch (raw async);
-    ListOffsets 0..=11 => list_offsets (raw);
-    Metadata 0..=13 => metadata (message async);
-    FindCoordinator 0..=6 => find_coordinator (message async);
-    OffsetCommit 0..=10 => offset_commit (raw async);
-    OffsetFetch 0..=10 => offset_fetch (raw async);
-    JoinGroup 0..=9 => join_group (message later);
-    Heartbeat 0..=4 => heartbeat (message later);
-    LeaveGroup 0..=5 => leave_group (message later);
-    SyncGroup 0..=5 => sync_group (message later);
-    DescribeGroups 0..=6 => describe_groups (message later);
-    ListGroups 0..=5 => list_groups (message later);
-    SaslHandshake 0..=1 => sasl_handshake (message);
-    ApiVersions 0..=4 => api_versions (raw);
-    CreateTopics 0..=7 => create_topics (message async);
-    DeleteTopics 0..=6 => delete_topics (message async);
-    DeleteRecords 0..=2 => delete_records (message async);
-    InitProducerId 0..=5 => init_producer_id (message later);
-    AddPartitionsToTxn 0..=5 => add_partitions_to_txn (message later);
-    AddOffsetsToTxn 0..=4 => add_offsets_to_txn (message later);
-    EndTxn 0..=5 => end_txn (message later);
-    WriteTxnMarkers 0..=2 => write_txn_markers (raw async);
-    TxnOffsetCommit 0..=5 => txn_offset_commit (message later);
-    OffsetForLeaderEpoch 0..=4 => offset_for_leader_epoch (message);
-    DescribeAcls 0..=3 => describe_acls (message);
-    CreateAcls 0..=3 => create_acls (message);
-    DeleteAcls 0..=3 => delete_acls (message);
-    DescribeConfigs 0..=4 => describe_configs (message);
-    AlterConfigs 0..=2 => alter_configs (message async);
-    AlterReplicaLogDirs 0..=2 => alter_replica_log_dirs (message);
-    DescribeLogDirs 0..=5 => describe_log_dirs (raw);
-    SaslAuthenticate 0..=2 => sasl_authenticate (message);
-    CreatePartitions 0..=3 => create_partitions (message async);
-    DeleteGroups 0..=2 => delete_groups (message later);
-    ElectLeaders 0..=2 => elect_leaders (message async);
-    IncrementalAlterConfigs 0..=1 => incremental_alter_configs (message async);
-    AlterPartitionReassignments 0..=1 => alter_partition_reassignments (message async);
-    ListPartitionReassignments 0..=0 => list_partition_reassignments (message async);
-    OffsetDelete 0..=0 => offset_delete (message later);
-    DescribeQuorum 0..=2 => describe_quorum (message async);
-    UpdateFeatures 0..=2 => update_features (message async);
-    DescribeCluster 0..=2 => describe_cluster (message);
-    UnregisterBroker 0..=0 => unregister_broker (message async);
-    DescribeProducers 0..=0 => describe_producers (message async);
-    DescribeTransactions 0..=0 => describe_transactions (message later);
-    ListTransactions 0..=2 => list_transactions (message later);
-    ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat (message later);
-    ConsumerGroupDescribe 0..=1 => consumer_group_describe (message later);
-    ListConfigResources 0..=1 => list_config_resources (message);
-    DescribeTopicPartitions 0..=0 => describe_topic_partitions (message);
-    AddRaftVoter 0..=1 => add_raft_voter (raw async);
-    RemoveRaftVoter 0..=0 => remove_raft_voter (message async);
-    UpdateRaftVoter 0..=0 => update_raft_voter (message async);
+    Produce 0..=13 => produce (raw async) [Write OnTransactionalId, Write OnTopic];
+    Fetch 0..=18 => fetch (raw async) [Read OnTopic, ClusterAction OnCluster];
+    ListOffsets 0..=11 => list_offsets (raw) [Describe OnTopic];
+    Metadata 0..=13 => metadata (message async) [Describe OnTopic, Create OnCluster, Create OnTopic, Describe OnCluster];
+    FindCoordinator 0..=6 => find_coordinator (message async) [Describe OnGroup, Describe OnTransactionalId, ClusterAction OnCluster];
+    OffsetCommit 0..=10 => offset_commit (raw async) [Read OnGroup, Read OnTopic];
+    OffsetFetch 0..=10 => offset_fetch (raw async) [Describe OnGroup, Describe OnTopic];
+    JoinGroup 0..=9 => join_group (message later) [Read OnGroup];
+    Heartbeat 0..=4 => heartbeat (message later) [Read OnGroup];
+    LeaveGroup 0..=5 => leave_group (message later) [Read OnGroup];
+    SyncGroup 0..=5 => sync_group (message later) [Read OnGroup];
+    DescribeGroups 0..=6 => describe_groups (message later) [Describe OnGroup];
+    ListGroups 0..=5 => list_groups (message later) [Describe OnCluster, Describe OnGroup];
+    SaslHandshake 0..=1 => sasl_handshake (message) [];
+    ApiVersions 0..=4 => api_versions (raw) [];
+    CreateTopics 0..=7 => create_topics (message async) [Create OnCluster, Create OnTopic, DescribeConfigs OnTopic];
+    DeleteTopics 0..=6 => delete_topics (message async) [Delete OnCluster, Describe OnTopic, Delete OnTopic];
+    DeleteRecords 0..=2 => delete_records (message async) [Delete OnTopic];
+    InitProducerId 0..=5 => init_producer_id (message later) [Write OnTransactionalId, IdempotentWrite OnCluster, Write OnTopic];
+    AddPartitionsToTxn 0..=5 => add_partitions_to_txn (message later) [Write OnTransactionalId, Write OnTopic, ClusterAction OnCluster];
+    AddOffsetsToTxn 0..=4 => add_offsets_to_txn (message later) [Write OnTransactionalId, Read OnGroup];
+    EndTxn 0..=5 => end_txn (message later) [Write OnTransactionalId];
+    WriteTxnMarkers 0..=2 => write_txn_markers (raw async) [Alter OnCluster, ClusterAction OnCluster];
+    TxnOffsetCommit 0..=5 => txn_offset_commit (message later) [Write OnTransactionalId, Read OnGroup, Read OnTopic];
+    OffsetForLeaderEpoch 0..=4 => offset_for_leader_epoch (message) [ClusterAction OnCluster, Describe OnTopic];
+    DescribeAcls 0..=3 => describe_acls (raw) [Describe OnCluster];
+    CreateAcls 0..=3 => create_acls (raw async) [Alter OnCluster];
+    DeleteAcls 0..=3 => delete_acls (raw async) [Alter OnCluster];
+    DescribeConfigs 0..=4 => describe_configs (message) [DescribeConfigs OnTopic, DescribeConfigs OnGroup, DescribeConfigs OnCluster];
+    AlterConfigs 0..=2 => alter_configs (message async) [AlterConfigs OnTopic, AlterConfigs OnGroup, AlterConfigs OnCluster];
+    AlterReplicaLogDirs 0..=2 => alter_replica_log_dirs (message) [Alter OnCluster];
+    DescribeLogDirs 0..=5 => describe_log_dirs (raw) [Describe OnCluster];
+    SaslAuthenticate 0..=2 => sasl_authenticate (message) [];
+    CreatePartitions 0..=3 => create_partitions (message async) [Alter OnTopic];
+    DeleteGroups 0..=2 => delete_groups (message later) [Delete OnGroup];
+    ElectLeaders 0..=2 => elect_leaders (message async) [Alter OnCluster];
+    IncrementalAlterConfigs 0..=1 => incremental_alter_configs (message async) [AlterConfigs OnTopic, AlterConfigs OnGroup, AlterConfigs OnCluster, ClusterAction OnCluster];
+    AlterPartitionReassignments 0..=1 => alter_partition_reassignments (message async) [Alter OnCluster];
+    ListPartitionReassignments 0..=0 => list_partition_reassignments (message async) [Describe OnCluster];
+    OffsetDelete 0..=0 => offset_delete (message later) [Delete OnGroup, Read OnTopic];
+    DescribeQuorum 0..=2 => describe_quorum (message async) [Describe OnCluster];
+    UpdateFeatures 0..=2 => update_features (message async) [Alter OnCluster];
+    DescribeCluster 0..=2 => describe_cluster (message) [Describe OnCluster, Alter OnCluster];
+    UnregisterBroker 0..=0 => unregister_broker (message async) [Alter OnCluster];
+    DescribeProducers 0..=0 => describe_producers (message async) [Read OnTopic];
+    DescribeTransactions 0..=0 => describe_transactions (message later) [Describe OnTransactionalId, Describe OnTopic];
+    ListTransactions 0..=2 => list_transactions (message later) [Describe OnTransactionalId];
+    ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat (message later) [Read OnGroup, Describe OnTopic];
+    ConsumerGroupDescribe 0..=1 => consumer_group_describe (message later) [Describe OnGroup, Describe OnTopic];
+    ListConfigResources 0..=1 => list_config_resources (message) [DescribeConfigs OnCluster];
+    DescribeTopicPartitions 0..=0 => describe_topic_partitions (message) [Describe OnTopic];
+    AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
+    RemoveRaftVoter 0..=0 => remove_raft_voter (message async) [Alter OnCluster];
+    UpdateRaftVoter 0..=0 => update_raft_voter (message async) [ClusterAction OnCluster];
 }
 
 /// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::partitions::existing;
+use super::permission::{OnGroup, OnTopic};
 use super::wire::topic_name;
 use super::{Reply, answer_later, undecodable};
 use crate::coordinators::Answer;
@@ -26,9 +26,11 @@ use crate::coordinators::Answer;
 const COMMIT_TIMESTAMPS: i16 = 1;
 const TOPIC_IDS: i16 = 10;
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
     match decode(context, body) {
-        Ok((request, timestamps)) => answer_later(context, commit(context, request, timestamps).await),
+        Ok((request, timestamps)) => {
+            answer_later(context, commit(context, request, timestamps, read_group, read_topic).await)
+        }
         Err(reply) => reply,
     }
 }
@@ -47,17 +49,23 @@ async fn commit(
     context: &Context<'_>,
     mut request: OffsetCommitRequest,
     timestamps: Vec<Timestamp>,
+    read_group: OnGroup,
+    read_topic: OnTopic,
 ) -> Answer<OffsetCommitResponse> {
+    if let Err(error) = read_group.check(context, &request.group_id) {
+        return Answer::Now(OffsetCommitResponse::default().with_topics(row_per_partition(&request.topics)(error)));
+    }
     let image = context.node.image();
     let mut refused = Vec::new();
     let mut known = Vec::with_capacity(request.topics.len());
     let (mut timestamps, mut commit_timestamps) = (timestamps.into_iter(), Vec::new());
     for topic in std::mem::take(&mut request.topics) {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        let timed = indexes.zip(timestamps.by_ref());
-        let exists = |index: i32| image.topics.partition(&topic.name, index).is_some();
-        commit_timestamps.extend(timed.filter(|(index, _)| exists(*index)).map(|(_, timestamp)| timestamp));
-        let (topic, row) = check(&image, context.version, topic);
+        let timed: Vec<_> = indexes.zip(timestamps.by_ref()).collect();
+        let (topic, row) = check(context, &image, topic, read_topic);
+        let is_kept = |index| topic.as_ref().is_some_and(|topic| image.topics.partition(&topic.name, index).is_some());
+        commit_timestamps
+            .extend(timed.into_iter().filter(|(index, _)| is_kept(*index)).map(|(_, timestamp)| timestamp));
         refused.extend(row);
         known.extend(topic);
     }
@@ -89,35 +97,34 @@ async fn commit(
     })
 }
 
-/// The part of a topic that exists, with name and id, and the answer for the rest.
+/// The part of a topic that is allowed and exists, with name and id, and the answer for the rest.
 fn check(
+    context: &Context<'_>,
     image: &MetadataImage,
-    version: i16,
     mut topic: OffsetCommitRequestTopic,
+    read: OnTopic,
 ) -> (Option<OffsetCommitRequestTopic>, Option<OffsetCommitResponseTopic>) {
-    let found =
-        if version >= TOPIC_IDS { image.topics.by_id(topic.topic_id) } else { image.topics.by_name(&topic.name) };
-    let Some(found) = found else {
-        let error =
-            if version >= TOPIC_IDS { ResponseError::UnknownTopicId } else { ResponseError::UnknownTopicOrPartition };
-        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        let row = OffsetCommitResponseTopic::default()
-            .with_partitions(indexes.map(|index| row(index, error)).collect())
-            .with_name(topic.name)
-            .with_topic_id(topic.topic_id);
-        return (None, Some(row));
+    let by_id = context.version >= TOPIC_IDS;
+    let found = if by_id { image.topics.by_id(topic.topic_id) } else { image.topics.by_name(&topic.name) };
+    let allowed = match found {
+        None if by_id => Err(ResponseError::UnknownTopicId),
+        None => read.check(context, &topic.name).and(Err(ResponseError::UnknownTopicOrPartition)),
+        Some(found) => read.check(context, &found.name).map(|()| found),
+    };
+    let found = match allowed {
+        Ok(found) => found,
+        Err(error) => return (None, row_per_partition(&[topic])(error).pop()),
     };
     (topic.name, topic.topic_id) = (topic_name(&found.name), found.id);
-    let (known, unknown) = existing(image, &found.name, topic.partitions, |partition| partition.partition_index);
-    let refused =
-        unknown.into_iter().map(|index| row(index, ResponseError::UnknownTopicOrPartition)).collect::<Vec<_>>();
+    let unknown = topic.partitions.extract_if(.., |asked| !found.partitions.contains_key(&asked.partition_index));
+    let refused: Vec<_> =
+        unknown.map(|asked| row(asked.partition_index, ResponseError::UnknownTopicOrPartition)).collect();
     let refused = (!refused.is_empty()).then(|| {
         OffsetCommitResponseTopic::default()
             .with_partitions(refused)
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
     });
-    topic.partitions = known;
     (Some(topic).filter(|topic| !topic.partitions.is_empty()), refused)
 }
 

@@ -2,33 +2,38 @@
 //!
 //! Version 0. Source: `KafkaApis.handleOffsetDeleteRequest`.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::partitions::existing;
+use super::partitions::take_refused;
+use super::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, mut request: OffsetDeleteRequest) -> Answer<OffsetDeleteResponse> {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: OffsetDeleteRequest,
+    delete_group: OnGroup,
+    read_topic: OnTopic,
+) -> Answer<OffsetDeleteResponse> {
+    if let Err(error) = delete_group.check(context, &request.group_id) {
+        return Answer::Now(OffsetDeleteResponse::default().with_error_code(error.code()));
+    }
     let image = context.node.image();
     let mut refused = Vec::new();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        let (partitions, unknown) =
-            existing(&image, &topic.name, topic.partitions, |partition| partition.partition_index);
-        if !unknown.is_empty() {
-            let rows = unknown.into_iter().map(|index| {
-                OffsetDeleteResponsePartition::default()
-                    .with_partition_index(index)
-                    .with_error_code(ResponseError::UnknownTopicOrPartition.code())
+        let (indexes, error) =
+            take_refused(context, read_topic, &image, &topic.name, &mut topic.partitions, |row| row.partition_index);
+        if !indexes.is_empty() {
+            let rows = indexes.into_iter().map(|index| {
+                OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(error.code())
             });
             let row = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
             refused.push(row.with_partitions(rows.collect()));
         }
-        topic.partitions = partitions;
         known.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
     }
     request.topics = known;

@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
 use super::wire::topic_name;
 use super::{Reply, answer_later, at_floor};
@@ -31,22 +32,34 @@ const GROUP_ERROR: i16 = 2;
 const MANY_GROUPS: i16 = 8;
 const TOPIC_IDS: i16 = 10;
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
+) -> Reply {
     let decoded = at_floor(context, body).and_then(|(mut body, version)| {
         messages::offset_fetch::decode_request(&mut body, version).map_err(|error| Reply::Close(error.to_string()))
     });
     match decoded {
-        Ok(request) => answer_later(context, Box::pin(fetch_all(context, request)).await),
+        Ok(request) => {
+            answer_later(context, Box::pin(fetch_all(context, request, describe_group, describe_topic)).await)
+        }
         Err(reply) => reply,
     }
 }
 
-async fn fetch_all(context: &Context<'_>, request: OffsetFetchRequest) -> Answer<OffsetFetchResponse> {
+async fn fetch_all(
+    context: &Context<'_>,
+    request: OffsetFetchRequest,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
+) -> Answer<OffsetFetchResponse> {
     let require_stable = request.require_stable;
     if context.version >= MANY_GROUPS {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in twice_at_most(request.groups) {
-            groups.push(fetch(context, group, require_stable).await);
+            groups.push(fetch(context, group, require_stable, describe_group, describe_topic).await);
         }
         return Answer::Now(OffsetFetchResponse::default().with_groups(groups));
     }
@@ -59,7 +72,7 @@ async fn fetch_all(context: &Context<'_>, request: OffsetFetchRequest) -> Answer
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_member_epoch(-1).with_topics(topics);
     let group = twice_at_most(vec![group]).remove(0);
-    Answer::Now(single(context.version, fetch(context, group, require_stable).await))
+    Answer::Now(single(context.version, fetch(context, group, require_stable, describe_group, describe_topic).await))
 }
 
 /// Each partition of a group twice at most, and so each group as a whole: see [`TwiceAtMost`].
@@ -79,39 +92,51 @@ async fn fetch(
     context: &Context<'_>,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
 ) -> OffsetFetchResponseGroup {
     let image = context.node.image();
     let by_id = context.version >= TOPIC_IDS;
-    let mut unknown = Vec::new();
-    if let (true, Some(topics)) = (by_id, &mut group.topics) {
-        topics.retain_mut(|topic| {
-            let found = image.topics.by_id(topic.topic_id);
-            match found {
-                Some(found) => topic.name = topic_name(&found.name),
-                None => unknown.push(refused_topic(topic, ResponseError::UnknownTopicId)),
-            }
-            found.is_some()
-        });
-    }
-    let (id, version, topics) = (group.group_id.clone(), context.version, group.topics.clone().unwrap_or_default());
-    let refused = move |error: ResponseError| {
+    let (id, version) = (group.group_id.clone(), context.version);
+    let refused = move |topics: Option<Vec<OffsetFetchRequestTopics>>, error: ResponseError| {
         let response = OffsetFetchResponseGroup::default().with_group_id(id);
         if version >= GROUP_ERROR {
             return response.with_error_code(error.code());
         }
-        response.with_topics(topics.iter().map(|topic| refused_topic(topic, error)).collect())
+        response.with_topics(topics.iter().flatten().map(|topic| refused_topic(topic, error)).collect())
     };
+    if let Err(error) = describe_group.check(context, &group.group_id) {
+        return refused(group.topics, error);
+    }
+    let admit = |topic: &mut OffsetFetchRequestTopics| {
+        if by_id {
+            topic.name = topic_name(&image.topics.by_id(topic.topic_id).ok_or(ResponseError::UnknownTopicId)?.name);
+        }
+        describe_topic.check(context, &topic.name)
+    };
+    let (asks_for_all, mut refused_topics) = (group.topics.is_none(), Vec::new());
+    if let Some(topics) = &mut group.topics {
+        topics.retain_mut(|topic| {
+            let Err(error) = admit(topic) else { return true };
+            refused_topics.push(refused_topic(topic, error));
+            false
+        });
+    }
     let answer = |reply| match reply {
         GroupReply::OffsetFetch(response) => Some(response),
         _ => None,
     };
-    let group_id = group.group_id.clone();
+    let (group_id, topics) = (group.group_id.clone(), group.topics.clone());
+    let refused = move |error| refused(topics, error);
     let asked = GroupRequest::OffsetFetch { client: context.client(), require_stable, group };
     let mut response = ask_group(context, &group_id, asked, answer, refused).await.settled().await;
     if response.error_code != 0 {
         return response;
     }
-    response.topics.extend(unknown);
+    if asks_for_all {
+        response.topics.retain(|topic| describe_topic.allows(context, &topic.name));
+    }
+    response.topics.extend(refused_topics);
     for topic in &mut response.topics {
         identify(&image, by_id, topic);
     }

@@ -12,19 +12,28 @@ use milena_metadata::image::MetadataImage;
 use super::context::Context;
 use super::errors::code_of;
 use super::partitions::partition_by_name;
+use super::permission::{OnCluster, OnTopic};
 
-pub(super) fn handle(context: &Context<'_>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+pub(super) fn handle(
+    context: &Context<'_>,
+    request: OffsetForLeaderEpochRequest,
+    cluster_action: OnCluster,
+    describe: OnTopic,
+) -> OffsetForLeaderEpochResponse {
+    let is_broker = cluster_action.allows(context);
     let image = context.node.image();
     let topics = request.topics.into_iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|asked| row(context, &image, &topic.topic, asked)).collect();
+        let allowed = if is_broker { Ok(()) } else { describe.check(context, &topic.topic) };
+        let found = |asked| allowed.and_then(|()| find(context, &image, &topic.topic, asked));
+        let rows = topic.partitions.iter().map(|asked| row(asked.partition, found(asked))).collect();
         OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(rows)
     });
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-fn row(context: &Context<'_>, image: &MetadataImage, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
-    let row = EpochEndOffset::default().with_partition(asked.partition).with_leader_epoch(-1).with_end_offset(-1);
-    match find(context, image, topic, asked) {
+fn row(index: i32, found: Result<Option<(i32, i64)>, ResponseError>) -> EpochEndOffset {
+    let row = EpochEndOffset::default().with_partition(index).with_leader_epoch(-1).with_end_offset(-1);
+    match found {
         Ok(Some((epoch, end))) => row.with_leader_epoch(epoch).with_end_offset(end),
         Ok(None) => row,
         Err(error) => row.with_error_code(error.code()),

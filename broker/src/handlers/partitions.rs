@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::context::Context;
 use super::errors::code_of_refusal;
+use super::permission::OnTopic;
 use crate::replica::partition::Partition;
 
 /// This broker's replica of a partition, by topic name.
@@ -33,16 +34,20 @@ pub(super) fn hosted(context: &Context<'_>, topic_id: Uuid, partition: i32) -> R
     context.node.replicas.get(topic_id, partition).map_err(code_of_refusal)
 }
 
-/// Splits a topic's partitions in a request: those that the metadata has, and the numbers of the unknown ones.
-pub(super) fn existing<P>(
+/// Removes the partitions of a topic that the client may not use or that do not exist. Returns their numbers and their error.
+pub(super) fn take_refused<P>(
+    context: &Context<'_>,
+    permission: OnTopic,
     image: &MetadataImage,
     topic: &str,
-    partitions: Vec<P>,
+    partitions: &mut Vec<P>,
     index: impl Fn(&P) -> i32,
-) -> (Vec<P>, Vec<i32>) {
-    let topic = image.topics.by_name(topic);
-    let (known, unknown): (Vec<P>, Vec<P>) = partitions
-        .into_iter()
-        .partition(|partition| topic.is_some_and(|topic| topic.partitions.contains_key(&index(partition))));
-    (known, unknown.iter().map(index).collect())
+) -> (Vec<i32>, ResponseError) {
+    let (topic, error) = match permission.check(context, topic) {
+        Ok(()) => (image.topics.by_name(topic), ResponseError::UnknownTopicOrPartition),
+        Err(denial) => (None, denial),
+    };
+    let refused =
+        partitions.extract_if(.., |row| topic.is_none_or(|topic| !topic.partitions.contains_key(&index(row))));
+    (refused.map(|row| index(&row)).collect(), error)
 }

@@ -4,8 +4,8 @@
 //! time of the append, v3 transactional id, v5 log start offset, v8 record errors (KIP-467), v9 flexible, v10 current leader in the answer
 //! (KIP-951), v11 TRANSACTION_ABORTABLE, v12 implicit transaction partitions (KIP-890), v13 topic ids (KIP-516).
 //!
-//! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, existence, batch format; then acks,
-//! internal topics, the transaction, leadership, min in-sync replicas, size, batch, producer state. With `acks=0`
+//! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch format;
+//! then acks, internal topics, the transaction, leadership, min in-sync replicas, size, batch, producer state. With `acks=0`
 //! there is no answer: an error closes the connection instead. A partition named twice gets one row, for its last
 //! batch.
 
@@ -35,6 +35,7 @@ use super::context::{Context, Head};
 use super::endpoints::current_leader;
 use super::errors::code_of;
 use super::partitions::hosted;
+use super::permission::{OnTopic, OnTransactionalId};
 use super::wire::text;
 use super::{Reply, encode};
 use crate::node::Node;
@@ -90,14 +91,19 @@ struct TopicRows {
     partitions: Vec<Row>,
 }
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    write_transaction: OnTransactionalId,
+    write_topic: OnTopic,
+) -> Reply {
     let request = match ProduceRequest::decode(body, context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let now = context.node.now();
-    let topics = append_all(context, request, now).await;
+    let topics = append_all(context, request, now, write_transaction, write_topic).await;
     if acks == 0 {
         return match topics.iter().flat_map(|topic| &topic.partitions).find_map(|row| refused(&row.outcome)) {
             Some(code) => Reply::Close(format!("a produce request with acks=0 failed with error {code}")),
@@ -128,7 +134,13 @@ fn refused(outcome: &Outcome) -> Option<i16> {
     }
 }
 
-async fn append_all(context: &Context<'_>, request: ProduceRequest, now: Timestamp) -> Vec<TopicRows> {
+async fn append_all(
+    context: &Context<'_>,
+    request: ProduceRequest,
+    now: Timestamp,
+    write_transaction: OnTransactionalId,
+    write_topic: OnTopic,
+) -> Vec<TopicRows> {
     let image = context.node.image();
     let ProduceRequest { transactional_id, acks, mut topics, .. } = request;
     let all = || topics.iter().flat_map(|topic| &topic.partitions);
@@ -144,21 +156,23 @@ async fn append_all(context: &Context<'_>, request: ProduceRequest, now: Timesta
     let mut refusal = match (&malformed, &transactional_id) {
         (Some(error), _) => Some(refusal_of_validation(error, -1)),
         (None, None) if is_transactional => Some(ResponseError::TransactionalIdAuthorizationFailed.into()),
+        (None, Some(id)) if is_transactional => write_transaction.check(context, id).err().map(Refusal::from),
         (None, _) => None,
     };
     for topic in &mut topics {
         topic.partitions = last_of_each(std::mem::take(&mut topic.partitions));
     }
+    let found: Vec<_> = topics.iter().map(|topic| find_topic(context, &image, topic, write_topic)).collect();
     let mut admissions = Admissions::new();
     if let (None, true, Some(transactional_id)) = (&refusal, is_transactional, &transactional_id) {
-        match transaction::admit(context, transactional_id, &transactional_batches(context, &image, &topics)).await {
+        let batches = transactional_batches(context, &topics, &found);
+        match transaction::admit(context, transactional_id, &batches).await {
             Ok(admitted) => admissions = admitted,
             Err(error) => refusal = Some(error),
         }
     }
     let mut answered = Vec::with_capacity(topics.len());
-    for ProduceTopic { name, topic_id, partitions } in topics {
-        let topic = find_topic(context, &image, &name, topic_id);
+    for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
         let mut rows = Vec::with_capacity(partitions.len());
         for partition in partitions {
             let index = partition.index;
@@ -178,19 +192,24 @@ async fn append_all(context: &Context<'_>, request: ProduceRequest, now: Timesta
         }
         let name =
             if context.version >= TOPIC_IDS { TopicName::default() } else { TopicName(StrBytes::from_string(name)) };
-        answered.push(TopicRows { name, topic_id, known_id: topic.map(|topic| topic.id), partitions: rows });
+        answered.push(TopicRows { name, topic_id, known_id: topic.ok().map(|topic| topic.id), partitions: rows });
     }
     answered
 }
 
+/// The topic to write to. A client without permission does not learn whether a name exists.
 fn find_topic<'a>(
     context: &Context<'_>,
     image: &'a MetadataImage,
-    name: &str,
-    topic_id: Uuid,
-) -> Option<&'a TopicImage> {
-    let topic = if context.version >= TOPIC_IDS { image.topics.by_id(topic_id) } else { image.topics.by_name(name) };
-    topic.map(|topic| &**topic)
+    asked: &ProduceTopic,
+    write: OnTopic,
+) -> Result<&'a TopicImage, ResponseError> {
+    if context.version >= TOPIC_IDS {
+        let topic = image.topics.by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId)?;
+        return write.check(context, &topic.name).map(|()| &**topic);
+    }
+    write.check(context, &asked.name)?;
+    image.topics.by_name(&asked.name).map(|topic| &**topic).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
 /// The header of a batch that belongs to a transaction.
@@ -202,12 +221,12 @@ fn transactional_header(partition: &ProducePartition) -> Option<BatchHeader> {
 /// The batches about which the transaction's coordinator has a say: those that are not refused already.
 fn transactional_batches<'a>(
     context: &Context<'_>,
-    image: &'a MetadataImage,
     topics: &[ProduceTopic],
+    found: &[Result<&'a TopicImage, ResponseError>],
 ) -> Vec<Batch<'a>> {
     let mut batches = Vec::new();
-    for ProduceTopic { name, topic_id, partitions } in topics {
-        let Some(topic) = find_topic(context, image, name, *topic_id) else { continue };
+    for (ProduceTopic { partitions, .. }, topic) in topics.iter().zip(found) {
+        let Ok(topic) = *topic else { continue };
         for partition in partitions.iter().filter(|partition| topic.partitions.contains_key(&partition.index)) {
             let header = transactional_header(partition).filter(BatchHeader::has_producer_id);
             let is_valid = check_produce(partition.records.as_deref().unwrap_or_default(), context.version).is_ok();
@@ -235,16 +254,13 @@ fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
 
 async fn append(
     context: &Context<'_>,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ResponseError>,
     partition: ProducePartition,
     admissions: &Admissions,
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), Refusal> {
-    let Some(topic) = topic else {
-        let by_id = context.version >= TOPIC_IDS;
-        return Err(if by_id { ResponseError::UnknownTopicId } else { ResponseError::UnknownTopicOrPartition }.into());
-    };
+    let topic = topic?;
     if !topic.partitions.contains_key(&partition.index) {
         return Err(ResponseError::UnknownTopicOrPartition.into());
     }

@@ -6,15 +6,20 @@ use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use milena_controller::{NodeId, VoterChange, VoterRequest};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 use super::voters;
 
-pub(super) async fn handle(context: &Context<'_>, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: RemoveRaftVoterRequest,
+    alter: OnCluster,
+) -> RemoveRaftVoterResponse {
     let request = VoterRequest {
         cluster_id: request.cluster_id.map(|id| id.to_string()),
         voter: NodeId { id: request.voter_id, directory_id: request.voter_directory_id },
         change: VoterChange::Remove,
     };
-    let (error_code, message) = voters::change(context, request, ADMIN_TIMEOUT).await;
+    let (error_code, message) = voters::change(context, request, ADMIN_TIMEOUT, alter).await;
     RemoveRaftVoterResponse::default().with_error_code(error_code).with_error_message(message)
 }

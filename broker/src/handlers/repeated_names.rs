@@ -1,6 +1,11 @@
 //! Limits how often a request may name the same thing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::ResponseError;
+
+/// Kafka's error message for a topic that a request names twice.
+pub(super) const DUPLICATE_NAME: &str = "Duplicate topic name.";
 
 /// Accepts each name twice at most.
 ///
@@ -25,4 +30,21 @@ impl<T: Clone + Ord> TwiceAtMost<T> {
         names.retain(|name| named.lets_pass(name.clone()));
         names
     }
+}
+
+/// Removes the topics that fail `check` from a request to the controller, and returns one error for each. For a topic that is
+/// named twice this is `InvalidRequest`: Kafka looks for duplicates before it checks permissions.
+pub(super) fn take_denied<T, K: Ord>(
+    topics: &mut Vec<T>,
+    key: impl Fn(&T) -> K,
+    check: impl Fn(&K) -> Result<(), ResponseError>,
+) -> BTreeMap<K, ResponseError> {
+    let mut denied = BTreeMap::new();
+    topics.retain(|topic| {
+        let key = key(topic);
+        let Err(error) = check(&key) else { return true };
+        denied.entry(key).and_modify(|error| *error = ResponseError::InvalidRequest).or_insert(error);
+        false
+    });
+    denied
 }

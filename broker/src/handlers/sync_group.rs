@@ -3,14 +3,32 @@
 //! Versions 0-5: v3 static members, v4 flexible, v5 protocol type and name, which must be there. The answer waits for the leader's.
 //! Source: `GroupCoordinatorService.syncGroup`.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::ask_group;
 use super::context::Context;
+use super::permission::OnGroup;
 use crate::coordinators::Answer;
 
-pub(super) async fn handle(context: &Context<'_>, request: SyncGroupRequest) -> Answer<SyncGroupResponse> {
+/// First version that must name the protocol and its type.
+const PROTOCOL: i16 = 5;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: SyncGroupRequest,
+    read: OnGroup,
+) -> Answer<SyncGroupResponse> {
+    let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
+    let checked = if context.version >= PROTOCOL && !names_protocol {
+        Err(ResponseError::InconsistentGroupProtocol)
+    } else {
+        read.check(context, &request.group_id)
+    };
+    if let Err(error) = checked {
+        return Answer::Now(SyncGroupResponse::default().with_error_code(error.code()));
+    }
     let group = request.group_id.clone();
     let asked = GroupRequest::SyncGroup { client: context.client(), request };
     let answer = |reply| match reply {

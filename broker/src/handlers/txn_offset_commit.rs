@@ -20,7 +20,8 @@ use milena_protocol::types::NO_SEQUENCE;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 
 use super::context::Context;
-use super::partitions::{existing, partition_by_name};
+use super::partitions::{partition_by_name, take_refused};
+use super::permission::{OnGroup, OnTopic, OnTransactionalId};
 use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
 use crate::replica::partition::AppendFailure;
 
@@ -32,17 +33,23 @@ const ADDS_PARTITION: i16 = 5;
 pub(super) async fn handle(
     context: &Context<'_>,
     mut request: TxnOffsetCommitRequest,
+    write: OnTransactionalId,
+    read_group: OnGroup,
+    read_topic: OnTopic,
 ) -> Answer<TxnOffsetCommitResponse> {
+    let allowed = write.check(context, &request.transactional_id);
+    if let Err(error) = allowed.and_then(|()| read_group.check(context, &request.group_id)) {
+        return Answer::Now(each(&request.topics)(error));
+    }
     let image = context.node.image();
     let mut refused = Vec::new();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
-        let (partitions, unknown) =
-            existing(&image, &topic.name, topic.partitions, |partition| partition.partition_index);
-        if !unknown.is_empty() {
-            refused.push(rows(topic.name.clone(), unknown, ResponseError::UnknownTopicOrPartition));
+        let (indexes, error) =
+            take_refused(context, read_topic, &image, &topic.name, &mut topic.partitions, |row| row.partition_index);
+        if !indexes.is_empty() {
+            refused.push(rows(topic.name.clone(), indexes, error));
         }
-        topic.partitions = partitions;
         known.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
     }
     if known.is_empty() {

@@ -4,10 +4,18 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
 
-pub(super) async fn handle(context: &Context<'_>, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: UnregisterBrokerRequest,
+    alter: OnCluster,
+) -> UnregisterBrokerResponse {
+    if let Err((code, message)) = alter.require(context) {
+        return UnregisterBrokerResponse::default().with_error_code(code).with_error_message(message);
+    }
     let operation = Operation::UnregisterBroker { version: context.version, request };
     match context.node.submit(operation, ADMIN_TIMEOUT).await {
         Ok(Response::UnregisterBroker(response)) => response,

@@ -7,9 +7,17 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 
-pub(super) async fn handle(context: &Context<'_>, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: UpdateFeaturesRequest,
+    alter: OnCluster,
+) -> UpdateFeaturesResponse {
+    if let Err((code, message)) = alter.require(context) {
+        return UpdateFeaturesResponse::default().with_error_code(code).with_error_message(message);
+    }
     let operation = Operation::UpdateFeatures { version: context.version, request };
     match context.node.submit(operation, ADMIN_TIMEOUT).await {
         Ok(Response::UpdateFeatures(response)) => response,

@@ -11,10 +11,18 @@ use milena_controller::{Endpoint, Endpoints, NodeId, QuorumStatus, VoterChange, 
 
 use super::context::Context;
 use super::endpoints::controllers;
+use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 use super::voters;
 
-pub(super) async fn handle(context: &Context<'_>, request: UpdateRaftVoterRequest) -> UpdateRaftVoterResponse {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: UpdateRaftVoterRequest,
+    cluster_action: OnCluster,
+) -> UpdateRaftVoterResponse {
+    if let Err(error) = cluster_action.check(context) {
+        return UpdateRaftVoterResponse::default().with_error_code(error.code());
+    }
     let quorum = context.node.controller.quorum();
     let is_of_other_cluster = request.cluster_id.as_ref().is_some_and(|id| **id != *context.node.cluster_id);
     let error_code = if is_of_other_cluster {
@@ -22,7 +30,7 @@ pub(super) async fn handle(context: &Context<'_>, request: UpdateRaftVoterReques
     } else if let Some(error) = not_for_this_node(&quorum, context.node.id, request.current_leader_epoch) {
         error.code()
     } else {
-        voters::change(context, voter_request(request), ADMIN_TIMEOUT).await.0
+        voters::change(context, voter_request(request), ADMIN_TIMEOUT, cluster_action).await.0
     };
     let mut leader = CurrentLeader::default()
         .with_leader_id(BrokerId(quorum.leader.map_or(-1, |leader| leader.id)))

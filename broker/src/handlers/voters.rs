@@ -8,11 +8,21 @@ use milena_controller::{ChangeVoterError, VoterRefusalKind, VoterRequest};
 use tokio::time::Instant;
 
 use super::context::Context;
+use super::errors::denial_message;
+use super::permission::OnCluster;
 use super::wire::text;
 use crate::node::code_of;
 
 /// Has the leader of the quorum change a voter. The code is 0 if it did.
-pub(super) async fn change(context: &Context<'_>, request: VoterRequest, timeout: Duration) -> (i16, Option<StrBytes>) {
+pub(super) async fn change(
+    context: &Context<'_>,
+    request: VoterRequest,
+    timeout: Duration,
+    permission: OnCluster,
+) -> (i16, Option<StrBytes>) {
+    if let Err(error) = permission.check(context) {
+        return (error.code(), Some(text(denial_message(error))));
+    }
     let refusal = match context.node.controller.change_voter(request, Instant::now() + timeout).await {
         Ok(()) => return (0, None),
         Err(ChangeVoterError::NoAnswer(error)) => return (code_of(&error).code(), None),

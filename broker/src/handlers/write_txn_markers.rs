@@ -3,6 +3,7 @@
 //! Versions 0-2: v1 flexible, v2 the transaction version of each marker (KIP-1228). Source: `KafkaApis.handleWriteTxnMarkersRequest`.
 
 use bytes::BytesMut;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -12,9 +13,15 @@ use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::messages::write_txn_markers::{TxnMarker, decode_request, encode_response};
 
 use super::context::Context;
+use super::permission::OnCluster;
 use super::{Reply, at_floor, encode, encode_with};
 
-pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) async fn handle(
+    context: &Context<'_>,
+    body: BytesMut,
+    alter: OnCluster,
+    cluster_action: OnCluster,
+) -> Reply {
     let decoded = at_floor(context, body).and_then(|(mut body, version)| {
         decode_request(&mut body, version).map_err(|error| Reply::Close(error.to_string()))
     });
@@ -22,6 +29,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         Ok(markers) => markers,
         Err(reply) => return reply,
     };
+    let allowed = if alter.allows(context) { Ok(()) } else { cluster_action.check(context) };
     let mut results: Vec<WritableTxnMarkerResult> = Vec::with_capacity(markers.len());
     for mut marker in markers {
         // Kafka knows partitions only: what names none has no row.
@@ -29,7 +37,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         if marker.marker.topics.is_empty() {
             continue;
         }
-        let result = write(context, marker).await;
+        let result = write(context, marker, allowed).await;
         // A producer has one row, however many markers name it.
         match results.iter_mut().find(|known| known.producer_id == result.producer_id) {
             Some(known) => known.topics.extend(result.topics),
@@ -43,7 +51,12 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
     encode_with(head, 0, |frame| encode_response(frame, &response, head.version))
 }
 
-async fn write(context: &Context<'_>, TxnMarker { marker, transaction_version }: TxnMarker) -> WritableTxnMarkerResult {
+async fn write(
+    context: &Context<'_>,
+    TxnMarker { marker, transaction_version }: TxnMarker,
+    allowed: Result<(), ResponseError>,
+) -> WritableTxnMarkerResult {
+    let markers = &context.node.coordinators.markers;
     let producer = ProducerIdAndEpoch { producer_id: marker.producer_id.0, producer_epoch: marker.producer_epoch };
     let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
     let end = EndTransactionMarker { result, coordinator_epoch: marker.coordinator_epoch };
@@ -51,12 +64,10 @@ async fn write(context: &Context<'_>, TxnMarker { marker, transaction_version }:
     for topic in marker.topics {
         let mut rows = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
-            let written = context
-                .node
-                .coordinators
-                .markers
-                .write(&topic.name, index, producer, end, transaction_version.into())
-                .await;
+            let written = match allowed {
+                Ok(()) => markers.write(&topic.name, index, producer, end, transaction_version.into()).await,
+                denied => denied,
+            };
             rows.push(
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(index)

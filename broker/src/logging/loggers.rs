@@ -15,8 +15,9 @@ const ROOT: &str = "root";
 const VALID_LEVELS: &str = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN";
 
 /// Loggers that exist whether or not somebody has set their level.
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 14] = [
     "kafka",
+    "kafka.authorizer.logger",
     "kafka.log.LogManager",
     "kafka.log.UnifiedLog",
     "kafka.network.Acceptor",

@@ -236,7 +236,7 @@ fn never_starts_open_where_security_was_asked_for() {
         "listeners=SSL://:9092,CONTROLLER://:9093 | listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT | \
          security.inter.broker.protocol=SSL",
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name=com.example.Authorizer",
         "principal.builder.class=com.example.Builder",
         "sasl.server.callback.handler.class=com.example.Handler",
         "create.topic.policy.class.name=com.example.Policy",
@@ -537,7 +537,7 @@ fn users_of_an_authorizer_that_is_not_there_are_named_with_that_reason() {
         loaded.warnings,
         [
             "accepted without effect, since no listener uses TLS or SASL: ssl.client.auth",
-            "accepted without effect, since there is no authorizer yet: super.users",
+            "accepted without effect, since authorizer.class.name is not set: super.users",
         ]
     );
 }

@@ -4,6 +4,7 @@
 //! request comes to, has the records committed, and every node gets its next [`MetadataImage`] from them.
 
 pub mod acl;
+pub mod authorizer;
 pub mod client_metrics_config;
 pub mod config_def;
 pub mod decide;

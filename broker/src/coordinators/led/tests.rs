@@ -53,7 +53,10 @@ fn join() -> GroupRequest {
         .with_session_timeout_ms(10_000)
         .with_protocol_type(StrBytes::from_static_str("consumer"))
         .with_protocols(vec![protocol]);
-    GroupRequest::JoinGroup { client: Client { id: "client".into(), host: "/127.0.0.1".into(), version: 3 }, request }
+    GroupRequest::JoinGroup {
+        client: Client { id: "client".into(), host: "/127.0.0.1".into(), version: 3, requester: None },
+        request,
+    }
 }
 
 async fn parked(led: &Led<GroupShard>) -> usize {

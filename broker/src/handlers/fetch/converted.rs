@@ -18,7 +18,7 @@ use milena_storage::CompressionType;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::{Context, Row, Wanted, code_of, deadline, read_when_ready};
+use super::{Access, Context, Row, Wanted, code_of, deadline, read_when_ready};
 use crate::fetch::convert::{ANSWER_BYTES_MAX, ConvertError, first_messages};
 use crate::fetch::wait::FetchWaiter;
 use crate::replica::partition::{FetchSpec, Fetched, Isolation, Partition};
@@ -41,10 +41,11 @@ pub(super) async fn read<'a>(
     request: &FetchRequest,
     magic: Magic,
     wanted: &[Wanted],
+    access: Access,
 ) -> (Vec<Row>, Option<SemaphorePermit<'a>>) {
     let deadline = deadline(request);
     loop {
-        let rows = read_when_ready(context, request, Isolation::ReadUncommitted, wanted, deadline).await;
+        let rows = read_when_ready(context, request, Isolation::ReadUncommitted, wanted, deadline, access).await;
         let found_bytes = rows.iter().any(|row| row.bytes() > 0);
         let seat = context.connection.seat.as_deref();
         let permit = if found_bytes { context.node.fetch_conversions.answer(seat).await.ok() } else { None };

@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition, AskedTopic};
 
-use super::{Context, EARLIEST, LATEST, Reply, code_of, encode_with, partition_by_name};
+use super::{Context, EARLIEST, LATEST, OnTopic, Reply, code_of, encode_with, partition_by_name};
 use crate::replica::partition::{Partition, PartitionError};
 
 /// The replica id of a consumer.
@@ -23,7 +23,7 @@ const OFFSETS_MAX: usize = 1 << 20;
 /// Any leader epoch will do.
 const ANY_EPOCH: i32 = -1;
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
+pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     let request = match list_offsets::decode_request(&mut body.freeze()) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
@@ -34,7 +34,8 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         let found = if left == 0 {
             Err(ResponseError::UnknownServerError)
         } else {
-            find(context, &image, &topic.name, *asked, request.replica_id)
+            let allowed = describe.check(context, &topic.name);
+            allowed.and_then(|()| find(context, &image, &topic.name, *asked, request.replica_id))
         };
         left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
         let error_code = found.as_ref().err().map_or(0, ResponseError::code);

@@ -27,6 +27,7 @@ tools! {
     "get-offsets" => get_offsets, "Show the first, the last or other offsets of partitions";
     "consumer-groups" => consumer_groups, "List, describe and delete consumer groups, and reset their offsets";
     "groups" => groups, "List groups of all types";
+    "acls" => acls, "List, add and remove ACLs";
     "cluster" => cluster, "Show the cluster's id and its nodes; unregister a broker";
     "features" => features, "Describe, upgrade and downgrade feature levels";
     "metadata-quorum" => metadata_quorum, "Describe the quorum of controllers; add and remove controllers";

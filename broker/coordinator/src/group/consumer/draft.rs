@@ -17,7 +17,7 @@ use crate::group::record::{
 };
 use crate::group::request::GroupReply;
 use crate::group::{At, Group, GroupShard, GroupSoft};
-use crate::shard::{Outcome, Ticket};
+use crate::shard::{Client, Outcome, Ticket};
 
 /// A copy of a group that each new record changes at once, as it will change the group itself.
 #[derive(Debug)]
@@ -87,6 +87,7 @@ impl<'a> Draft<'a> {
     /// A member with its new subscription, or a new member. May begin to resolve the group's regular expressions.
     pub(super) fn subscribe(
         &mut self,
+        client: &Client,
         id: &Arc<str>,
         metadata: Arc<ConsumerGroupMemberMetadataValue>,
     ) -> Result<SubscriptionChange, HeartbeatError> {
@@ -118,7 +119,7 @@ impl<'a> Draft<'a> {
             }
         }
         if self.group.soft.resolution.is_none() {
-            let resolution = Resolution::begin(&self.group, &resolved, is_new_pattern, self.at);
+            let resolution = Resolution::begin(&self.group, &resolved, is_new_pattern, client, self.at);
             self.has_soft_changes |= resolution.is_some();
             self.group.soft.resolution = resolution.map(Arc::new);
         }

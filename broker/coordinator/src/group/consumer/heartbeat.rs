@@ -118,7 +118,7 @@ fn beat(
 
     let before = draft.group.member(&id).cloned().unwrap_or_default();
     let wants_refresh = draft.group.soft.wants_refresh;
-    let change = draft.subscribe(&id, new_metadata(&before, client, request))?;
+    let change = draft.subscribe(client, &id, new_metadata(&before, client, request))?;
     if change.asks_for_assignment() || wants_refresh {
         draft.refresh_metadata(change.asks_for_assignment());
     }

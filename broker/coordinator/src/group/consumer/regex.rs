@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
+use milena_metadata::authorizer::Requester;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
 
@@ -16,7 +17,7 @@ use super::re2::Pattern;
 use super::state::ConsumerGroup;
 use crate::group::At;
 use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord, RegularExpressionValue};
-use crate::shard::Millis;
+use crate::shard::{Client, Millis};
 use crate::weight::{Weigh, Weighed};
 
 /// The least time between two refreshes.
@@ -43,6 +44,8 @@ pub(super) struct Resolution {
     version: i64,
     /// When it began.
     timestamp: Timestamp,
+    /// The client whose request began it. Topics that it may not describe do not match.
+    requester: Option<Requester>,
     /// Patterns to resolve; the first is being resolved.
     pending: Vector<Arc<str>>,
     /// The first pattern, compiled; `None` before its first step.
@@ -77,6 +80,7 @@ impl Resolution {
         group: &ConsumerGroup,
         resolved: &ResolvedRegexes,
         is_new_pattern: bool,
+        client: &Client,
         at: At<'_>,
     ) -> Option<Self> {
         let subscribed = group.subscribed_regexes();
@@ -94,6 +98,7 @@ impl Resolution {
             due: at.now,
             version: at.image.offset,
             timestamp: at.wall,
+            requester: client.requester.clone(),
             pending: subscribed.keys().cloned().collect(),
             pattern: None,
             next_topic: "".into(),
@@ -110,7 +115,8 @@ impl Resolution {
         let mut rest = image.topics.iter_from(&self.next_topic);
         if let Some(pattern) = &pattern {
             for topic in rest.by_ref().take(pattern.topics_per_step()) {
-                if pattern.matches(&topic.name) {
+                let is_visible = |requester: &Requester| requester.may_describe_topic(image, &topic.name);
+                if pattern.matches(&topic.name) && self.requester.as_ref().is_none_or(is_visible) {
                     self.topics.push_back(Arc::clone(&topic.name));
                 }
             }

@@ -104,7 +104,7 @@ fn take_in(
     let metadata = new_metadata(&before, client, request, &subscription);
     let timers = (metadata.rebalance_timeout_ms, request.session_timeout_ms);
     let protocol_name = request.protocols.first().map(|protocol| protocol.name.clone());
-    let change = draft.subscribe(id, metadata.into()).map_err(|error| error.code())?;
+    let change = draft.subscribe(client, id, metadata.into()).map_err(|error| error.code())?;
     if change.any() || draft.group.soft.wants_refresh {
         draft.refresh_metadata(change.any());
     }

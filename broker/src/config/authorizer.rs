@@ -1,0 +1,51 @@
+//! `authorizer.class.name` and the two keys of Kafka's own authorizer. All three are read at the start only.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use milena_metadata::authorizer::Authorizer;
+use milena_protocol::principal::Principal;
+
+use super::ConfigError;
+
+const CLASS: &str = "authorizer.class.name";
+const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Earlier authorizers with the same rules, which kept their ACLs in ZooKeeper.
+const WITH_ZOOKEEPER: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+
+/// The authorizer that the keys ask for, if any.
+pub(super) fn read(
+    set: &BTreeMap<String, String>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Arc<Authorizer>>, ConfigError> {
+    let value = |key: &str| set.get(key).map_or("", |value| value.trim());
+    let class = value(CLASS);
+    if class.is_empty() {
+        let unused: Vec<_> = [ALLOW_EVERYONE, SUPER_USERS].into_iter().filter(|key| set.contains_key(*key)).collect();
+        if !unused.is_empty() {
+            warnings.push(format!("accepted without effect, since {CLASS} is not set: {}", unused.join(", ")));
+        }
+        return Ok(None);
+    }
+    if WITH_ZOOKEEPER.contains(&class) {
+        warnings.push(format!("{CLASS}={class} acts as {STANDARD}: ACLs in ZooKeeper are not read, create them again"));
+    } else if class != STANDARD {
+        let reason = format!("an authorizer written in Java cannot run in this broker; it has {STANDARD}");
+        return Err(ConfigError::NotSupported { key: CLASS.to_owned(), value: class.to_owned(), reason });
+    }
+    // Semicolons separate the users, because the names of certificates contain commas.
+    let users = value(SUPER_USERS).split(';').map(str::trim).filter(|user| !user.is_empty());
+    let super_users = users.map(|user| {
+        Principal::parse(user).ok_or_else(|| {
+            let reason = format!("expected a string in format principalType:principalName but got {user}");
+            ConfigError::invalid_value(SUPER_USERS, value(SUPER_USERS), &reason)
+        })
+    });
+    Ok(Some(Arc::new(Authorizer {
+        super_users: super_users.collect::<Result<_, _>>()?,
+        allow_everyone_if_no_acl_found: value(ALLOW_EVERYONE).eq_ignore_ascii_case("true"),
+    })))
+}

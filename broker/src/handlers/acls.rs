@@ -1,0 +1,41 @@
+//! What DescribeAcls, CreateAcls and DeleteAcls share.
+
+use bytes::BytesMut;
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::{Decodable, StrBytes};
+use milena_metadata::decide::{Operation, Response};
+
+use super::context::Context;
+use super::permission::OnCluster;
+use super::timeouts::ADMIN_TIMEOUT;
+use super::wire::text;
+use super::{Reply, decode, undecodable};
+
+/// The code UNKNOWN of resource types, pattern types, operations and permission types.
+const UNKNOWN: i8 = 0;
+
+/// Decodes a request. Kafka closes the connection if one of its `codes` is UNKNOWN.
+pub(super) fn decode_known<T: Decodable>(
+    context: &Context<'_>,
+    body: BytesMut,
+    codes: impl Fn(&T) -> Vec<[i8; 4]>,
+) -> Result<T, Reply> {
+    let request = decode(context, body)?;
+    if codes(&request).as_flattened().contains(&UNKNOWN) {
+        return Err(undecodable(context, &"it contains UNKNOWN elements"));
+    }
+    Ok(request)
+}
+
+/// Has the controller change ACLs. An error is the code and the message for every row of the answer.
+pub(super) async fn change(
+    context: &Context<'_>,
+    operation: Operation,
+    alter: OnCluster,
+) -> Result<Response, (i16, Option<StrBytes>)> {
+    alter.require(context)?;
+    if context.node.config.authorizer.is_none() {
+        return Err((ResponseError::SecurityDisabled.code(), Some(text("No Authorizer is configured."))));
+    }
+    context.node.submit(operation, ADMIN_TIMEOUT).await.map_err(|error| (error.code(), None))
+}

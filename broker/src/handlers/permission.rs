@@ -1,0 +1,137 @@
+//! The permissions that an API needs, and how its handler checks them.
+//!
+//! Each line of `apis!` lists operations on types of resources, such as `[Read OnGroup, Read OnTopic]`. The handler gets one
+//! argument for each, and supplies the names of the resources. A line without a list does not compile. Neither does a handler
+//! that lacks an argument, never uses it, or drops the result of a check.
+//!
+//! Without an authorizer a check is one comparison. Source: `AuthHelper`.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use milena_metadata::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use milena_metadata::authorizer::{Action, Requester, operations_of};
+
+use super::context::Context;
+
+/// The permission for an operation on resources of one type.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct On<R> {
+    operation: AclOperation,
+    resource: PhantomData<R>,
+}
+
+/// The permission for an operation on the cluster, which has no name to supply.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OnCluster(On<Cluster>);
+
+pub(super) type OnTopic = On<Topic>;
+pub(super) type OnGroup = On<Group>;
+pub(super) type OnTransactionalId = On<TransactionalId>;
+
+/// A type of resource.
+pub(super) trait Resource: Copy {
+    const TYPE: ResourceType;
+    /// The error for a denied operation.
+    const DENIED: ResponseError;
+}
+
+macro_rules! resources {
+    ($($name:ident: $denied:ident;)*) => {$(
+        #[derive(Debug, Clone, Copy)]
+        pub(super) enum $name {}
+
+        impl Resource for $name {
+            const TYPE: ResourceType = ResourceType::$name;
+            const DENIED: ResponseError = ResponseError::$denied;
+        }
+    )*};
+}
+
+resources! {
+    Topic: TopicAuthorizationFailed;
+    Group: GroupAuthorizationFailed;
+    Cluster: ClusterAuthorizationFailed;
+    TransactionalId: TransactionalIdAuthorizationFailed;
+}
+
+impl<R: Resource> On<R> {
+    /// For `apis!` only: handlers get their permissions as arguments.
+    pub(super) const fn listed(operation: AclOperation) -> Self {
+        Self { operation, resource: PhantomData }
+    }
+
+    /// Decides about a resource that the request names, and logs the decision.
+    pub(super) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
+        let node = context.node;
+        let Some(authorizer) = &node.config.authorizer else { return Ok(()) };
+        let (image, action) = (node.image(), self.action(context));
+        let rule = authorizer.decide(&image, action, name);
+        node.authorizer_log.write(&*node.clock, context.api_name(), action, name, rule);
+        if rule.allows() { Ok(()) } else { Err(R::DENIED) }
+    }
+
+    /// Decides without a log line: to filter a list, or where another permission would do as well.
+    #[must_use]
+    pub(super) fn allows(self, context: &Context<'_>, name: &str) -> bool {
+        let Some(authorizer) = &context.node.config.authorizer else { return true };
+        authorizer.decide(&context.node.image(), self.action(context), name).allows()
+    }
+
+    /// Whether the operation is allowed on at least one resource.
+    #[must_use]
+    pub(super) fn allows_any(self, context: &Context<'_>) -> bool {
+        let Some(authorizer) = &context.node.config.authorizer else { return true };
+        authorizer.allows_any(&context.node.image(), self.action(context))
+    }
+
+    /// All operations that the client may do on a resource, as a bit set of their codes (KIP-430).
+    pub(super) fn authorized_operations(context: &Context<'_>, name: &str) -> i32 {
+        let allowed = operations_of(R::TYPE).iter().filter(|operation| Self::listed(**operation).allows(context, name));
+        allowed.fold(0, |bits, operation| bits | 1 << operation.id())
+    }
+
+    fn action<'a>(self, context: &Context<'a>) -> Action<'a> {
+        let (principal, host) = (&context.connection.principal, context.connection.peer.ip());
+        Action { principal, host, operation: self.operation, resource_type: R::TYPE }
+    }
+}
+
+impl OnCluster {
+    /// See [`On::listed`].
+    pub(super) const fn listed(operation: AclOperation) -> Self {
+        Self(On::listed(operation))
+    }
+
+    /// See [`On::check`].
+    pub(super) fn check(self, context: &Context<'_>) -> Result<(), ResponseError> {
+        self.0.check(context, CLUSTER_NAME)
+    }
+
+    /// See [`On::allows`].
+    #[must_use]
+    pub(super) fn allows(self, context: &Context<'_>) -> bool {
+        self.0.allows(context, CLUSTER_NAME)
+    }
+
+    /// As [`Self::check`], with the error code and the message of the APIs that name the missing permission.
+    pub(super) fn require(self, context: &Context<'_>) -> Result<(), (i16, Option<StrBytes>)> {
+        self.check(context).map_err(|error| {
+            let message = format!("Request {} needs {} permission.", context.api_name(), self.0.operation);
+            (error.code(), Some(StrBytes::from_string(message)))
+        })
+    }
+
+    /// See [`On::authorized_operations`]. The set is empty for a client without this permission.
+    pub(super) fn authorized_operations(self, context: &Context<'_>) -> i32 {
+        self.check(context).map_or(0, |()| On::<Cluster>::authorized_operations(context, CLUSTER_NAME))
+    }
+}
+
+/// The client, for a coordinator that decides later which topics it may see. `None` without an authorizer.
+pub(super) fn requester(context: &Context<'_>) -> Option<Requester> {
+    let authorizer = Arc::clone(context.node.config.authorizer.as_ref()?);
+    Some(Requester { authorizer, principal: context.connection.principal.clone(), host: context.connection.peer.ip() })
+}

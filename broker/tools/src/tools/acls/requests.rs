@@ -1,0 +1,91 @@
+//! DescribeAcls, CreateAcls and DeleteAcls.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::{
+    messages::{
+        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, create_acls_request::AclCreation,
+        delete_acls_request::DeleteAclsFilter,
+    },
+    protocol::Request,
+};
+use milena_metadata::acl::{AclOperation, PatternType, Permission, ResourceType};
+
+use super::bindings::{Bindings, Entry, Pattern};
+use crate::client::{Client, Error, Servers, To, check, text};
+
+/// All ACLs of the resources that match a filter.
+pub(super) async fn describe(client: &mut Client, filter: &Pattern) -> Result<Bindings, Error> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(filter.resource_type.id())
+        .with_resource_name_filter(filter.name.as_deref().map(text))
+        .with_pattern_type_filter(filter.kind.id())
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id());
+    let answer = ask(client, "describeAcls", request, |answer| check(answer.error_code, answer.error_message.as_ref()));
+    let resources = answer.await?.resources.into_iter().map(|resource| {
+        let entries = resource.acls.iter().map(|acl| Entry {
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: AclOperation::from_id(acl.operation),
+            permission: Permission::from_id(acl.permission_type),
+        });
+        let kind = PatternType::from_id(resource.pattern_type);
+        (Pattern::new(ResourceType::from_id(resource.resource_type), &resource.resource_name, kind), entries.collect())
+    });
+    Ok(resources.collect())
+}
+
+pub(super) async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Error> {
+    let creations = entries.iter().map(|entry| {
+        AclCreation::default()
+            .with_resource_type(pattern.resource_type.id())
+            .with_resource_name(text(pattern.name.as_deref().unwrap_or_default()))
+            .with_resource_pattern_type(pattern.kind.id())
+            .with_principal(text(&entry.principal))
+            .with_host(text(&entry.host))
+            .with_operation(entry.operation.id())
+            .with_permission_type(entry.permission.id())
+    });
+    let request = CreateAclsRequest::default().with_creations(creations.collect());
+    let answer = ask(client, "createAcls", request, |answer| {
+        answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    });
+    answer.await.map(drop)
+}
+
+/// Without entries, deletes all ACLs of the resources that match.
+pub(super) async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Error> {
+    let filter = |entry: Option<&Entry>| {
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(pattern.resource_type.id())
+            .with_resource_name_filter(pattern.name.as_deref().map(text))
+            .with_pattern_type_filter(pattern.kind.id())
+            .with_principal_filter(entry.map(|entry| text(&entry.principal)))
+            .with_host_filter(entry.map(|entry| text(&entry.host)))
+            .with_operation(entry.map_or(AclOperation::Any, |entry| entry.operation).id())
+            .with_permission_type(entry.map_or(Permission::Any, |entry| entry.permission).id())
+    };
+    let filters = if entries.is_empty() { vec![filter(None)] } else { entries.iter().map(Some).map(filter).collect() };
+    let answer = ask(client, "deleteAcls", DeleteAclsRequest::default().with_filters(filters), |answer| {
+        answer.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    });
+    answer.await.map(drop)
+}
+
+/// Asks any broker, or the active controller. Asks again while `verdict` finds an error that may pass.
+async fn ask<R: Request + Clone>(
+    client: &mut Client,
+    name: &str,
+    request: R,
+    verdict: fn(&R::Response) -> Result<(), Error>,
+) -> Result<R::Response, Error> {
+    let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
+    let attempt = async |client: &mut Client| {
+        let answer = client.ask(to, |_| request.clone()).await?;
+        verdict(&answer).map(|()| answer)
+    };
+    client.operation(name, attempt).await
+}

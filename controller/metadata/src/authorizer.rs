@@ -1,0 +1,190 @@
+//! Decides from the ACLs of an image whether a principal may do an operation on a resource.
+//!
+//! A super user may do everything. For all others a DENY wins over an ALLOW, and without either the answer is no.
+//! `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers.
+//! Source: `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use milena_protocol::principal::Principal;
+
+use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
+use crate::image::MetadataImage;
+
+/// Matches every principal, of any type.
+const WILDCARD_PRINCIPAL: &str = "User:*";
+/// The resource that Kafka tries first when it looks for any allowed resource.
+const ARBITRARY_NAME: &str = "hardcode";
+
+/// The settings of Kafka's `StandardAuthorizer`. The ACLs are in the image.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Authorizer {
+    /// `super.users`
+    pub super_users: BTreeSet<Principal>,
+    /// `allow.everyone.if.no.acl.found`
+    pub allow_everyone_if_no_acl_found: bool,
+}
+
+/// A question to the authorizer, without the name of the resource.
+#[derive(Debug, Clone, Copy)]
+pub struct Action<'a> {
+    /// The identity of the peer.
+    pub principal: &'a Principal,
+    /// The address of the peer.
+    pub host: IpAddr,
+    /// What the peer wants to do.
+    pub operation: AclOperation,
+    /// The type of the resource.
+    pub resource_type: ResourceType,
+}
+
+/// The reason for a decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rule<'a> {
+    /// The principal is in `super.users`.
+    SuperUser,
+    /// This ACL allows or denies the action.
+    MatchingAcl(&'a Acl),
+    /// No ACL covers the resource, and such resources are open.
+    DefaultAllow,
+    /// No ACL allows the action.
+    DefaultDeny,
+}
+
+/// A peer with its authorizer, for decisions that are made after the peer's request is answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requester {
+    /// The authorizer of this node.
+    pub authorizer: Arc<Authorizer>,
+    /// The identity of the peer.
+    pub principal: Principal,
+    /// The address of the peer.
+    pub host: IpAddr,
+}
+
+impl Authorizer {
+    /// Whether the principal may do everything, whatever the ACLs say.
+    pub fn is_super_user(&self, principal: &Principal) -> bool {
+        self.super_users.contains(principal)
+    }
+
+    /// Decides an action on the resource with this name. The resource need not exist.
+    pub fn decide<'a>(&self, image: &'a MetadataImage, action: Action<'_>, name: &str) -> Rule<'a> {
+        if self.is_super_user(action.principal) {
+            return Rule::SuperUser;
+        }
+        let mut acls = image.acls.for_resource(action.resource_type, name).peekable();
+        if self.allow_everyone_if_no_acl_found && acls.peek().is_none() {
+            return Rule::DefaultAllow;
+        }
+        let mut rule = Rule::DefaultDeny;
+        for acl in acls.filter(|acl| action.matches(acl)) {
+            rule = Rule::MatchingAcl(acl);
+            if !rule.allows() {
+                break;
+            }
+        }
+        rule
+    }
+
+    /// Whether the action is allowed on at least one resource of its type (KIP-679). Reads all ACLs of that type.
+    pub fn allows_any(&self, image: &MetadataImage, action: Action<'_>) -> bool {
+        let allows = |name: &str| self.decide(image, action, name).allows();
+        let leaves_a_name = |acl: &Acl| {
+            let name = &*acl.resource_name;
+            match acl.pattern_type {
+                // A literal DENY takes only one name from a prefix. No topic has a name with a NUL.
+                PatternType::Prefixed => allows(&format!("{name}\0")),
+                _ => allows(name),
+            }
+        };
+        let mut acls = image.acls.of_type(action.resource_type);
+        allows(ARBITRARY_NAME) || acls.any(|acl| action.matches(acl) && leaves_a_name(acl))
+    }
+
+    /// Whether a peer may act as a node of the cluster.
+    pub fn allows_cluster_action(&self, image: &MetadataImage, principal: &Principal, host: IpAddr) -> bool {
+        let (operation, resource_type) = (AclOperation::ClusterAction, ResourceType::Cluster);
+        self.decide(image, Action { principal, host, operation, resource_type }, CLUSTER_NAME).allows()
+    }
+}
+
+impl Action<'_> {
+    /// Whether an ACL is about this principal, host and operation.
+    fn matches(&self, acl: &Acl) -> bool {
+        let is_implied = acl.permission == Permission::Allow && implies(acl.operation, self.operation);
+        (acl.operation == self.operation || acl.operation == AclOperation::All || is_implied)
+            && [self.principal.as_str(), WILDCARD_PRINCIPAL].contains(&&*acl.principal)
+            && (&*acl.host == WILDCARD || *acl.host == host_address(self.host))
+    }
+}
+
+impl Rule<'_> {
+    /// Whether the action is allowed.
+    pub fn allows(self) -> bool {
+        match self {
+            Self::SuperUser | Self::DefaultAllow => true,
+            Self::MatchingAcl(acl) => acl.permission == Permission::Allow,
+            Self::DefaultDeny => false,
+        }
+    }
+}
+
+/// The words of Kafka's authorizer log.
+impl fmt::Display for Rule<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::MatchingAcl(acl) = self else { return fmt::Debug::fmt(self, formatter) };
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission } = acl;
+        write!(
+            formatter,
+            "MatchingAcl(acl=StandardAcl[resourceType={resource_type}, resourceName={resource_name}, \
+             patternType={pattern_type}, principal={principal}, host={host}, operation={operation}, \
+             permissionType={permission}])"
+        )
+    }
+}
+
+impl Requester {
+    /// Whether the peer may know of a topic.
+    pub fn may_describe_topic(&self, image: &MetadataImage, topic: &str) -> bool {
+        let (operation, resource_type) = (AclOperation::Describe, ResourceType::Topic);
+        let action = Action { principal: &self.principal, host: self.host, operation, resource_type };
+        self.authorizer.decide(image, action, topic).allows()
+    }
+}
+
+/// The operations that Kafka defines for a type of resource (`AclEntry.supportedOperations`).
+pub fn operations_of(resource_type: ResourceType) -> &'static [AclOperation] {
+    use AclOperation::{
+        Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs, DescribeTokens,
+        IdempotentWrite, Read, TwoPhaseCommit, Write,
+    };
+    match resource_type {
+        ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        ResourceType::Cluster => {
+            &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]
+        }
+        ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
+        ResourceType::DelegationToken => &[Describe],
+        ResourceType::User => &[CreateTokens, DescribeTokens],
+        ResourceType::Unknown | ResourceType::Any => &[],
+    }
+}
+
+/// An address as ACLs name it. Java writes all eight groups of an IPv6 address.
+pub fn host_address(host: IpAddr) -> String {
+    match host.to_canonical() {
+        IpAddr::V4(host) => host.to_string(),
+        IpAddr::V6(host) => host.segments().map(|group| format!("{group:x}")).join(":"),
+    }
+}
+
+/// Whether the permission for one operation includes another. A DENY includes nothing.
+fn implies(allowed: AclOperation, wanted: AclOperation) -> bool {
+    use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    matches!((allowed, wanted), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs))
+}
