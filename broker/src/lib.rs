@@ -5,6 +5,7 @@
 //! `fetch` the sessions and long polls; the metadata is the controller's.
 
 mod authorizer_log;
+mod bootstrap_records;
 pub mod brokers;
 pub mod cli;
 pub mod config;
@@ -22,6 +23,7 @@ pub mod node;
 mod process_memory;
 pub mod replica;
 mod replication;
+pub mod sasl;
 pub mod server;
 mod startup;
 mod topic_settings;

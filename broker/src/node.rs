@@ -26,6 +26,7 @@ use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
 use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
 use crate::replica::Replicas;
+use crate::sasl::Sasl;
 
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,6 +45,8 @@ pub struct Node {
     pub config: ServerConfig,
     /// The configuration as it is now.
     pub live: Arc<LiveConfig>,
+    /// The listeners that use SASL.
+    pub sasl: Sasl,
     /// The way to the metadata log.
     pub controller: Controller,
     /// This broker's partitions.

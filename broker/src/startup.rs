@@ -42,6 +42,7 @@ use crate::node::Node;
 use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::host::Host;
+use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::topic_settings::LiveTopicSettings;
 use crate::{Broker, descriptors, metadata_updates, replication};
@@ -58,6 +59,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+    let sasl = Sasl::load(&config)?;
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
@@ -120,6 +122,7 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
         cluster_id,
         config,
         live,
+        sasl,
         controller,
         replicas,
         coordinators,
@@ -202,6 +205,7 @@ fn describe_quorum(
     let mut controller =
         ControllerConfig::new(config.node_id, directory_id, cluster_id, config.metadata_log_dir.clone());
     controller.log_dir = log_dir;
+    controller.bootstrap_records = crate::bootstrap_records::read(&**disk, &config.metadata_log_dir)?;
     controller.static_config = (*config.static_config).clone();
     controller.is_controller = config.process_roles.controller;
     controller.incarnation_id = controller.incarnation_id.filter(|_| config.process_roles.broker);

@@ -136,8 +136,8 @@ fn format_refuses_what_it_cannot_keep() {
         ),
         (["-f", "group.version"], "Can't parse feature=level string group.version: equals sign not found."),
         (
-            ["-S", "SCRAM-SHA-256=[name=a,password=b]"],
-            "--add-scram is not supported: this release has no SASL, so the credential would protect nothing",
+            ["-S", "SCRAM-SHA-256=[name=a,password=b,iterations=1]"],
+            "The 'iterations' value must be >= 4096 for add-scram using SCRAM_SHA_256",
         ),
     ] {
         let (code, out, err) = node.storage(&["format", "-t", CLUSTER_ID, arguments[0], arguments[1]]);

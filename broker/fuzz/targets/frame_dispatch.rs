@@ -194,6 +194,7 @@ impl Running {
             endpoint_type: EndpointType::Broker,
             peer: local,
             local,
+            by_token: false,
             seat: None,
         };
         let is_fetch = frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());

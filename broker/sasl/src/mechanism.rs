@@ -1,19 +1,20 @@
 //! The mechanisms, and the outcomes that all of them share.
 
-use crate::scram::Hash;
+use milena_metadata::scram::ScramMechanism;
+
 use crate::settings::ConfigError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mechanism {
     Plain,
-    Scram(Hash),
+    Scram(ScramMechanism),
     OAuthBearer,
 }
 
 impl Mechanism {
     /// In the order of Kafka's SaslHandshake answer, which clients print.
     pub(crate) const ALL: [Self; 4] =
-        [Self::Plain, Self::Scram(Hash::Sha512), Self::Scram(Hash::Sha256), Self::OAuthBearer];
+        [Self::Plain, Self::Scram(ScramMechanism::Sha512), Self::Scram(ScramMechanism::Sha256), Self::OAuthBearer];
 
     /// The mechanism that the configuration key `key` names.
     pub(crate) fn configured(key: &str, name: &str) -> Result<Self, ConfigError> {
@@ -29,8 +30,7 @@ impl Mechanism {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
-            Self::Scram(Hash::Sha256) => "SCRAM-SHA-256",
-            Self::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+            Self::Scram(hash) => hash.name(),
             Self::OAuthBearer => "OAUTHBEARER",
         }
     }

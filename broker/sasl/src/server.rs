@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_metadata::scram::ScramMechanism;
+
 use crate::jaas::{JaasFile, Modules};
 use crate::mechanism::Mechanism;
 use crate::oauth::{Jwks, Validator};
-use crate::scram::Hash;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings, list};
 
@@ -34,7 +35,7 @@ pub(crate) struct Enabled {
 #[derive(Debug)]
 pub(crate) enum Check {
     Plain { users: BTreeMap<String, Secret> },
-    Scram { hash: Hash, token_key: Option<Secret> },
+    Scram { hash: ScramMechanism, token_key: Option<Secret> },
     OAuthBearer(Validator),
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_metadata::MetadataImage;
 use milena_protocol::RequestHead;
 use milena_protocol::api::{self, API_VERSIONS};
 use milena_protocol::kafka_protocol::ResponseError;
@@ -20,8 +21,8 @@ use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
 use crate::mechanism::{Identity, Mechanism, Refusal};
 use crate::oauth::Rejection;
 use crate::plain;
+use crate::scram::random_text;
 use crate::scram::server::{Challenge, Lookup};
-use crate::scram::{Credentials, random_text};
 use crate::server::{Check, Enabled, Server};
 
 /// The result of a successful authentication.
@@ -97,11 +98,11 @@ impl ServerExchange {
         Self { server, previous: Some(previous), state: State::Handshake }
     }
 
-    /// Takes the peer's next frame. `now_ms` is the wall clock.
-    pub fn receive(&mut self, mut frame: Bytes, credentials: &dyn Credentials, now_ms: i64) -> ServerStep {
+    /// Takes the peer's next frame. `image` has the SCRAM users and the delegation tokens; `now_ms` is the wall clock.
+    pub fn receive(&mut self, mut frame: Bytes, image: &MetadataImage, now_ms: i64) -> ServerStep {
         let state = std::mem::replace(&mut self.state, State::Ended);
         if let State::Messages { enabled, is_bare: true, awaited } = state {
-            let outcome = self.evaluate(&enabled, awaited, &frame, credentials, now_ms);
+            let outcome = self.evaluate(&enabled, awaited, &frame, image, now_ms);
             return self.answer(None, enabled, outcome);
         }
         let Ok(head) = RequestHead::parse(&mut frame) else { return malformed() };
@@ -121,7 +122,7 @@ impl ServerExchange {
                 if self.previous.as_ref().is_some_and(|previous| previous.mechanism != enabled.mechanism) {
                     return closed("a re-authentication cannot change the SASL mechanism");
                 }
-                let outcome = self.evaluate(&enabled, awaited, &auth_bytes, credentials, now_ms);
+                let outcome = self.evaluate(&enabled, awaited, &auth_bytes, image, now_ms);
                 self.answer(Some(&head), enabled, outcome)
             }
             (State::Messages { .. }, _) => unexpected(&head, "authentication", illegal_state(&head)),
@@ -151,13 +152,13 @@ impl ServerExchange {
         enabled: &Enabled,
         awaited: Awaited,
         message: &[u8],
-        credentials: &dyn Credentials,
+        image: &MetadataImage,
         now_ms: i64,
     ) -> Result<(String, Progress), Refusal> {
         let (identity, answer) = match (awaited, &enabled.check) {
             (Awaited::First, Check::Plain { users }) => (plain::check(users, message)?, String::new()),
             (Awaited::First, Check::Scram { hash, token_key }) => {
-                let lookup = Lookup { hash: *hash, credentials, token_key: token_key.as_ref(), now_ms };
+                let lookup = Lookup { hash: *hash, image, token_key: token_key.as_ref(), now_ms };
                 let (challenge, answer) = Challenge::new(message, &lookup, &random_text())?;
                 return Ok((answer, Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
             }

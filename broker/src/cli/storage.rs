@@ -1,8 +1,9 @@
 //! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes.
 //!
-//! Formatting writes `meta.properties` and nothing else: the metadata log is made at the first start, with the features
-//! that this broker serves. So `--release-version` and `--feature` are checked and shown, but choose nothing.
+//! Formatting writes `meta.properties` and the users of `--add-scram`. The metadata log is made at the first start, with
+//! the features that this broker serves. So `--release-version` and `--feature` are checked and shown, but choose nothing.
 
+mod add_scram;
 mod beginning;
 mod meta_properties;
 
@@ -182,10 +183,7 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
     let config = load_file(&arguments.config)?;
     let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse)?;
     let beginning = Beginning::new(arguments, &config)?;
-    if !arguments.add_scram.is_empty() {
-        return Err("--add-scram is not supported: this release has no SASL, so the credential would protect nothing"
-            .to_owned());
-    }
+    let users = arguments.add_scram.iter().map(|argument| add_scram::parse(argument)).collect::<Result<Vec<_>, _>>()?;
     let levels = levels(version, &arguments.feature)?;
     let mut empty = Vec::new();
     let mut formatted = Vec::new();
@@ -231,6 +229,10 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
         let mut meta = MetaProperties::new(&arguments.cluster_id, config.node_id, &directory_id);
         if is_of_metadata && let Some(controllers) = beginning.initial_controllers() {
             meta.begin_with(controllers);
+        }
+        if is_of_metadata {
+            add_scram::write(&directory, &users)
+                .map_err(|error| format!("Error while writing the SCRAM users to {}: {error}", directory.display()))?;
         }
         meta.write(&directory)
             .map_err(|error| format!("Error while writing meta.properties file {}: {error}", directory.display()))?;

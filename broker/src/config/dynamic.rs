@@ -11,6 +11,7 @@ use super::{
     broker_keys::{UpdateMode, base_name, broker_key, replication_rate},
     describe::synonym_names,
     listeners, log_config, rules,
+    sasl_keys::sasl_key,
     settings::is_listener_limit,
     shipped::Unset,
     values::{Values, parse, split_list},
@@ -264,6 +265,10 @@ fn validate<'a>(
     listed("Cannot update these configs dynamically", &|name| mode(name) == Some(UpdateMode::ReadOnly))?;
     listed("These security configs can be dynamically updated only per-listener using the listener prefix", &|name| {
         PER_LISTENER_ONLY.contains(&name)
+    })?;
+    listed("SASL cannot be changed while this broker runs; set these configs in its file and restart it", &|name| {
+        let is_new = image.configs.broker(config.node_id).get(name) != resulting.get(name);
+        is_new && sasl_key(name).is_some() && config.sasl_listeners().next().is_some()
     })?;
     for (name, value) in resulting {
         check_type(base_name(name), value)?;

@@ -11,6 +11,7 @@ use super::{
     ConfigError,
     broker_keys::broker_key,
     rules,
+    sasl_keys::{self, sasl_key},
     settings::{RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
     values::Values,
 };
@@ -27,9 +28,9 @@ const PLUG_INS: [(&str, &[&str]); 11] = [
     ("alter.config.policy.class.name", &[]),
     ("client.quota.callback.class", &[]),
     ("principal.builder.class", &[DEFAULT_PRINCIPAL_BUILDER]),
-    ("sasl.server.callback.handler.class", &[]),
+    ("sasl.server.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),
     ("sasl.client.callback.handler.class", &[]),
-    ("sasl.login.callback.handler.class", &[]),
+    ("sasl.login.callback.handler.class", milena_sasl::BUILT_IN_CLASSES),
     ("sasl.login.class", &[]),
     ("ssl.engine.factory.class", &[]),
     (
@@ -95,17 +96,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
         &["metric.reporters", "metrics.", "kafka.metrics.", "telemetry.", "controller.performance."],
     ),
     ("tiered storage is not served", &["remote.", "log.local.retention.", "follower.fetch.last.tiered.offset.enable"]),
-    (
-        "no listener uses TLS or SASL",
-        &[
-            "ssl.",
-            "sasl.",
-            "security.providers",
-            "connections.max.reauth.ms",
-            "connection.failed.authentication.delay.ms",
-            "delegation.token.",
-        ],
-    ),
+    ("no listener uses TLS or SASL", &["ssl.", "security.providers"]),
     ("only connection limits of a single listener are served yet", &["listener.name."]),
     (
         "Kafka 4 removed them",
@@ -171,7 +162,7 @@ pub(super) fn check(
         }
         match reason(name) {
             Some(reason) => by_reason.entry(reason).or_default().push(name),
-            None if broker_key(name).is_none() && !is_listener_limit(name) => unknown.push(name.as_str()),
+            None if !is_known(name) => unknown.push(name.as_str()),
             None => {}
         }
     }
@@ -201,6 +192,9 @@ pub fn documentation(name: &str) -> Option<String> {
 fn reason(name: &str) -> Option<&'static str> {
     if HONOURED.contains(&name) || is_listener_limit(name) {
         return None;
+    }
+    if let Some(key) = sasl_key(name) {
+        return sasl_keys::reason(key);
     }
     WITHOUT_EFFECT
         .iter()
@@ -246,5 +240,6 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
 
 /// Whether this broker has something to say about a key: it is Kafka's, or Kafka once had it.
 pub(super) fn is_known(name: &str) -> bool {
+    let name = sasl_key(name).unwrap_or(name);
     broker_key(name).is_some() || reason(name).is_some() || SPOKEN_FOR.contains(&name) || is_listener_limit(name)
 }

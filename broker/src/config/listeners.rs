@@ -197,7 +197,7 @@ pub(super) fn network(
         check_advertised(&bound, advertised.as_deref(), &controller_names, &inter_broker_listener_name)?;
     }
     for endpoint in &bound {
-        if endpoint.protocol != SecurityProtocol::Plaintext {
+        if endpoint.protocol.uses_tls() || endpoint.protocol.uses_sasl() && is_controller(endpoint) {
             return Err(ConfigError::NotSupported {
                 key: "listeners".to_owned(),
                 value: values.list("listeners").join(","),

@@ -79,6 +79,8 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     warnings.extend(checked.warnings);
     let mut config = checked.config;
     config.cluster_id = environment::cluster_id(&sources.environment);
+    let kafka_opts = sources.environment.iter().find(|(name, _)| name == "KAFKA_OPTS");
+    config.kafka_opts = kafka_opts.map(|(_, value)| value.clone()).unwrap_or_default();
     let notes = variables.into_iter().chain([directories(&config)]).collect();
     Ok(Loaded { config, warnings, notes })
 }
@@ -128,6 +130,7 @@ fn check_set(
         node_id: values.int("node.id"),
         process_roles: roles,
         cluster_id: None,
+        kafka_opts: String::new(),
         listeners: network.listeners,
         controller_listeners: network.controller_listeners,
         inter_broker_listener_name: network.inter_broker_listener_name,

@@ -29,6 +29,7 @@ mod origins;
 pub mod properties;
 mod roles;
 mod rules;
+mod sasl_keys;
 mod server_config;
 mod settings;
 mod shipped;

@@ -57,6 +57,8 @@ pub struct ServerConfig {
     pub process_roles: ProcessRoles,
     /// `CLUSTER_ID` of the environment: a data directory of another cluster is refused, a new one is formatted with it.
     pub cluster_id: Option<String>,
+    /// `KAFKA_OPTS` of the environment, which may name a JAAS file.
+    pub kafka_opts: String,
     /// The listeners that serve clients and brokers, in their order; the controller's are not among them.
     pub listeners: Vec<Listener>,
     /// `controller.listener.names` with their addresses, which the controller binds.
@@ -86,6 +88,11 @@ impl ServerConfig {
         let QuorumConfig { voters, bootstrap_servers, .. } = &self.quorum;
         let named = if voters.is_empty() { bootstrap_servers.len() } else { voters.len() };
         named > 1 || !(broker && controller)
+    }
+
+    /// The listeners of both roles that use SASL.
+    pub fn sasl_listeners(&self) -> impl Iterator<Item = &Listener> {
+        self.listeners.iter().chain(&self.controller_listeners).filter(|listener| listener.protocol.uses_sasl())
     }
 
     /// The configuration that these keys alone make, without the shipped values, the environment or warnings: what

@@ -35,6 +35,8 @@ pub struct ConnectionInfo {
     pub local: SocketAddr,
     /// The identity of the peer. It does not change after authentication.
     pub principal: Principal,
+    /// Whether the peer has authenticated with a delegation token.
+    pub by_token: bool,
     /// Its part of the memory that all connections share; a test may have none.
     pub seat: Option<Arc<Seat>>,
 }

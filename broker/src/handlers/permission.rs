@@ -30,6 +30,8 @@ pub(super) struct OnCluster(On<Cluster>);
 pub(super) type OnTopic = On<Topic>;
 pub(super) type OnGroup = On<Group>;
 pub(super) type OnTransactionalId = On<TransactionalId>;
+pub(super) type OnDelegationToken = On<DelegationToken>;
+pub(super) type OnUser = On<User>;
 
 /// A type of resource.
 pub(super) trait Resource: Copy {
@@ -55,6 +57,8 @@ resources! {
     Group: GroupAuthorizationFailed;
     Cluster: ClusterAuthorizationFailed;
     TransactionalId: TransactionalIdAuthorizationFailed;
+    DelegationToken: DelegationTokenAuthorizationFailed;
+    User: DelegationTokenAuthorizationFailed;
 }
 
 impl<R: Resource> On<R> {

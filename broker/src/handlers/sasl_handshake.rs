@@ -1,4 +1,4 @@
-//! SaslHandshake (key 17): on a listener without SASL there is nothing to shake hands about.
+//! SaslHandshake (key 17): refused outside of a SASL exchange, which `server::authentication` runs.
 //!
 //! Versions 0-1. Kafka answers ILLEGAL_SASL_STATE and keeps the connection (`KafkaApis.handleSaslHandshakeRequest`).
 

@@ -14,6 +14,7 @@ use milena_net::{Accepted, Ended, Frame, FrameError, FrameReader, Seat, Sender};
 use milena_protocol::file_range::Chunk;
 use tokio::sync::watch;
 
+use super::authentication::{Authentication, Lease};
 use super::log;
 use super::weight::{Weight, weight};
 use crate::handlers::context::ConnectionInfo;
@@ -79,7 +80,9 @@ pub(super) enum End {
     Size(FrameError),
     /// A request that Kafka answers by closing the connection.
     Said(String),
-    /// It had to end for others.
+    /// The peer failed to authenticate.
+    Unauthenticated(String),
+    /// Closed to free resources for other connections.
     Told(Ended),
 }
 
@@ -97,7 +100,8 @@ pub(super) async fn run(
     let mut connection = Connection {
         max_frame: node.config.settings.socket_request_max_bytes,
         node,
-        info: Arc::new(info),
+        info,
+        lease: None,
         frames,
         answers: Answers { sender, seat, waiting: VecDeque::new(), ready_bytes: 0 },
         stop,
@@ -114,7 +118,8 @@ pub(super) async fn run(
 
 struct Connection {
     node: Arc<Node>,
-    info: Arc<ConnectionInfo>,
+    info: ConnectionInfo,
+    lease: Option<Lease>,
     frames: FrameReader,
     answers: Answers,
     stop: watch::Receiver<bool>,
@@ -142,6 +147,10 @@ enum Event {
 
 impl Connection {
     async fn serve(&mut self) -> End {
+        // Boxed, so that the state of an exchange takes no memory afterwards.
+        if let Err(end) = Box::pin(self.authenticate(None)).await {
+            return end;
+        }
         loop {
             let frame = match self.next_event().await {
                 Event::Answered(ready) => match write(&mut self.answers.sender, ready).await {
@@ -150,9 +159,22 @@ impl Connection {
                 },
                 Event::Received(Ok(Some(frame))) => frame,
                 Event::Received(Ok(None) | Err(FrameError::Io(_))) => return End::Quiet,
-                Event::Stopping => return self.answers.drain().await,
+                Event::Stopping => return self.answers.drain().await.err().unwrap_or(End::Quiet),
                 Event::Received(Err(error @ FrameError::Size { .. })) => return End::Size(error),
             };
+            match &self.lease {
+                Some(lease) if lease.is_renewed_by(&frame.bytes) => {
+                    match Box::pin(self.authenticate(Some(frame))).await {
+                        Ok(()) => continue,
+                        Err(end) => return end,
+                    }
+                }
+                Some(lease) if lease.has_ended() => {
+                    let expired = End::Said("its SASL session has expired".to_owned());
+                    return self.answers.drain().await.err().unwrap_or(expired);
+                }
+                _ => {}
+            }
             let reply = match self.dispatch(frame).await {
                 Ok(reply) => reply,
                 Err(end) => return end,
@@ -161,6 +183,23 @@ impl Connection {
                 return end;
             }
         }
+    }
+
+    /// Authenticates the peer if the listener uses SASL. With a `handshake` the peer renews its session.
+    async fn authenticate(&mut self, handshake: Option<Frame>) -> Result<(), End> {
+        let Self { node, info, lease, frames, answers, stop, .. } = self;
+        let Some(server) = node.sasl.server(&info.listener) else { return Ok(()) };
+        answers.drain().await?;
+        let renewal = lease.as_ref().map(|lease| lease.session.clone()).zip(handshake);
+        let authentication = Authentication { node, server, info, frames, sender: &mut answers.sender };
+        let session = tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => return Err(End::Quiet),
+            session = authentication.run(renewal) => session?,
+        };
+        (info.principal, info.by_token) = (session.principal.clone(), session.by_token);
+        *lease = Lease::new(session, lease.as_ref());
+        Ok(())
     }
 
     async fn next_event(&mut self) -> Event {
@@ -250,15 +289,13 @@ impl Answers {
         }
     }
 
-    /// Nothing more is read; what stands in the logs is still acknowledged.
-    async fn drain(&mut self) -> End {
+    /// Writes all waiting answers: what stands in the logs is still acknowledged.
+    async fn drain(&mut self) -> Result<(), End> {
         while !self.waiting.is_empty() {
             let ready = self.oldest().await;
-            if let Err(end) = write(&mut self.sender, ready).await {
-                return end;
-            }
+            write(&mut self.sender, ready).await?;
         }
-        End::Quiet
+        Ok(())
     }
 }
 

@@ -201,7 +201,8 @@ impl Doors {
                     let (listener, seat) = (Arc::clone(listener), Some(Arc::clone(&accepted.seat)));
                     let endpoint_type = entrance.endpoint_type();
                     let (local, principal) = (accepted.local, Principal::anonymous());
-                    let info = ConnectionInfo { listener, endpoint_type, peer, local, principal, seat };
+                    let info =
+                        ConnectionInfo { listener, endpoint_type, peer, local, principal, by_token: false, seat };
                     return (accepted, info);
                 }
                 Err(error) if is_out_of_descriptors(&error) => {

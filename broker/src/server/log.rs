@@ -58,6 +58,7 @@ impl Limited {
 pub(super) fn closed(peer: SocketAddr, end: &End) {
     static SIZE: Limited = Limited::new();
     static SAID: Limited = Limited::new();
+    static FAILED: Limited = Limited::new();
     static TOLD: Limited = Limited::new();
     match end {
         End::Quiet => {}
@@ -70,6 +71,12 @@ pub(super) fn closed(peer: SocketAddr, end: &End) {
         End::Said(reason) => SAID.line(|note| {
             let reason = shown(reason);
             tracing::info!(target: "kafka.network.Processor", "Closing connection from {peer}: {reason}{note}");
+        }),
+        End::Unauthenticated(reason) => FAILED.line(|note| {
+            tracing::info!(
+                target: "org.apache.kafka.common.network.Selector",
+                "Failed authentication with /{} ({}){note}", peer.ip().to_canonical(), shown(reason)
+            );
         }),
         End::Told(Ended::Stalled) => TOLD.line(|note| {
             tracing::warn!(

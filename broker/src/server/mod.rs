@@ -1,5 +1,6 @@
 //! Accepting and serving connections: the only module that imports handlers.
 
+mod authentication;
 mod connection;
 mod doors;
 mod log;

@@ -15,6 +15,9 @@ pub enum StartError {
     /// A log dir cannot be used.
     #[error(transparent)]
     LogDir(#[from] LogDirError),
+    /// The SASL of a listener cannot be set up.
+    #[error(transparent)]
+    Sasl(#[from] milena_sasl::ConfigError),
     /// A disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

@@ -235,7 +235,6 @@ fn never_starts_open_where_security_was_asked_for() {
     for text in [
         "listeners=SSL://:9092,CONTROLLER://:9093 | listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT | \
          security.inter.broker.protocol=SSL",
-        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
         "authorizer.class.name=com.example.Authorizer",
         "principal.builder.class=com.example.Builder",
         "sasl.server.callback.handler.class=com.example.Handler",

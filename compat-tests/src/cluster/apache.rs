@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Cluster, Config, Program, Release, Tools, node::Node};
+use super::{Cluster, Config, Program, Release, SOURCES, Tools, node::Node};
 use crate::Outcome;
 
 /// Where the broker of 3.9.1 logs to; that of 4.3.1 needs a level only.
@@ -33,6 +33,9 @@ impl ApacheKafka {
 impl Cluster for ApacheKafka {
     fn start(&mut self) -> Outcome {
         let mut command = self.program.broker_of(&self.node);
+        let allowed =
+            format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{SOURCES}/compat-tests/oauth/jwks.json");
+        command.env("JDK_JAVA_OPTIONS", format!("'{allowed}'"));
         if self.formatted {
             // After a kill it waits for the end of the session that it had before.
             command.args(["--override", "broker.session.timeout.ms=9000"]);

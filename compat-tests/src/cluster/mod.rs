@@ -19,6 +19,9 @@ use three::ThreeMilenas;
 /// The cluster id of both.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
+/// The root of the workspace.
+pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
 /// Settings in `server.properties`, beside those that every cluster here has.
 pub(crate) type Config = &'static [(&'static str, &'static str)];
 
@@ -112,6 +115,11 @@ pub(crate) trait Cluster: Send {
     /// `host:port` of every node, in the order of their ids.
     fn addresses(&self) -> Vec<String> {
         vec![self.node().bootstrap()]
+    }
+
+    /// The same for a listener that the setting `(listeners)` has added.
+    fn listener(&self, name: &str) -> Vec<String> {
+        vec![self.node().listener(name)]
     }
 
     /// Which of its nodes does what.

@@ -1,6 +1,7 @@
 //! What both clusters share: a directory, ports, a configuration file and a child process.
 
 use std::{
+    collections::BTreeMap,
     fmt::Write as _,
     fs::{self, File},
     io::Write as _,
@@ -23,7 +24,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::Config;
+use super::{Config, SOURCES};
 use crate::{Outcome, raw::Connection};
 
 /// Before this, a broker that does not answer is still starting: on a busy machine a JVM needs a minute.
@@ -61,18 +62,34 @@ pub(crate) struct Node {
     address: String,
     /// `host:port` for controllers.
     controller: String,
+    /// `host:port` of further listeners, by name.
+    listeners: BTreeMap<&'static str, String>,
     child: Option<Child>,
 }
 
 impl Node {
-    /// A directory with a `server.properties` on free ports. In values `(dir)` stands for the directory.
+    /// A directory with a `server.properties` on free ports. In values `(dir)` stands for the directory, and
+    /// `(sources)` for the workspace. The key `(listeners)` adds listeners: `NAME:PROTOCOL,NAME:PROTOCOL`.
     pub(crate) fn create(config: Config) -> Outcome<Self> {
         let (address, controller) = (format!("127.0.0.1:{}", free_port()?), format!("127.0.0.1:{}", free_port()?));
         let mut settings = format!("controller.quorum.bootstrap.servers={controller}\n{USUAL_SETTINGS}");
+        let mut listeners = BTreeMap::new();
         for (key, value) in config {
-            writeln!(settings, "{key}={value}")?;
+            if *key == "(listeners)" {
+                let mut all = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
+                for (name, _) in value.split(',').filter_map(|listener| listener.split_once(':')) {
+                    listeners.insert(name, format!("127.0.0.1:{}", free_port()?));
+                    write!(all, ",{name}://{}", listeners[name])?;
+                }
+                writeln!(settings, "listeners={all}\nadvertised.listeners={all}")?;
+                writeln!(settings, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,{value}")?;
+                continue;
+            }
+            writeln!(settings, "{key}={}", value.replace("(sources)", SOURCES))?;
         }
-        Self::create_at(address, controller, &settings)
+        let mut node = Self::create_at(address, controller, &settings)?;
+        node.listeners = listeners;
+        Ok(node)
     }
 
     /// As `create`, on these addresses and with nothing but these settings beside them.
@@ -88,7 +105,7 @@ impl Node {
             settings.replace("(dir)", &dir.path().to_string_lossy())
         );
         fs::write(dir.path().join("server.properties"), text)?;
-        Ok(Self { dir, address, controller, child: None })
+        Ok(Self { dir, address, controller, listeners: BTreeMap::new(), child: None })
     }
 
     /// Adds lines to `server.properties`; the last line about a key counts.
@@ -106,6 +123,11 @@ impl Node {
 
     pub(crate) fn controller(&self) -> String {
         self.controller.clone()
+    }
+
+    /// `host:port` of a listener of `(listeners)`.
+    pub(crate) fn listener(&self, name: &str) -> String {
+        self.listeners[name].clone()
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {

@@ -138,6 +138,10 @@ impl Cluster for ThreeMilenas {
         self.nodes.iter().map(Node::bootstrap).collect()
     }
 
+    fn listener(&self, name: &str) -> Vec<String> {
+        self.nodes.iter().map(|node| node.listener(name)).collect()
+    }
+
     fn placement(&self) -> Placement {
         self.placement
     }

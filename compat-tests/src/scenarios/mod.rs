@@ -34,6 +34,7 @@ mod quorum;
 mod rdkafka_client;
 mod restart;
 mod retention;
+mod sasl;
 mod security;
 mod shippers;
 mod streams;
@@ -152,6 +153,8 @@ pub(crate) fn all() -> Vec<Scenario> {
         groups::tools::SCENARIOS,
         groups::limits::SCENARIOS,
         transactions::tools::SCENARIOS,
+        sasl::exchanges::SCENARIOS,
+        sasl::delegation_tokens::SCENARIOS,
         retention::SCENARIOS,
         restart::SCENARIOS,
         disk::SCENARIOS,

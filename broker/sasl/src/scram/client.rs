@@ -1,14 +1,15 @@
 //! The client's steps. Source: `ScramSaslClient`.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
-use super::{Credential, Hash, ITERATIONS, attributes, xor};
+use super::{attributes, xor};
 use crate::secret::Secret;
 
 /// A user and its password, or a delegation token's id and HMAC.
 #[derive(Debug, Clone)]
 pub(crate) struct Account {
-    pub(crate) hash: Hash,
+    pub(crate) hash: ScramMechanism,
     pub(crate) user: String,
     pub(crate) password: Secret,
     pub(crate) is_token: bool,
@@ -38,11 +39,11 @@ impl Account {
         let iterations = iterations.ok_or("Requested iterations are not between 4096 and 16384")?;
         let hash = self.hash;
         let salted = hash.salted_password(self.password.expose().as_bytes(), &salt, iterations);
-        let credential = Credential::of_salted_password(hash, &salted, &salt, iterations);
+        let credential = ScramCredential::new(hash, &salt, &salted, iterations);
         let covered = format!("c=biws,r={nonce}");
         let transcript = format!("{},{challenge},{covered}", self.bare(own_nonce));
-        let proof = xor(&hash.client_key(&salted), &hash.hmac(&credential.stored_key, &transcript));
-        let signature = BASE64_STANDARD.encode(hash.hmac(&credential.server_key, &transcript));
+        let proof = xor(&hash.hmac(&salted, b"Client Key"), &hash.hmac(&credential.stored_key, transcript.as_bytes()));
+        let signature = BASE64_STANDARD.encode(hash.hmac(&credential.server_key, transcript.as_bytes()));
         Ok((format!("{covered},p={}", BASE64_STANDARD.encode(proof)), Secret::new(&format!("v={signature}"))))
     }
 }

@@ -1,9 +1,11 @@
 //! The server's two steps. Source: `ScramSaslServer`.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use milena_metadata::MetadataImage;
+use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 use subtle::ConstantTimeEq;
 
-use super::{Credential, Credentials, Hash, attributes, token_hmac, xor};
+use super::{attributes, random_text, xor};
 use crate::mechanism::{Identity, Refusal, check_authorization_id, split_gs2_header};
 use crate::secret::Secret;
 
@@ -14,34 +16,40 @@ const MALFORMED: Refusal = Refusal::Hidden("the SCRAM message is malformed");
 
 /// Where the credential of a client is found.
 pub(crate) struct Lookup<'a> {
-    pub(crate) hash: Hash,
-    pub(crate) credentials: &'a dyn Credentials,
+    pub(crate) hash: ScramMechanism,
+    pub(crate) image: &'a MetadataImage,
     /// `delegation.token.secret.key`
     pub(crate) token_key: Option<&'a Secret>,
     pub(crate) now_ms: i64,
 }
 
 impl Lookup<'_> {
-    fn user(&self, name: &str) -> Result<(Identity, Credential), Refusal> {
-        let credential = self.credentials.user(name, self.hash);
+    fn user(&self, name: &str) -> Result<(Identity, ScramCredential), Refusal> {
+        let credential = self.image.scram.get(name, self.hash).cloned();
         Ok((Identity::user(name), credential.ok_or(Refusal::Hidden("the user has no credential for this mechanism"))?))
     }
 
-    fn token(&self, token_id: &str) -> Result<(Identity, Credential), Refusal> {
+    fn token(&self, token_id: &str) -> Result<(Identity, ScramCredential), Refusal> {
         let key = self.token_key.ok_or(Refusal::Hidden("delegation tokens are disabled"))?;
-        let token = self.credentials.token(token_id).filter(|token| token.expiry_ms > self.now_ms);
+        let token = self.image.delegation_tokens.get(token_id).filter(|token| !token.is_expired(self.now_ms));
         let token = token.ok_or(Refusal::Hidden("the delegation token is unknown or has expired"))?;
-        let password = BASE64_STANDARD.encode(token_hmac(key.expose(), token_id));
-        let identity = Identity { user: token.owner, expiry_ms: Some(token.expiry_ms), by_token: true };
-        Ok((identity, Credential::of_password(self.hash, &password)))
+        if token.owner.principal_type() != "User" {
+            return Err(Refusal::Hidden("the owner of the delegation token is no user"));
+        }
+        let password = BASE64_STANDARD.encode(token.hmac(key.expose()));
+        let (salt, iterations) = (random_text().into_bytes(), *ITERATIONS.start());
+        let salted = self.hash.salted_password(password.as_bytes(), &salt, iterations);
+        let identity =
+            Identity { user: token.owner.name().to_owned(), expiry_ms: Some(token.expiry_timestamp), by_token: true };
+        Ok((identity, ScramCredential::new(self.hash, &salt, &salted, iterations)))
     }
 }
 
 /// A server that waits for the client's proof.
 pub(crate) struct Challenge {
-    hash: Hash,
+    hash: ScramMechanism,
     claimed: Identity,
-    credential: Credential,
+    credential: ScramCredential,
     client_nonce: String,
     nonce: String,
     /// The first message of each side, which the proof covers.
@@ -77,13 +85,16 @@ impl Challenge {
             return Err(Refusal::Hidden("the nonce is not that of this exchange"));
         }
         let transcript = format!("{},{covered}", self.transcript);
-        let signature = hash.hmac(&credential.stored_key, &transcript);
+        let signature = hash.hmac(&credential.stored_key, transcript.as_bytes());
         let proof =
             BASE64_STANDARD.decode(proof).ok().filter(|proof| proof.len() == signature.len()).ok_or(MALFORMED)?;
-        if !bool::from(hash.digest(&xor(&proof, &signature)).ct_eq(&credential.stored_key)) {
+        if !bool::from(hash.hash(&xor(&proof, &signature)).ct_eq(&credential.stored_key)) {
             return Err(Refusal::Hidden("the password is wrong"));
         }
-        Ok((self.claimed, format!("v={}", BASE64_STANDARD.encode(hash.hmac(&credential.server_key, &transcript)))))
+        Ok((
+            self.claimed,
+            format!("v={}", BASE64_STANDARD.encode(hash.hmac(&credential.server_key, transcript.as_bytes()))),
+        ))
     }
 }
 

@@ -5,32 +5,51 @@ mod scram;
 mod tokens;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use milena_metadata::MetadataImage;
+use milena_metadata::delegation_token::DelegationToken;
+use milena_metadata::record::{Record, UserScramCredentialRecord};
+use milena_metadata::scram::{ScramCredential, ScramMechanism};
+use milena_protocol::principal::Principal;
 
 use crate::mechanism::Mechanism;
-use crate::scram::{Credential, Hash, Token};
 use crate::settings::{SERVER_HANDLER, UNSECURED_VALIDATOR};
 use crate::*;
 
 const NOW_MS: i64 = 1_800_000_000_000;
-const SCRAM: Mechanism = Mechanism::Scram(Hash::Sha256);
+const SCRAM: Mechanism = Mechanism::Scram(ScramMechanism::Sha256);
 const ALICE: &str = "username=alice password=pencil unsecuredLoginStringClaim_sub=alice";
 
-/// The users `alice` and `a=b,c`, and two tokens of `bob`.
-struct Known;
+/// The salt of the example in RFC 7677.
+const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";
 
-impl Credentials for Known {
-    fn user(&self, name: &str, hash: Hash) -> Option<Credential> {
-        ["alice", "a=b,c"].contains(&name).then(|| Credential::of_password(hash, "pencil"))
+/// Three users with the password `pencil`, and two tokens of `bob`.
+static KNOWN: LazyLock<MetadataImage> = LazyLock::new(|| {
+    let salt = BASE64_STANDARD.decode(SALT).unwrap();
+    let mut records = [token("fresh", NOW_MS + 5000), token("old", NOW_MS - 1)].map(Record::DelegationToken).to_vec();
+    for mechanism in ScramMechanism::ALL {
+        for name in ["alice", "a=b,c", "user"].map(Arc::from) {
+            let credential =
+                ScramCredential::new(mechanism, &salt, &mechanism.salted_password(b"pencil", &salt, 4096), 4096);
+            records.push(Record::UserScramCredential(UserScramCredentialRecord { name, mechanism, credential }));
+        }
     }
+    MetadataImage::from_records(&records, 0, 0)
+});
 
-    fn token(&self, token_id: &str) -> Option<Token> {
-        let (_, expiry_ms) = [("fresh", NOW_MS + 5000), ("old", NOW_MS)].into_iter().find(|(id, _)| *id == token_id)?;
-        Some(Token { owner: "bob".to_owned(), expiry_ms })
+fn token(id: &str, expiry_timestamp: i64) -> DelegationToken {
+    DelegationToken {
+        token_id: id.into(),
+        owner: Principal::user("bob"),
+        requester: Principal::user("alice"),
+        renewers: Vec::new(),
+        issue_timestamp: 0,
+        max_timestamp: i64::MAX,
+        expiry_timestamp,
     }
 }
 
@@ -64,7 +83,7 @@ fn login(mechanism: Mechanism, options: &str) -> Login {
 fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -> Bytes) -> Result<Session, String> {
     let (mut client, mut frame) = ClientExchange::start(login, "", Opening::Handshake, NOW_MS);
     loop {
-        let (answer, session) = match server.receive(wire(frame), &Known, NOW_MS) {
+        let (answer, session) = match server.receive(wire(frame), &KNOWN, NOW_MS) {
             ServerStep::Send(answer) | ServerStep::Failed { answer: Some(answer), .. } => (answer, None),
             ServerStep::Done { answer, session } => (answer, Some(session)),
             ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),
@@ -102,7 +121,7 @@ fn a_wrong_password_and_an_unknown_user_get_the_same_error() {
 #[test]
 fn a_delegation_token_acts_for_its_owner_until_it_expires() {
     let with = |key, id, is_token: bool| {
-        let password = BASE64_STANDARD.encode(token_hmac("key", id));
+        let password = BASE64_STANDARD.encode(token(id, 0).hmac("key"));
         let options = format!("username={id} password='{password}' tokenauth={is_token}");
         exchange(server(&[("delegation.token.secret.key", key)]), SCRAM, &options)
     };

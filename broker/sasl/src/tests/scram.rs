@@ -1,41 +1,26 @@
 //! The example of RFC 7677, and messages that differ from it.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
+use milena_metadata::scram::ScramMechanism;
 
-use super::{ALICE, SCRAM, login, over, server};
+use super::{ALICE, KNOWN, SALT, SCRAM, login, over, server};
 use crate::mechanism::Refusal;
 use crate::scram::client::Account;
 use crate::scram::server::{Challenge, Lookup};
-use crate::scram::{Credential, Credentials, Hash, Token};
 use crate::secret::Secret;
 
 const CLIENT_NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
 const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";
 const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
 const FINAL: &str =
     "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 
-struct Example;
-
-impl Credentials for Example {
-    fn user(&self, _: &str, hash: Hash) -> Option<Credential> {
-        let salt = BASE64_STANDARD.decode(SALT).unwrap();
-        Some(Credential::of_salted_password(hash, &hash.salted_password(b"pencil", &salt, 4096), &salt, 4096))
-    }
-
-    fn token(&self, _: &str) -> Option<Token> {
-        None
-    }
-}
-
 fn challenge(first: &str, server_nonce: &str) -> Result<(Challenge, String), Refusal> {
-    let lookup = Lookup { hash: Hash::Sha256, credentials: &Example, token_key: None, now_ms: 0 };
+    let lookup = Lookup { hash: ScramMechanism::Sha256, image: &KNOWN, token_key: None, now_ms: 0 };
     Challenge::new(first.as_bytes(), &lookup, server_nonce)
 }
 
 fn account() -> Account {
-    Account { hash: Hash::Sha256, user: "user".to_owned(), password: Secret::new("pencil"), is_token: false }
+    Account { hash: ScramMechanism::Sha256, user: "user".to_owned(), password: Secret::new("pencil"), is_token: false }
 }
 
 #[test]
@@ -70,7 +55,7 @@ fn cve_2026_10143_the_client_bounds_the_iterations() {
     }
 }
 
-/// Time cannot be measured reliably in a test. This one does not compile if `==` can compare these types.
+/// Time cannot be measured reliably in a test. This one does not compile if `==` can compare passwords.
 #[test]
 fn cve_2021_38153_secrets_have_only_a_comparison_in_constant_time() {
     trait WithoutEquality<Marker> {
@@ -79,7 +64,6 @@ fn cve_2021_38153_secrets_have_only_a_comparison_in_constant_time() {
     impl<T> WithoutEquality<()> for T {}
     impl<T: PartialEq> WithoutEquality<u8> for T {}
     Secret::holds();
-    Credential::holds();
     let matches = |given: &str| Secret::new("pencil").matches(given.as_bytes());
     assert_eq!(["pencil", "pen", "pencils", ""].map(matches), [true, false, false, false]);
 }

@@ -1,0 +1,22 @@
+//! Metadata records that `milena storage format` leaves for the first leader of a new cluster.
+
+use std::io;
+use std::path::Path;
+
+use milena_metadata::record::{Record, decode_all};
+use milena_storage::disk::Disk;
+
+/// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
+pub(crate) const FILE: &str = "bootstrap.records";
+
+/// The records, or none if there is no such file.
+pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {
+    let path = metadata_log_dir.join(FILE);
+    let unreadable =
+        |error: &dyn std::fmt::Display| io::Error::other(format!("cannot read {}: {error}", path.display()));
+    match disk.read(&path) {
+        Ok(bytes) => decode_all(&bytes).map_err(|error| unreadable(&error)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(unreadable(&error)),
+    }
+}

@@ -1,0 +1,36 @@
+//! Which of the keys about SASL have an effect. `milena-sasl` reads them.
+
+/// The beginnings of keys without effect, by the reason that is given.
+const WITHOUT_EFFECT: [(&str, &[&str]); 3] = [
+    ("Kerberos is not served", &["sasl.kerberos."]),
+    ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
+    (
+        "this broker gets no tokens from an identity provider",
+        &[
+            "sasl.login.",
+            "sasl.client.",
+            "sasl.oauthbearer.assertion.",
+            "sasl.oauthbearer.client.",
+            "sasl.oauthbearer.jwt.retriever.",
+            "sasl.oauthbearer.scope",
+            "sasl.oauthbearer.token.",
+        ],
+    ),
+];
+
+/// The key about SASL that a name stands for, behind the prefixes of a listener and a mechanism.
+pub(super) fn sasl_key(name: &str) -> Option<&str> {
+    let name = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, key)| key);
+    let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
+    let key = mechanisms.iter().find_map(|mechanism| name.strip_prefix(mechanism)).unwrap_or(name);
+    let is_about_sasl = key.starts_with("sasl.") || key == "connections.max.reauth.ms";
+    (is_about_sasl && super::broker_keys::broker_key(key).is_some()).then_some(key)
+}
+
+/// Why such a key has no effect.
+pub(super) fn reason(key: &str) -> Option<&'static str> {
+    WITHOUT_EFFECT
+        .iter()
+        .find(|(_, starts)| starts.iter().any(|start| key.starts_with(start)))
+        .map(|(reason, _)| *reason)
+}

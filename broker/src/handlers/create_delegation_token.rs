@@ -1,0 +1,54 @@
+//! CreateDelegationToken (key 38): a password with a short life that stands for a user.
+//!
+//! Versions 0-3; v2 is flexible, v3 creates a token for another user (KIP-373). The checks have the order of
+//! `KafkaApis.handleCreateTokenRequest`: connection, permission, types of the renewers.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use milena_metadata::decide::{Operation, Response};
+use milena_protocol::principal::Principal;
+
+use super::context::Context;
+use super::permission::OnUser;
+use super::token_requests::{NO_TIMESTAMP, check_connection, submit};
+use super::wire::text;
+
+const WITH_REQUESTER: i16 = 3;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: CreateDelegationTokenRequest,
+    create: OnUser,
+) -> CreateDelegationTokenResponse {
+    let requester = &context.connection.principal;
+    let owner = match request.owner_principal_name.as_deref() {
+        None | Some("") => requester.clone(),
+        Some(name) => Principal::new(request.owner_principal_type.as_deref().unwrap_or_default(), name),
+    };
+    let created = async {
+        check_connection(context)?;
+        if owner != *requester {
+            create.check(context, owner.as_str())?;
+        }
+        if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
+            return Err(ResponseError::InvalidPrincipalType);
+        }
+        submit(context, |requester| Operation::CreateDelegationToken { version: WITH_REQUESTER, request, requester })
+            .await
+    };
+    let response = match created.await {
+        Ok(Response::CreateDelegationToken(response)) => response,
+        Ok(_) => unreachable!("the controller answers with the operation's own response"),
+        Err(error) => CreateDelegationTokenResponse::default()
+            .with_error_code(error.code())
+            .with_principal_type(text(owner.principal_type()))
+            .with_principal_name(text(owner.name()))
+            .with_issue_timestamp_ms(NO_TIMESTAMP)
+            .with_expiry_timestamp_ms(NO_TIMESTAMP)
+            .with_max_timestamp_ms(NO_TIMESTAMP),
+    };
+    let shown = |part| text(if context.version >= WITH_REQUESTER { part } else { "" });
+    response
+        .with_token_requester_principal_type(shown(requester.principal_type()))
+        .with_token_requester_principal_name(shown(requester.name()))
+}

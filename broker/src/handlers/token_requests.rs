@@ -1,0 +1,28 @@
+//! What the four APIs of delegation tokens (KIP-48) share.
+
+use kafka_protocol::ResponseError;
+use milena_metadata::decide::{Operation, Response};
+use milena_protocol::principal::Principal;
+
+use super::context::Context;
+use super::timeouts::ADMIN_TIMEOUT;
+
+/// The times in an answer with an error.
+pub(super) const NO_TIMESTAMP: i64 = -1;
+
+/// The peer must have authenticated, and not by a token: a token must not outlive its limit by making another one.
+pub(super) fn check_connection(context: &Context<'_>) -> Result<(), ResponseError> {
+    if context.connection.by_token || context.connection.principal == Principal::anonymous() {
+        return Err(ResponseError::DelegationTokenRequestNotAllowed);
+    }
+    Ok(())
+}
+
+/// Checks the connection, and has the controller decide the operation of its principal.
+pub(super) async fn submit(
+    context: &Context<'_>,
+    operation: impl FnOnce(Principal) -> Operation,
+) -> Result<Response, ResponseError> {
+    check_connection(context)?;
+    context.node.submit(operation(context.connection.principal.clone()), ADMIN_TIMEOUT).await
+}

@@ -1,0 +1,118 @@
+//! SASL on one connection: moves the frames of an exchange, and knows when the session ends.
+//!
+//! Before a peer has authenticated, ApiVersions is the only handler that it reaches. It has [`DEADLINE`] for the exchange,
+//! and its frames are limited by `sasl.server.max.receive.size` (CVE-2022-34917).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
+use milena_net::{Frame, FrameError, FrameReader, Sender};
+use milena_protocol::file_range::Chunk;
+use milena_sasl::{Server, ServerExchange, ServerStep, Session};
+use tokio::time::Instant;
+
+use super::connection::End;
+use crate::handlers::context::ConnectionInfo;
+use crate::handlers::{self, Reply};
+use crate::node::Node;
+
+/// The longest time that Kafka's clients allow for setting up a connection.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Minimum time between two re-authentications, as in `KafkaChannel`.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A session that ends unless the peer authenticates again (KIP-368).
+pub(super) struct Lease {
+    pub(super) session: Session,
+    began: Instant,
+    is_renewed: bool,
+}
+
+impl Lease {
+    /// `None` for a session without an end.
+    pub(super) fn new(session: Session, previous: Option<&Self>) -> Option<Self> {
+        session.lifetime?;
+        Some(Self { session, began: Instant::now(), is_renewed: previous.is_some() })
+    }
+
+    /// Whether this request begins a re-authentication.
+    pub(super) fn is_renewed_by(&self, request: &[u8]) -> bool {
+        request.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
+            && (!self.is_renewed || self.began.elapsed() >= RENEWAL_INTERVAL)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.session.lifetime.is_some_and(|lifetime| self.began.elapsed() >= lifetime)
+    }
+}
+
+/// The parts of a connection that an exchange uses.
+pub(super) struct Authentication<'a> {
+    pub(super) node: &'a Arc<Node>,
+    pub(super) server: &'a Arc<Server>,
+    pub(super) info: &'a ConnectionInfo,
+    pub(super) frames: &'a mut FrameReader,
+    pub(super) sender: &'a mut Sender,
+}
+
+impl Authentication<'_> {
+    /// Runs one exchange. A `renewal` is the session so far and the SaslHandshake that was read already.
+    pub(super) async fn run(mut self, renewal: Option<(Session, Frame)>) -> Result<Session, End> {
+        let late = |_| Err(End::Unauthenticated(format!("it took more than {DEADLINE:?}")));
+        tokio::time::timeout(DEADLINE, self.exchange(renewal)).await.unwrap_or_else(late)
+    }
+
+    async fn exchange(&mut self, renewal: Option<(Session, Frame)>) -> Result<Session, End> {
+        let server = Arc::clone(self.server);
+        let (mut exchange, mut frame) = match renewal {
+            Some((session, handshake)) => (ServerExchange::renewing(server, session), handshake),
+            None => (ServerExchange::new(server), self.receive().await?),
+        };
+        loop {
+            let step = exchange.receive(Bytes::copy_from_slice(&frame.bytes), &self.node.image(), self.node.now());
+            match step {
+                ServerStep::ApiVersions => self.api_versions(frame).await?,
+                ServerStep::Send(answer) => {
+                    drop(frame);
+                    self.send(&answer).await?;
+                }
+                ServerStep::Done { answer, session } => return self.send(&answer).await.map(|()| session),
+                ServerStep::Failed { answer, reason } => {
+                    drop(frame);
+                    tokio::time::sleep(self.server.failure_delay()).await;
+                    if let Some(answer) = answer {
+                        // The failure is logged even if the peer has left.
+                        let _ = self.send(&answer).await;
+                    }
+                    return Err(End::Unauthenticated(reason));
+                }
+            }
+            frame = self.receive().await?;
+        }
+    }
+
+    async fn api_versions(&mut self, frame: Frame) -> Result<(), End> {
+        let Reply::Answer(answer) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
+            return Err(End::Unauthenticated("its ApiVersions request is malformed".to_owned()));
+        };
+        self.write(answer).await
+    }
+
+    async fn receive(&mut self) -> Result<Frame, End> {
+        match self.frames.next(i32::try_from(self.server.receive_bytes_max()).unwrap_or(i32::MAX)).await {
+            Ok(Some(frame)) => Ok(frame),
+            Err(error @ FrameError::Size { .. }) => Err(End::Size(error)),
+            Ok(None) | Err(FrameError::Io(_)) => Err(End::Quiet),
+        }
+    }
+
+    async fn send(&mut self, frame: &[u8]) -> Result<(), End> {
+        self.write([&(frame.len() as u32).to_be_bytes(), frame].concat().into()).await
+    }
+
+    async fn write(&mut self, bytes: Bytes) -> Result<(), End> {
+        self.sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| End::Quiet)
+    }
+}
