@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
-        OffsetCommitRequest, OffsetFetchRequest,
+        OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
         consumer_group_describe_response::Assignment,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -27,18 +27,33 @@ pub(crate) async fn list(client: &mut Client, states: &[&str], types: &[&str]) -
     let texts = |list: &[&str]| list.iter().map(|word| text(word)).collect::<Vec<StrBytes>>();
     let mut groups = Vec::new();
     for broker in brokers {
+        let mut used_version = 0;
         let request = |version| {
+            used_version = version;
             let request = ListGroupsRequest::default();
-            // Older brokers do not filter.
             let request = if version < 4 { request } else { request.with_states_filter(texts(states)) };
             if version < 5 { request } else { request.with_types_filter(texts(types)) }
         };
         let answer = client.ask(To::Node(broker), request).await?;
         check(answer.error_code, None)?;
+        check_filters(used_version, states, types)?;
         groups.extend(answer.groups);
     }
     groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
     Ok(groups)
+}
+
+/// Refuses filters that this version of ListGroups lacks. Brokers without a filter for types have only classic groups.
+fn check_filters(version: i16, states: &[&str], types: &[&str]) -> Result<(), Error> {
+    let need = if version < 4 && !states.is_empty() {
+        "v4 or newer to request groups by states.".to_owned()
+    } else if version < 5 && !types.is_empty() && !types.iter().any(|kind| kind.eq_ignore_ascii_case("classic")) {
+        format!("v5 or newer to request groups by type. Requested group types: [{}].", types.join(", "))
+    } else {
+        return Ok(());
+    };
+    let message = format!("The broker only supports ListGroups v{version}, but we need {need}");
+    Err(Error::local("UnsupportedVersionException", message))
 }
 
 /// A consumer group of the classic or the new protocol.
@@ -123,7 +138,7 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
     let protocol = &*row.protocol_type;
     if !["", "consumer"].contains(&protocol) {
         let message = format!("GroupId {id} is not a consumer group ({protocol}).");
-        return Err(Error { class: "java.lang.IllegalArgumentException".to_owned(), ..Error::local("", message) });
+        return Err(Error::of_class("java.lang.IllegalArgumentException", message));
     }
     let member = |member: &kafka_protocol::messages::describe_groups_response::DescribedGroupMember| Member {
         id: member.member_id.to_string(),
@@ -145,13 +160,18 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
 }
 
 /// The partitions in an assignment as consumers of the classic protocol exchange it.
-fn assigned(mut bytes: Bytes) -> Option<Vec<TopicPartition>> {
-    let version = bytes.try_get_i16().ok()?.clamp(0, 3);
-    guard::check_named("ConsumerProtocolAssignment", version, &bytes).ok()?;
-    let assignment = ConsumerProtocolAssignment::decode(&mut bytes, version).ok()?;
+pub(crate) fn assigned(bytes: Bytes) -> Option<Vec<TopicPartition>> {
+    let assignment: ConsumerProtocolAssignment = embedded("ConsumerProtocolAssignment", bytes)?;
     let topics = assignment.assigned_partitions.iter();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.topic, *it)));
     Some(partitions.collect())
+}
+
+/// Reads a subscription or an assignment of the classic protocol: a version, then the message of this name.
+pub(crate) fn embedded<M: Decodable>(name: &str, mut bytes: Bytes) -> Option<M> {
+    let version = bytes.try_get_i16().ok()?.clamp(0, 3);
+    guard::check_named(name, version, &bytes).ok()?;
+    M::decode(&mut bytes, version).ok()
 }
 
 /// A committed offset and the leader epoch that was committed with it.
@@ -161,11 +181,30 @@ pub(crate) struct Committed {
     pub(crate) leader_epoch: Option<i32>,
 }
 
+impl Committed {
+    /// An offset whose leader epoch is unknown.
+    pub(crate) fn at(offset: i64) -> Self {
+        Self { offset, leader_epoch: None }
+    }
+}
+
+/// The next offset to read in each partition.
+pub(crate) type Positions = BTreeMap<TopicPartition, Committed>;
+
 /// The committed offsets of a group.
-pub(crate) async fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
+pub(crate) async fn committed(client: &mut Client, id: &str) -> Result<Positions, Error> {
+    fetch_offsets(client, id, false).await
+}
+
+/// As [`committed`], but fails with a retriable error while a transaction is about to change an offset.
+pub(crate) async fn stable_offsets(client: &mut Client, id: &str) -> Result<Positions, Error> {
+    fetch_offsets(client, id, true).await
+}
+
+async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> Result<Positions, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = |version| {
-        let request = OffsetFetchRequest::default();
+        let request = OffsetFetchRequest::default().with_require_stable(require_stable && version >= 7);
         if version < 8 {
             return request.with_group_id(text(id).into()).with_topics(None);
         }
@@ -212,26 +251,43 @@ pub(crate) async fn commit(
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
-        let row = |(index, offset)| {
-            let row = OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_offset(offset);
-            row.with_committed_metadata(Some(StrBytes::new()))
+    let positions = offsets.iter().map(|(partition, offset)| (partition.clone(), Committed::at(*offset))).collect();
+    check_commit(&client.ask(To::Node(coordinator), |_| commit_request(id, &positions)).await?)
+}
+
+/// An OffsetCommit request that names no member.
+pub(crate) fn commit_request(id: &str, positions: &Positions) -> OffsetCommitRequest {
+    let topic = |(name, partitions): (&str, Vec<(i32, &Committed)>)| {
+        let row = |(index, position): (i32, &Committed)| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(index)
+                .with_committed_offset(position.offset)
+                .with_committed_leader_epoch(position.leader_epoch.unwrap_or(-1))
+                .with_committed_metadata(Some(StrBytes::new()))
         };
         let partitions = partitions.into_iter().map(row).collect();
         OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
     };
-    let topics = by_topic(offsets.iter().map(|(partition, offset)| (partition, *offset)));
-    let request = OffsetCommitRequest::default()
+    OffsetCommitRequest::default()
         .with_group_id(text(id).into())
         .with_generation_id_or_member_epoch(-1)
-        .with_topics(topics.into_iter().map(topic).collect());
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+        .with_topics(by_topic(positions).into_iter().map(topic).collect())
+}
+
+/// The first error in the answer to a commit.
+pub(crate) fn check_commit(answer: &OffsetCommitResponse) -> Result<(), Error> {
     answer.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_that_the_broker_lacks_is_refused() {
+        assert!(check_filters(3, &["Stable"], &[]).is_err() && check_filters(4, &[], &["Consumer"]).is_err());
+        assert!(check_filters(3, &[], &[]).is_ok() && check_filters(4, &["Stable"], &["Classic"]).is_ok());
+    }
 
     #[test]
     fn an_assignment_of_a_classic_consumer_is_read() {

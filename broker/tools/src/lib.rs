@@ -1,6 +1,7 @@
 //! Kafka's command line tools: the options, the output and the exit codes of Apache Kafka's scripts, without a JVM.
 //!
-//! Three layers. [`client`] asks brokers and controllers, with Kafka's retries. `options` reads the command line. A file in
+//! Three layers. [`client`] asks brokers and controllers, with Kafka's retries; `producer` and `consumer` build on it.
+//! `options` reads the command line. A file in
 //! `tools` for each tool decides what to ask, and prints what Kafka prints; what it prints is made by functions without IO.
 //! The table in `tools/mod.rs` names all tools.
 //!
@@ -8,10 +9,16 @@
 //! Kafka prints in the order of a hash map, lines are sorted.
 
 pub mod client;
+mod consumer;
+mod csv;
 pub mod feature_versions;
 mod groups;
+mod java;
 mod json_file;
 mod options;
+mod producer;
+mod properties;
+mod records;
 mod shell;
 mod table;
 mod tools;

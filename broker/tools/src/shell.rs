@@ -7,9 +7,12 @@ use std::{
     process::ExitCode,
 };
 
+use tokio::signal::unix::{SignalKind, signal};
+
 use crate::{
     client::{Client, Error, Servers, Settings, addresses},
-    options::Options,
+    options::{Deprecation, Options},
+    properties::Properties,
 };
 
 /// Reads a properties file's keys and values.
@@ -43,6 +46,34 @@ impl Shell {
         let _ = self.stdout.flush();
     }
 
+    /// Standard output, for a tool that prints bytes or must notice that the reader is gone.
+    pub(crate) fn output(&mut self) -> &mut impl Write {
+        &mut self.stdout
+    }
+
+    /// Replaces deprecated options, the first of each pair, and prints a notice for each one that was given.
+    pub(crate) fn rename(&mut self, options: &mut Options, pairs: &[(&str, &str)], words: Deprecation) -> Result<(), End> {
+        for (old, new) in pairs {
+            if let Some(notice) = options.rename(old, new, words)? {
+                self.say(notice);
+            }
+        }
+        self.flush();
+        Ok(())
+    }
+
+    /// The keys of the file that this option names, if it was given.
+    pub(crate) fn file_of(&self, options: &Options, option: &str) -> Result<Properties, End> {
+        Ok(Properties(options.value(option)?.map(|file| self.properties(file)).transpose()?.unwrap_or_default()))
+    }
+
+    /// The keys of the file that the option `file` names, overridden by each `key=value` of the option `pairs`.
+    pub(crate) fn merged(&self, options: &Options, file: &str, pairs: &str) -> Result<Properties, End> {
+        let mut merged = self.file_of(options, file)?;
+        merged.set_pairs(options.values(pairs));
+        Ok(merged)
+    }
+
     /// A client for the brokers of `--bootstrap-server`.
     pub(crate) fn client(&self, options: &Options) -> Result<Client, End> {
         let list = options.required("bootstrap-server")?;
@@ -74,6 +105,25 @@ impl Shell {
         let bytes = std::fs::read(file).map_err(|error| End::failed(format!("{file}: {error}")))?;
         (self.read_properties)(&bytes).map_err(|error| End::failed(format!("{file}: {error}")))
     }
+}
+
+/// A client with these settings, for the brokers of `--bootstrap-server` or else of `bootstrap.servers`.
+pub(crate) fn client_with(options: &Options, properties: &Properties) -> Result<Client, End> {
+    let list = options.value("bootstrap-server")?.or(properties.get("bootstrap.servers")).unwrap_or_default();
+    Ok(Client::new(Settings::read(&properties.0)?, addresses(list)?, Servers::Brokers, warn))
+}
+
+/// Catches SIGINT and SIGTERM from now on. The future ends with the next one, and gives the exit code of a JVM.
+pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
+    let catch = |kind| signal(kind).map_err(|error| End::failed(error.to_string()));
+    let (mut interrupt, mut terminate) = (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?);
+    Ok(async move {
+        let exit_code = tokio::select! {
+            _ = interrupt.recv() => 130,
+            _ = terminate.recv() => 143,
+        };
+        End { exit_code, ..End::said("") }
+    })
 }
 
 fn warn(line: &str) {

@@ -1,8 +1,6 @@
 //! Which topics a `--topic` means: a regular expression for whole names, as Kafka's `TopicFilter.IncludeList` reads it.
 
-use regex::Regex;
-
-use crate::shell::End;
+use crate::{java::Pattern, shell::End};
 
 /// Topics that Kafka itself writes.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
@@ -14,20 +12,20 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 
 /// A pattern for the names of topics.
 #[derive(Debug)]
-pub(crate) struct TopicFilter(Regex);
+pub(crate) struct TopicFilter(Pattern);
 
 impl TopicFilter {
     /// Reads a pattern. Commas separate alternatives, blanks and quotes around it do not count.
     pub(crate) fn new(pattern: &str) -> Result<Self, End> {
         let pattern = pattern.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
-        let regex = Regex::new(&format!("^(?:{pattern})$"));
+        let regex = Pattern::new(pattern);
         Ok(Self(regex.map_err(|_| End::failed(format!("{pattern} is an invalid regex.")))?))
     }
 
     /// Whether the whole name fits.
     pub(crate) fn allows(&self, topic: &str) -> bool {
-        self.0.is_match(topic)
+        self.0.matches(topic)
     }
 }
 

@@ -1,4 +1,4 @@
-//! One connection to a server: it asks first which versions the server speaks, then sends one request at a time.
+//! One connection to a server: it asks first which versions the server speaks, then sends requests.
 
 use std::{collections::BTreeMap, io, ops::RangeInclusive, time::Duration};
 
@@ -84,7 +84,13 @@ impl Connection {
     }
 
     async fn exchange<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<Bytes, Error> {
-        self.correlation_id += 1;
+        let correlation_id = self.send(request, version, time).await?;
+        self.receive_body::<R>(correlation_id, version, time).await
+    }
+
+    /// Sends a request without waiting for its answer, and returns its correlation id.
+    pub(super) async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, Error> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
@@ -94,19 +100,30 @@ impl Connection {
         let encoded =
             header.encode(&mut frame, R::header_version(version)).and_then(|()| request.encode(&mut frame, version));
         encoded.map_err(|error| Error::local("UnsupportedVersionException", error.to_string()))?;
-        let answered = timeout(time, async {
-            self.stream.send(&frame).await?;
-            self.stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-        });
-        let answer: io::Result<Bytes> = answered.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let mut answer = answer.map_err(|error| Error::disconnected(format!("The connection broke: {error}")))?;
+        within(time, self.stream.send(&frame)).await?;
+        Ok(self.correlation_id)
+    }
+
+    /// Reads the next answer, which must have this correlation id.
+    pub(super) async fn receive<R: Request>(&mut self, id: i32, version: i16, time: Duration) -> Result<R::Response, Error> {
+        decode::<R>(self.receive_body::<R>(id, version, time).await?, version)
+    }
+
+    async fn receive_body<R: Request>(&mut self, id: i32, version: i16, time: Duration) -> Result<Bytes, Error> {
+        let frame = async { self.stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into()) };
+        let mut answer = within(time, frame).await?;
         let correlation_id = frame::parse_response_header(&mut answer, api::response_header_version(R::KEY, version))
             .map_err(|error| unreadable(&error))?;
-        if correlation_id != self.correlation_id {
+        if correlation_id != id {
             return Err(Error::disconnected("The node answered another request"));
         }
         Ok(answer)
     }
+}
+
+async fn within<T>(time: Duration, transfer: impl Future<Output = io::Result<T>>) -> Result<T, Error> {
+    let outcome = timeout(time, transfer).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    outcome.map_err(|error| Error::disconnected(format!("The connection broke: {error}")))
 }
 
 fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, Error> {

@@ -39,8 +39,12 @@ fn known(line: &'static str) -> Option<Known> {
 
 /// Codes that tools compare with.
 pub mod code {
+    /// The offset is before the start or behind the end of the partition.
+    pub const OFFSET_OUT_OF_RANGE: i16 = 1;
     /// The topic or partition does not exist, or not on this broker.
     pub const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+    /// The partition has no leader at the moment.
+    pub const LEADER_NOT_AVAILABLE: i16 = 5;
     /// The broker does not lead the partition.
     pub const NOT_LEADER_OR_FOLLOWER: i16 = 6;
     /// The broker does not coordinate the group or transaction.
@@ -75,6 +79,11 @@ impl Error {
     pub fn local(class: &str, message: impl Into<String>) -> Self {
         let class = format!("org.apache.kafka.common.errors.{class}");
         Self { code: None, class, message: message.into(), is_retriable: false }
+    }
+
+    /// An error that no broker answered, of a class in any package.
+    pub fn of_class(class: &str, message: impl Into<String>) -> Self {
+        Self { class: class.to_owned(), ..Self::local("", message) }
     }
 
     /// A connection that could not be made or broke.

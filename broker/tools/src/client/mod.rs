@@ -7,8 +7,10 @@
 mod address;
 mod connection;
 pub mod error;
+mod link;
 mod partitions;
 mod settings;
+mod topics;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,6 +27,7 @@ pub use address::{Address, addresses};
 pub use error::{Error, check};
 pub use partitions::{ListedOffset, TopicPartition, by_topic, timestamp};
 pub use settings::Settings;
+pub(crate) use {link::Link, topics::{Leader, Topics}};
 
 use connection::Connection;
 
@@ -78,7 +81,7 @@ pub struct Client {
     connections: BTreeMap<Address, Connection>,
     /// What has been said about servers that cannot be reached.
     warn: fn(&str),
-    has_warned: bool,
+    last_warning: String,
 }
 
 /// The nodes as a server has named them.
@@ -95,12 +98,25 @@ pub struct Cluster {
 impl Client {
     /// A client without connections. `warn` takes one line if no server can be reached at first.
     pub fn new(settings: Settings, bootstrap: Vec<Address>, servers: Servers, warn: fn(&str)) -> Self {
-        Self { settings, bootstrap, servers, cluster: None, connections: BTreeMap::new(), warn, has_warned: false }
+        Self { settings, bootstrap, servers, cluster: None, connections: BTreeMap::new(), warn, last_warning: String::new() }
     }
 
     /// Which servers this client was given.
     pub fn servers(&self) -> Servers {
         self.servers
+    }
+
+    /// How this client behaves.
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Tells the user why the tool waits, unless the last warning said the same.
+    pub(crate) fn warn_once(&mut self, line: &str) {
+        if self.last_warning != line {
+            (self.warn)(line);
+            line.clone_into(&mut self.last_warning);
+        }
     }
 
     /// Gives each operation this time from now on.
@@ -125,9 +141,8 @@ impl Client {
                 Ok(outcome) => return outcome,
                 Err(_) => return Err(timed_out(name)),
             };
-            if error.code.is_none() && !self.has_warned {
-                (self.warn)(&error.message);
-                self.has_warned = true;
+            if error.code.is_none() {
+                self.warn_once(&error.message);
             }
             if Instant::now() + pause >= give_up {
                 return Err(if error.code.is_none() { timed_out(name) } else { error });
@@ -197,12 +212,16 @@ impl Client {
     /// # Errors
     /// No server answers. Errors of single topics stand in their rows.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
+        self.ask_metadata(topics, false).await
+    }
+
+    async fn ask_metadata(&mut self, topics: Option<&[&str]>, may_create: bool) -> Result<MetadataResponse, Error> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|names| names.iter().map(topic).collect::<Vec<_>>());
         self.ask(To::Any, |version| {
             let request = MetadataRequest::default().with_topics(topics);
             // Before version 4 the broker decides about it.
-            if version < 4 { request } else { request.with_allow_auto_topic_creation(false) }
+            if version < 4 { request } else { request.with_allow_auto_topic_creation(may_create) }
         })
         .await
     }
@@ -247,10 +266,13 @@ impl Client {
             })?,
             To::Node(id) => id,
         };
-        let node = Box::pin(self.cluster()).await?.nodes.get(&id);
-        let node = node.ok_or_else(|| Error::disconnected(format!("Node {id} is not there")))?;
-        let address = node.address.clone();
+        let address = self.address_of(id).await?;
         self.connection_to(&address).await
+    }
+
+    async fn address_of(&mut self, id: i32) -> Result<Address, Error> {
+        let node = Box::pin(self.cluster()).await?.nodes.get(&id);
+        Ok(node.ok_or_else(|| Error::disconnected(format!("Node {id} is not there")))?.address.clone())
     }
 
     /// One that is open, or the first server that answers.

@@ -125,7 +125,7 @@ impl Client {
         times: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
         let (mut left, mut offsets) = (times.clone(), BTreeMap::new());
-        self.take_offsets(&mut left, &mut offsets).await?;
+        self.take_offsets(0, &mut left, &mut offsets).await?;
         Ok(offsets)
     }
 
@@ -139,7 +139,7 @@ impl Client {
     ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
         let (mut left, mut offsets) = (times.clone(), BTreeMap::new());
         let listed =
-            self.operation("listOffsets", async |client| client.take_offsets(&mut left, &mut offsets).await).await;
+            self.operation("listOffsets", async |client| client.take_offsets(0, &mut left, &mut offsets).await).await;
         match listed {
             Err(error) if offsets.is_empty() => Err(error),
             Err(error) => {
@@ -170,8 +170,9 @@ impl Client {
     }
 
     /// Moves what has an answer from `left` to `offsets`.
-    async fn take_offsets(
+    pub(crate) async fn take_offsets(
         &mut self,
+        isolation_level: i8,
         left: &mut BTreeMap<TopicPartition, i64>,
         offsets: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<(), Error> {
@@ -186,7 +187,7 @@ impl Client {
             };
             let topics = by_topic(partitions.into_iter().map(|partition| (partition, times[partition])));
             let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into())
+                .with_replica_id((-1).into()).with_isolation_level(isolation_level)
                 .with_topics(topics.into_iter().map(topic).collect());
             let Some(answer) = self.ask_leader(leader, request, &mut passing).await? else { continue };
             for topic in answer.topics {

@@ -52,12 +52,34 @@ pub(crate) const BOOTSTRAP_CONTROLLER: Opt =
 /// `--command-config`
 pub(crate) const COMMAND_CONFIG: Opt =
     value(&["command-config", "c"], "file", "Properties file with settings of the client, such as request.timeout.ms.");
+/// `--command-property`
+pub(crate) const COMMAND_PROPERTY: Opt =
+    value(&["command-property"], "key=value", "A setting of the client; it wins over --command-config. May be repeated.");
+/// `--new-consumer` of Kafka 0.9 to 1.1.
+pub(crate) const NEW_CONSUMER: Opt = flag(&["new-consumer"], "Has no effect; accepted for old scripts.");
 
 const HELP: Opt = flag(&["help", "h"], "Print this text.");
 const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool stands for.");
 
 /// Options of tools before Kafka 4, and those that took their place.
-const OLD_NAMES: [(&str, &str); 1] = [("broker-list", "bootstrap-server")];
+const OLD_NAMES: [(&str, &str); 2] = [("broker-list", "bootstrap-server"), ("whitelist", "include")];
+
+/// What a tool says about a deprecated option. `OLD` and `NEW` stand for the names.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deprecation {
+    /// Printed if the old name is used.
+    pub(crate) notice: &'static str,
+    /// The error if both names are used.
+    pub(crate) conflict: &'static str,
+}
+
+impl Deprecation {
+    /// The words of most tools.
+    pub(crate) const USUAL: Self = Self {
+        notice: "Option --OLD has been deprecated and will be removed in a future version. Use --NEW instead.",
+        conflict: "--OLD and --NEW cannot be specified together.",
+    };
+}
 
 /// What was typed.
 #[derive(Debug)]
@@ -128,6 +150,24 @@ impl Options {
         let index = self.known.iter().position(|option| option.names[0] == name);
         debug_assert!(index.is_some(), "the tool has no option {name}");
         self.found.iter().filter(move |(found, _)| Some(*found) == index).map(|(_, value)| value.as_deref())
+    }
+
+    /// Treats the option `old` as `new` from now on. Returns the notice to print if `old` was given.
+    pub(crate) fn rename(&mut self, old: &str, new: &str, words: Deprecation) -> Result<Option<String>, End> {
+        let fill = |text: &str| text.replace("OLD", old).replace("NEW", new);
+        if self.has(old) && self.has(new) {
+            return Err(self.usage(fill(words.conflict)));
+        }
+        let notice = self.has(old).then(|| fill(words.notice));
+        let (old, new) = self.find(old).zip(self.find(new)).expect("the tool has both options");
+        self.found.iter_mut().filter(|(index, _)| *index == old).for_each(|(index, _)| *index = new);
+        Ok(notice)
+    }
+
+    /// Requires exactly one of two options.
+    pub(crate) fn requires_either(&self, one: &str, other: &str) -> Result<(), End> {
+        let message = format!("Exactly one of the following arguments is required: [{one}], [{other}]");
+        if self.has(one) == self.has(other) { Err(self.usage(message)) } else { Ok(()) }
     }
 
     /// Whether the option was given.

@@ -4,21 +4,23 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, describe_cluster_respons
 
 use crate::{
     client::{Client, Servers, To, check},
-    options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
+    options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 5] = [
+const OPTIONS: [Opt; 6] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
+    value(&["config"], "file", "Deprecated: use --command-config."),
     value(&["id", "i"], "number", "unregister: the id of the broker."),
     flag(&["include-fenced-brokers"], "list-endpoints: show fenced brokers, too."),
 ];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "The Kafka cluster tool. Commands: cluster-id, unregister, list-endpoints";
-    let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    let mut options = Options::parse(purpose, &OPTIONS, arguments)?;
+    shell.rename(&mut options, &[("config", "command-config")], Deprecation::USUAL)?;
     let command = options.command(&["cluster-id", "unregister", "list-endpoints"])?;
     let mut client = shell.client_of_either(&options)?;
     match command {

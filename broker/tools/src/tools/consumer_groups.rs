@@ -17,13 +17,14 @@ use regex::Regex;
 use crate::{
     client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name},
     groups::{GROUP_TYPES, list},
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 29] = [
+const OPTIONS: [Opt; 30] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
+    NEW_CONSUMER,
     flag(&["list"], "List all consumer groups."),
     flag(&["describe"], "Show a group's offsets and lag; or its members, or its state."),
     flag(&["delete"], "Delete groups without members, with their offsets."),
@@ -52,6 +53,9 @@ const OPTIONS: [Opt; 29] = [
     flag(&["to-current"], "Keep the committed offsets; those that lack one get the end."),
     value(&["shift-by"], "number", "Move the committed offsets by so many records, back if negative."),
 ];
+
+/// Stands for the partitions of a topic that cannot be described.
+const WHOLE_TOPIC: i32 = -1;
 
 const ACTIONS: [&str; 6] = ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 
@@ -215,9 +219,17 @@ fn deletion(outcomes: &BTreeMap<String, Result<(), Error>>) -> String {
 
 async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let group = options.required("group")?;
-    let topics = options.values("topic");
-    let partitions = client.operation("describeTopics", async |client| reset::partitions(client, &topics).await);
-    let partitions = partitions.await.map_err(failed)?;
+    let (mut partitions, mut unknown) = (BTreeSet::new(), Vec::new());
+    for topic in options.values("topic") {
+        if let Some(listed) = reset::listed(topic) {
+            partitions.extend(listed.map_err(failed)?);
+            continue;
+        }
+        match client.operation("describeTopics", async |client| reset::partitions(client, &[topic]).await).await {
+            Ok(all) => partitions.extend(all),
+            Err(error) => unknown.push((TopicPartition::new(topic, WHOLE_TOPIC), Err(error))),
+        }
+    }
     let answer = client.operation("deleteConsumerGroupOffsets", async |client| {
         let coordinator = client.coordinator(Coordinated::Group, group).await?;
         let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
@@ -238,10 +250,11 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
         });
         Ok(rows.collect::<BTreeMap<_, _>>())
     });
-    let (outcomes, refused) = match answer.await {
+    let (mut outcomes, refused) = match answer.await {
         Ok(outcomes) => (outcomes, None),
         Err(error) => (partitions.iter().map(|it| (it.clone(), Err(error.clone()))).collect(), Some(error)),
     };
+    outcomes.extend(unknown);
     shell.say(offset_deletion(group, &outcomes, refused.as_ref()));
     Ok(())
 }
@@ -253,7 +266,7 @@ fn offset_deletion(
 ) -> String {
     let head = match refused {
         Some(error) => error_text(&error.message),
-        None if outcomes.values().all(Result::is_ok) => {
+        None if outcomes.iter().all(|(row, outcome)| outcome.is_ok() || row.partition == WHOLE_TOPIC) => {
             format!("Request succeeded for deleting offsets from group {group}.")
         }
         None => error_text("Encountered some partition-level error, see the follow-up details."),
@@ -262,7 +275,8 @@ fn offset_deletion(
     let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
     let rows = outcomes.iter().map(|(partition, outcome)| {
         let status = outcome.as_ref().map_or_else(|error| format!("Error: {}", error.with_class()), |()| "Successful".to_owned());
-        line(&partition.topic, &partition.partition.to_string(), &status)
+        let index = if partition.partition == WHOLE_TOPIC { "-".to_owned() } else { partition.partition.to_string() };
+        line(&partition.topic, &index, &status)
     });
     format!("{head}\n{}{}", line("TOPIC", "PARTITION", "STATUS"), rows.collect::<String>())
 }

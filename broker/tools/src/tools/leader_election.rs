@@ -7,13 +7,14 @@ use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::Topic
 use crate::{
     client::{Client, Error, To, TopicPartition, by_topic, check, topic_name},
     json_file,
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 7] = [
+const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
+    value(&["admin.config"], "file", "Deprecated: use --command-config."),
     value(
         &["path-to-json-file"],
         "file",
@@ -39,8 +40,10 @@ type Outcomes = BTreeMap<TopicPartition, Result<(), Error>>;
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported \
                    are preferred replicas and unclean replicas.";
-    let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    let mut options = Options::parse(purpose, &OPTIONS, arguments)?;
     check_options(&options)?;
+    options.excludes("admin.config", &["command-config"])?;
+    shell.rename(&mut options, &[("admin.config", "command-config")], Deprecation::USUAL)?;
     let (name, kind) = match options.value("election-type")?.unwrap_or_default().to_lowercase().as_str() {
         "preferred" => ("PREFERRED", 0),
         "unclean" => ("UNCLEAN", 1),

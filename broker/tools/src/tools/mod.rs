@@ -24,6 +24,8 @@ macro_rules! tools {
 tools! {
     "topics" => topics, "List, describe, create, alter and delete topics";
     "configs" => configs, "Describe and change configs of topics, brokers, groups and others";
+    "console-producer" => console_producer, "Send the lines of standard input to a topic";
+    "console-consumer" => console_consumer, "Print the records of topics as they arrive";
     "get-offsets" => get_offsets, "Show the first, the last or other offsets of partitions";
     "consumer-groups" => consumer_groups, "List, describe and delete consumer groups, and reset their offsets";
     "groups" => groups, "List groups of all types";

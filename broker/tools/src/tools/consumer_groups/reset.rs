@@ -5,11 +5,13 @@ use std::{
     fs,
 };
 
-use jiff::{Span, SpanRelativeTo, Timestamp, Unit};
+use jiff::Timestamp;
 
 use super::{chosen, error_text, failed};
 use crate::{
     client::{Client, Error, TopicPartition, check, error::code, timestamp},
+    consumer::time_before,
+    csv::{fields, quoted},
     groups::{commit, committed, describe},
     options::Options,
     shell::{End, Shell},
@@ -86,11 +88,7 @@ fn place(options: &Options, groups: &[String]) -> Result<Place, End> {
         "to-offset" => Place::Offset(text.parse().map_err(|_| wrong())?),
         "shift-by" => Place::Shifted(text.parse().map_err(|_| wrong())?),
         "to-datetime" => Place::Time(time(text).ok_or_else(wrong)?),
-        "by-duration" => {
-            let span = text.parse::<Span>().ok();
-            let ago = span.and_then(|span| span.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours())).ok());
-            Place::Time(Timestamp::now().as_millisecond() - ago.ok_or_else(wrong)? as i64)
-        }
+        "by-duration" => Place::Time(time_before(text).ok_or_else(wrong)?),
         "to-earliest" => Place::Time(timestamp::EARLIEST),
         "to-latest" => Place::Time(timestamp::LATEST),
         "to-current" => Place::Committed,
@@ -121,19 +119,22 @@ pub(super) async fn partitions(client: &mut Client, topics: &[&str]) -> Result<B
     }
     let mut wanted = BTreeSet::new();
     for topic in topics {
-        let Some((name, list)) = topic.split_once(':') else {
-            wanted.extend(present.iter().filter(|partition| partition.topic == **topic).cloned());
-            continue;
-        };
-        for partition in list.split(',') {
-            let index = partition.parse().map_err(|_| {
-                let message = format!("Invalid partition '{partition}' specified in topic arg '{topic}''");
-                Error::local("InvalidRequestException", message)
-            })?;
-            wanted.insert(TopicPartition::new(name, index));
+        match listed(topic) {
+            Some(partitions) => wanted.extend(partitions?),
+            None => wanted.extend(present.iter().filter(|partition| partition.topic == **topic).cloned()),
         }
     }
     missing(wanted.difference(&present)).map_or(Ok(wanted), Err)
+}
+
+/// The partitions of `topic:0,1`; `None` for a topic alone.
+pub(super) fn listed(argument: &str) -> Option<Result<BTreeSet<TopicPartition>, Error>> {
+    let (name, list) = argument.split_once(':')?;
+    let partition = |index: &str| {
+        let message = format!("Invalid partition '{index}' specified in topic arg '{argument}''");
+        Ok(TopicPartition::new(name, index.parse().map_err(|_| Error::local("InvalidRequestException", message))?))
+    };
+    Some(list.split(',').map(partition).collect())
 }
 
 fn missing<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Option<Error> {
@@ -234,8 +235,8 @@ async fn within_range(client: &mut Client, mut offsets: Offsets, shell: &mut She
 fn csv(plan: &BTreeMap<String, Offsets>, is_of_one_group: bool) -> String {
     let rows = plan.iter().flat_map(|(group, offsets)| {
         offsets.iter().map(move |(TopicPartition { topic, partition }, offset)| {
-            let group = if is_of_one_group { String::new() } else { format!("{group},") };
-            format!("{group}{topic},{partition},{offset}\n")
+            let group = if is_of_one_group { String::new() } else { quoted(group) + "," };
+            format!("{group}{},{partition},{offset}\n", quoted(topic))
         })
     });
     rows.collect()
@@ -244,15 +245,14 @@ fn csv(plan: &BTreeMap<String, Offsets>, is_of_one_group: bool) -> String {
 fn from_csv(file: &str, groups: &[String]) -> Result<BTreeMap<String, Offsets>, End> {
     let mut plans: BTreeMap<String, Offsets> = BTreeMap::new();
     for line in file.lines().filter(|line| !line.trim().is_empty()) {
-        let fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
+        let fields = fields(line);
         let (group, row) = match (&fields[..], groups) {
-            (row, [group]) if row.len() == 3 => (&**group, row),
-            ([group, row @ ..], _) if row.len() == 3 => (*group, row),
+            (row, [group]) | ([group, row @ ..], _) if row.len() == 3 => (group, row),
             _ => return Err(End::failed(format!("this line is not of the form topic,partition,offset: {line}"))),
         };
         let numbers = row[1].parse().ok().zip(row[2].parse().ok());
         let (partition, offset) = numbers.ok_or_else(|| End::failed(format!("this line lacks numbers: {line}")))?;
-        plans.entry(group.to_owned()).or_default().insert(TopicPartition::new(row[0], partition), offset);
+        plans.entry(group.to_owned()).or_default().insert(TopicPartition::new(&row[0], partition), offset);
     }
     Ok(plans)
 }

@@ -1,0 +1,74 @@
+//! A connection of its own to one node, for requests that wait or that run beside others: Produce, Fetch, JoinGroup.
+
+use std::time::Duration;
+
+use kafka_protocol::protocol::Request;
+
+use super::{Address, Client, Error, Settings, connection::Connection};
+
+/// Connects when it is used, and again after an error or a cancelled call.
+#[derive(Debug)]
+pub(crate) struct Link {
+    address: Address,
+    settings: Settings,
+    connection: Option<Connection>,
+}
+
+impl Client {
+    /// A link to a node that the cluster names now.
+    pub(crate) async fn link(&mut self, node: i32) -> Result<Link, Error> {
+        Ok(Link { address: self.address_of(node).await?, settings: self.settings.clone(), connection: None })
+    }
+}
+
+impl Link {
+    /// Sends a request in the newest common version up to `version_max`. The node may hold it back for `wait`.
+    pub(crate) async fn ask<R: Request>(
+        &mut self,
+        version_max: i16,
+        wait: Duration,
+        request: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, Error> {
+        let mut connection = self.take().await?;
+        let version = connection.version::<R>()?.min(version_max);
+        let answer = connection.ask(&request(version), version, self.settings.request_timeout + wait).await?;
+        self.connection = Some(connection);
+        Ok(answer)
+    }
+
+    /// Makes sure that there is a connection.
+    pub(crate) async fn connect(&mut self) -> Result<(), Error> {
+        self.connection = Some(self.take().await?);
+        Ok(())
+    }
+
+    /// Sends all requests before it reads an answer. `answers` gets those that arrived before an error; it is `None`
+    /// for requests that the node does not answer.
+    pub(crate) async fn pipeline<R: Request>(
+        &mut self,
+        version_max: i16,
+        requests: &[R],
+        answers: Option<&mut Vec<R::Response>>,
+    ) -> Result<(), Error> {
+        let mut connection = self.take().await?;
+        let (version, time) = (connection.version::<R>()?.min(version_max), self.settings.request_timeout);
+        let mut correlation_ids = Vec::new();
+        for request in requests {
+            correlation_ids.push(connection.send(request, version, time).await?);
+        }
+        if let Some(answers) = answers {
+            for id in correlation_ids {
+                answers.push(connection.receive::<R>(id, version, time).await?);
+            }
+        }
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    async fn take(&mut self) -> Result<Connection, Error> {
+        match self.connection.take() {
+            Some(connection) => Ok(connection),
+            None => Box::pin(Connection::open(&self.address, &self.settings)).await,
+        }
+    }
+}

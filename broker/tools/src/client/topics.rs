@@ -1,0 +1,65 @@
+//! What producers and consumers know about topics: their ids, partitions and leaders.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use super::{Client, Error, check, cluster_of};
+
+/// Topics by name, or why the broker does not describe them.
+pub(crate) type Topics = BTreeMap<String, Result<Topic, Error>>;
+
+/// A topic that exists.
+#[derive(Debug)]
+pub(crate) struct Topic {
+    pub(crate) id: Uuid,
+    pub(crate) is_internal: bool,
+    /// By the index of the partition.
+    pub(crate) leaders: Vec<Option<Leader>>,
+}
+
+/// The leader of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leader {
+    pub(crate) node: i32,
+    pub(crate) epoch: i32,
+}
+
+impl Client {
+    /// Describes these topics, or all, and learns the current nodes with the same answer.
+    pub(crate) async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
+        let answer = self.ask_metadata(names, may_create).await?;
+        let cluster = cluster_of(&answer);
+        // A long-running tool must outlive the brokers that it was started with.
+        for node in cluster.nodes.values() {
+            if !self.bootstrap.contains(&node.address) {
+                self.bootstrap.push(node.address.clone());
+            }
+        }
+        self.cluster = Some(cluster);
+        let topics = answer.topics.into_iter().map(|mut row| {
+            let name = row.name.map(|name| name.to_string()).unwrap_or_default();
+            row.partitions.sort_by_key(|partition| partition.partition_index);
+            let leaders = row.partitions.iter().map(|it| Leader { node: it.leader_id.0, epoch: it.leader_epoch });
+            let leaders = leaders.map(|leader| (leader.node >= 0).then_some(leader)).collect();
+            let topic = Topic { id: row.topic_id, is_internal: row.is_internal, leaders };
+            let topic = check(row.error_code, None).map(|()| topic).map_err(|error| error.about_topic(&name));
+            (name, topic)
+        });
+        Ok(topics.collect())
+    }
+}
+
+impl Error {
+    /// Names the topic in the errors in which Kafka's producer and consumer name it.
+    pub(crate) fn about_topic(self, topic: &str) -> Self {
+        const INVALID_TOPIC: i16 = 17;
+        const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+        let message = match self.code {
+            Some(INVALID_TOPIC) => format!("Invalid topics: [{topic}]"),
+            Some(TOPIC_AUTHORIZATION_FAILED) => format!("Not authorized to access topics: [{topic}]"),
+            _ => return self,
+        };
+        Self { message, ..self }
+    }
+}

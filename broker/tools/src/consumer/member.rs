@@ -1,0 +1,163 @@
+//! Membership in a consumer group: the coordinator, heartbeats and commits. The two protocols have a file each.
+
+mod classic;
+mod incremental;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use kafka_protocol::protocol::{Request, StrBytes};
+use tokio::time::Instant;
+
+use super::config::GroupConfig;
+use crate::{
+    client::{Client, Coordinated, Error, Link, TopicPartition, error::code, text},
+    groups::{Positions, check_commit, commit_request},
+};
+
+const ILLEGAL_GENERATION: i16 = 22;
+const UNKNOWN_MEMBER_ID: i16 = 25;
+const REBALANCE_IN_PROGRESS: i16 = 27;
+const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+const MEMBER_ID_REQUIRED: i16 = 79;
+const FENCED_MEMBER_EPOCH: i16 = 110;
+
+/// The partitions of a member.
+pub(super) type Assignment = BTreeSet<TopicPartition>;
+
+pub(super) struct Member {
+    pub(super) config: GroupConfig,
+    coordinator: Option<Link>,
+    id: StrBytes,
+    /// The generation or the member epoch; 0 outside the group.
+    epoch: i32,
+    topics: BTreeSet<String>,
+    next_heartbeat: Instant,
+    next_commit: Instant,
+    /// Classic: the member has to join before it may read on.
+    must_join: bool,
+    /// Classic: the numbers of partitions that this member has divided as the leader.
+    divided: BTreeMap<String, usize>,
+    /// KIP-848: the partitions that the member reads.
+    owned: incremental::ByTopicId,
+    /// KIP-848: the partitions that it is to read.
+    target: incremental::ByTopicId,
+}
+
+impl Member {
+    pub(super) fn new(config: GroupConfig) -> Self {
+        Self {
+            id: if config.is_classic { StrBytes::new() } else { incremental::new_member_id() },
+            config,
+            coordinator: None,
+            epoch: 0,
+            topics: BTreeSet::new(),
+            next_heartbeat: Instant::now(),
+            next_commit: Instant::now(),
+            must_join: true,
+            divided: BTreeMap::new(),
+            owned: BTreeMap::new(),
+            target: BTreeMap::new(),
+        }
+    }
+
+    /// Takes the subscribed topics after a look at the metadata. New topics or partitions cause a rebalance.
+    pub(super) async fn subscribe(&mut self, client: &mut Client, topics: BTreeSet<String>) -> Result<(), Error> {
+        if topics != self.topics || classic::partition_counts(client, self.divided.keys()).await? != self.divided {
+            (self.topics, self.must_join, self.next_heartbeat) = (topics, true, Instant::now());
+        }
+        Ok(())
+    }
+
+    /// When [`Member::tend`] has something to do.
+    pub(super) fn deadline(&self) -> Instant {
+        if self.config.commit_interval.is_some() { self.next_heartbeat.min(self.next_commit) } else { self.next_heartbeat }
+    }
+
+    /// Commits, sends a heartbeat or joins, as far as that is due. Returns the member's partitions if they have changed;
+    /// the caller must stop reading the others before the next call.
+    pub(super) async fn tend(&mut self, client: &mut Client, positions: &Positions) -> Result<Option<Assignment>, Error> {
+        let now = Instant::now();
+        if let Some(interval) = self.config.commit_interval.filter(|_| now >= self.next_commit) {
+            self.next_commit = now + interval;
+            // The next commit makes up for it, and the heartbeat finds out what has happened to the group.
+            let _ = self.try_commit(client, positions).await;
+        }
+        if now < self.next_heartbeat {
+            return Ok(None);
+        }
+        let outcome = if self.config.is_classic {
+            self.tend_classic(client, positions).await
+        } else {
+            self.tend_incremental(client, positions).await
+        };
+        let Err(error) = outcome else { return outcome };
+        match error.code {
+            Some(UNKNOWN_MEMBER_ID | ILLEGAL_GENERATION | FENCED_MEMBER_EPOCH | REBALANCE_IN_PROGRESS | MEMBER_ID_REQUIRED) => {
+                if self.config.is_classic && error.is(UNKNOWN_MEMBER_ID) {
+                    self.id = StrBytes::new();
+                }
+                (self.epoch, self.must_join) = (0, true);
+                (self.owned, self.target) = Default::default();
+                Ok(Some(Assignment::new()))
+            }
+            Some(GROUP_AUTHORIZATION_FAILED) => {
+                Err(Error { message: format!("Not authorized to access group: {}", self.config.id), ..error })
+            }
+            _ => {
+                self.coordinator = None;
+                self.next_heartbeat = Instant::now() + client.settings().retry_backoff;
+                Err(error)
+            }
+        }
+    }
+
+    /// Commits and leaves, so that the other members get the partitions at once.
+    pub(super) async fn close(&mut self, client: &mut Client, positions: &Positions) {
+        self.commit(client, positions).await;
+        if self.coordinator.is_some() {
+            // If this fails, the session times out.
+            let _ = if self.config.is_classic { self.leave_classic(client).await } else { self.leave_incremental(client).await };
+        }
+    }
+
+    /// Commits with retries, before the member gives partitions up.
+    async fn commit(&mut self, client: &mut Client, positions: &Positions) {
+        let committed = client.operation("commitOffsets", async |client| self.try_commit(client, positions).await).await;
+        if let Err(error) = committed {
+            client.warn_once(&format!("Synchronous auto-commit of offsets failed: {error}"));
+        }
+    }
+
+    async fn try_commit(&mut self, client: &mut Client, positions: &Positions) -> Result<(), Error> {
+        if self.config.commit_interval.is_none() || self.epoch == 0 || positions.is_empty() {
+            return Ok(());
+        }
+        let request = commit_request(&self.config.id, positions)
+            .with_generation_id_or_member_epoch(self.epoch)
+            .with_member_id(self.id.clone())
+            .with_group_instance_id(self.instance_id());
+        let committed = self.ask(client, Duration::ZERO, |_| request).await.and_then(|answer| check_commit(&answer));
+        if committed.as_ref().is_err_and(|error| error.is_retriable) {
+            self.coordinator = None;
+        }
+        // A deleted topic does not come back by waiting.
+        committed.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { error.at_once() } else { error })
+    }
+
+    async fn ask<R: Request>(&mut self, client: &mut Client, wait: Duration, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
+        let link = if let Some(link) = &mut self.coordinator {
+            link
+        } else {
+            let node = client.coordinator(Coordinated::Group, &self.config.id).await?;
+            self.coordinator.insert(client.link(node).await?)
+        };
+        link.ask(i16::MAX, wait, request).await
+    }
+
+    fn instance_id(&self) -> Option<StrBytes> {
+        self.config.instance_id.as_deref().map(text)
+    }
+}

@@ -1,0 +1,311 @@
+//! A consumer with Kafka's settings: a member of a group of either protocol, or the reader of one partition.
+//!
+//! Everything happens within [`Consumer::poll`], heartbeats too. One Fetch request is under way to each leader. A position
+//! moves when the caller gets the record, so a commit never covers records that were only fetched.
+//!
+//! Absent: fetch sessions, fetching from followers, the sticky assignors.
+
+mod assignor;
+mod config;
+mod fetch;
+mod member;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use config::time_before;
+
+use crate::{
+    client::{Client, Error, Leader, Link, TopicPartition, Topics, check, error::code, timestamp},
+    groups::{Committed, Positions, stable_offsets},
+    java::Pattern,
+    options::Options,
+    properties::Properties,
+    records::Record,
+    shell::End,
+};
+use config::{Config, GroupConfig};
+use fetch::{Fetched, Wanted, fetch, read};
+use member::{Assignment, Member};
+
+/// How long a commit before a rebalance or before the end is retried.
+const COMMIT_TIMEOUT_MS: u64 = 30_000;
+
+/// What a consumer reads.
+pub(crate) enum Subscription {
+    Topic(String),
+    Matching(Box<Pattern>),
+    /// One partition without a group, from an offset, `timestamp::EARLIEST` or `timestamp::LATEST`.
+    Partition(TopicPartition, i64),
+}
+
+impl Subscription {
+    /// What `--include` or `--topic` names.
+    pub(crate) fn of(options: &Options) -> Result<Self, End> {
+        Ok(match options.value("include")? {
+            Some(pattern) => Self::Matching(Box::new(Pattern::new(pattern).map_err(End::of_class)?)),
+            None => Self::Topic(options.required("topic")?.to_owned()),
+        })
+    }
+}
+
+pub(crate) struct Consumer {
+    client: Client,
+    config: Config,
+    subscription: Subscription,
+    member: Option<Member>,
+    topics: Topics,
+    next_refresh: Instant,
+    /// An assigned partition begins here, where it waits for its committed offset.
+    new: Assignment,
+    /// Without a usable offset it waits here, for the offset of a timestamp.
+    resetting: BTreeMap<TopicPartition, i64>,
+    /// From here it is fetched.
+    positions: Positions,
+    /// Where the consumer was in partitions that it gave up. A group without commits continues there.
+    former: Positions,
+    /// Partitions that are not fetched before the next refresh, because their leader failed.
+    paused: BTreeSet<TopicPartition>,
+    /// By node; `None` while a request is under way.
+    links: BTreeMap<i32, Option<Link>>,
+    fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
+    /// The last partition that gave records. The next request begins behind it, so that all get their turn.
+    last_served: BTreeMap<i32, TopicPartition>,
+    unassigned_since: Option<Instant>,
+    rebalance_time: Duration,
+}
+
+impl Consumer {
+    pub(crate) fn new(mut client: Client, subscription: Subscription, properties: &Properties) -> Result<Self, Error> {
+        client.set_operation_timeout(COMMIT_TIMEOUT_MS);
+        let (mut member, mut resetting, mut positions) = (None, BTreeMap::new(), Positions::new());
+        match &subscription {
+            Subscription::Partition(partition, time @ ..0) => resetting = [(partition.clone(), *time)].into(),
+            Subscription::Partition(partition, offset) => positions = [(partition.clone(), Committed::at(*offset))].into(),
+            _ => member = Some(Member::new(GroupConfig::read(properties)?)),
+        }
+        Ok(Self {
+            client,
+            config: Config::read(properties)?,
+            subscription,
+            member,
+            topics: Topics::new(),
+            next_refresh: Instant::now(),
+            new: Assignment::new(),
+            resetting,
+            positions,
+            former: Positions::new(),
+            paused: BTreeSet::new(),
+            links: BTreeMap::new(),
+            fetches: FuturesUnordered::new(),
+            last_served: BTreeMap::new(),
+            unassigned_since: Some(Instant::now()),
+            rebalance_time: Duration::ZERO,
+        })
+    }
+
+    /// Whether it is a member of a group with the classic protocol.
+    pub(crate) fn is_classic_member(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.config.is_classic)
+    }
+
+    /// Whether it commits its positions.
+    pub(crate) fn commits(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.config.commit_interval.is_some())
+    }
+
+    /// How long it has waited for partitions that it then got.
+    pub(crate) fn rebalance_time(&self) -> Duration {
+        self.rebalance_time
+    }
+
+    /// Does what is due, and gives `take` the records of at most one answer until it breaks. Errors that may pass are
+    /// retried by later calls. After a cancelled call only [`Consumer::close`] may follow.
+    pub(crate) async fn poll(&mut self, take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>) -> Result<(), Error> {
+        if Instant::now() >= self.next_refresh {
+            self.next_refresh = Instant::now() + self.config.metadata_age_max.max(self.client.settings().retry_backoff);
+            let refreshed = Box::pin(self.refresh()).await;
+            self.tolerate(refreshed)?;
+        }
+        if let Some(member) = &mut self.member {
+            let tended = Box::pin(member.tend(&mut self.client, &self.positions)).await;
+            if let Some(assignment) = self.tolerate(tended)?.flatten() {
+                self.assign(assignment);
+                return Ok(());
+            }
+        }
+        let found = Box::pin(self.find_positions()).await;
+        self.tolerate(found)?;
+        self.start_fetches().await?;
+        let deadline = self.member.as_ref().map_or(self.next_refresh, |member| member.deadline().min(self.next_refresh));
+        tokio::select! {
+            Some(fetched) = self.fetches.next() => self.deliver(fetched, take),
+            () = sleep_until(deadline) => Ok(()),
+        }
+    }
+
+    /// Commits the positions and leaves the group.
+    pub(crate) async fn close(mut self) {
+        if let Some(member) = &mut self.member {
+            Box::pin(member.close(&mut self.client, &self.positions)).await;
+        }
+    }
+
+    /// Turns an error that may pass into a look at the metadata soon.
+    fn tolerate<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+        match outcome {
+            Err(error) if error.is_retriable => {
+                if error.code.is_none() {
+                    self.client.warn_once(&error.message);
+                }
+                self.refresh_soon();
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    fn refresh_soon(&mut self) {
+        self.next_refresh = self.next_refresh.min(Instant::now() + self.client.settings().retry_backoff);
+    }
+
+    async fn refresh(&mut self) -> Result<(), Error> {
+        self.topics = match &self.subscription {
+            Subscription::Topic(topic) | Subscription::Partition(TopicPartition { topic, .. }, _) => {
+                self.client.topics(Some(&[topic]), self.config.creates_topics).await?
+            }
+            Subscription::Matching(pattern) => {
+                let mut topics = self.client.topics(None, false).await?;
+                topics.retain(|name, topic| {
+                    let is_hidden = self.config.excludes_internal && topic.as_ref().is_ok_and(|topic| topic.is_internal);
+                    !is_hidden && pattern.matches(name)
+                });
+                topics
+            }
+        };
+        self.paused.clear();
+        if let Some(member) = &mut self.member {
+            member.subscribe(&mut self.client, self.topics.keys().cloned().collect()).await?;
+        }
+        let mut errors = self.topics.iter().filter_map(|(name, topic)| Some((name, topic.as_ref().err()?)));
+        let Some((name, error)) = errors.next() else { return Ok(()) };
+        if error.is_retriable {
+            self.client.warn_once(&format!("Waiting for topic {name}: {error}"));
+        }
+        Err(error.clone())
+    }
+
+    fn assign(&mut self, mut assignment: Assignment) {
+        if assignment.is_empty() {
+            self.unassigned_since.get_or_insert_with(Instant::now);
+        } else if let Some(since) = self.unassigned_since.take() {
+            self.rebalance_time += since.elapsed();
+        }
+        self.former.extend(self.positions.extract_if(.., |partition, _| !assignment.remove(partition)));
+        self.resetting.retain(|partition, _| assignment.remove(partition));
+        self.new = assignment;
+    }
+
+    async fn find_positions(&mut self) -> Result<(), Error> {
+        if let Some(member) = self.member.as_ref().filter(|_| !self.new.is_empty()) {
+            let mut committed = stable_offsets(&mut self.client, &member.config.id).await?;
+            while let Some(partition) = self.new.pop_first() {
+                if let Some(position) = committed.remove(&partition).or(self.former.remove(&partition)) {
+                    self.positions.insert(partition, position);
+                } else {
+                    let message = format!("Undefined offset with no reset policy for partitions: [{partition}]");
+                    self.reset(partition, "NoOffsetForPartitionException", message)?;
+                }
+            }
+        }
+        let mut offsets = BTreeMap::new();
+        let listed = self.client.take_offsets(self.config.reads_committed.into(), &mut self.resetting, &mut offsets).await;
+        for (partition, offset) in offsets {
+            let offset = offset.map_err(|error| error.about_topic(&partition.topic))?;
+            if offset < 0 {
+                // No record is as new as the timestamp.
+                self.resetting.insert(partition, timestamp::LATEST);
+                self.refresh_soon();
+            } else {
+                self.positions.insert(partition, Committed::at(offset));
+            }
+        }
+        listed
+    }
+
+    /// Applies `auto.offset.reset`; with `none` it returns this exception.
+    fn reset(&mut self, partition: TopicPartition, class: &str, message: String) -> Result<(), Error> {
+        let refuse = || Error::of_class(&format!("org.apache.kafka.clients.consumer.{class}"), message);
+        self.positions.remove(&partition);
+        self.resetting.insert(partition, self.config.reset_to.ok_or_else(refuse)?);
+        Ok(())
+    }
+
+    fn leader(&self, partition: &TopicPartition) -> Option<Leader> {
+        *self.topics.get(&partition.topic)?.as_ref().ok()?.leaders.get(partition.partition as usize)?
+    }
+
+    async fn start_fetches(&mut self) -> Result<(), Error> {
+        let mut by_leader: BTreeMap<i32, Vec<Wanted>> = BTreeMap::new();
+        for (partition, position) in self.positions.clone() {
+            match self.leader(&partition).filter(|_| !self.paused.contains(&partition)) {
+                Some(Leader { node, epoch }) => {
+                    by_leader.entry(node).or_default().push(Wanted { partition, position, leader_epoch: epoch });
+                }
+                None => self.refresh_soon(),
+            }
+        }
+        for (node, mut wanted) in by_leader {
+            let link = if let Some(link) = self.links.get_mut(&node) {
+                link.take()
+            } else {
+                let link = Box::pin(self.client.link(node)).await;
+                self.tolerate(link)?
+            };
+            let Some(link) = link else { continue };
+            self.links.insert(node, None);
+            let served = wanted.partition_point(|it| Some(&it.partition) <= self.last_served.get(&node));
+            wanted.rotate_left(served);
+            self.fetches.push(Box::pin(fetch(node, link, wanted, self.config)));
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, fetched: Fetched, mut take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>) -> Result<(), Error> {
+        let Fetched { node, link, asked, answer } = fetched;
+        let Some(answer) = self.tolerate(answer)? else {
+            self.links.remove(&node);
+            self.paused.extend(asked.into_keys());
+            return Ok(());
+        };
+        self.links.insert(node, Some(link));
+        for (topic, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(move |row| (&it.topic, row))) {
+            let partition = TopicPartition::new(topic, row.partition_index);
+            // A rebalance may have taken the partition away or moved its position.
+            let position = self.positions.get_mut(&partition).filter(|position| asked.get(&partition) == Some(position));
+            let Some(position) = position else { continue };
+            let (offset, diverging) = (position.offset, row.diverging_epoch.end_offset);
+            if row.error_code == code::OFFSET_OUT_OF_RANGE {
+                let message = format!("Fetch position {offset} is out of range for partition {partition}");
+                self.reset(partition, "OffsetOutOfRangeException", message)?;
+            } else if let Err(error) = check(row.error_code, None) {
+                self.tolerate::<()>(Err(error.about_topic(topic)))?;
+                self.paused.insert(partition);
+            } else if diverging >= 0 {
+                // An unclean election has replaced the end of the log (KIP-320).
+                *position = Committed::at(diverging.min(offset));
+            } else if read(row, position, &self.config, |record| take(&partition, record))?.is_break() {
+                break;
+            } else if position.offset > offset {
+                self.last_served.insert(node, partition);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,52 @@
+//! The Produce requests of one round for one leader.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    ProduceRequest, ProduceResponse,
+    produce_request::{PartitionProduceData, TopicProduceData},
+};
+
+use super::config::Config;
+use crate::client::{Error, Link, check, text, topic_name};
+
+/// The last version in which the client adds partitions to its transaction.
+const VERSION_MAX: i16 = 11;
+
+/// The batches for each partition.
+pub(super) type Windows = BTreeMap<usize, Vec<Bytes>>;
+/// An answer for each of these batches.
+pub(super) type Answers = BTreeMap<usize, Vec<Result<(), Error>>>;
+
+/// Sends the first batch of every partition in one request, the second in the next, and so on. `Err` means that nothing
+/// was sent.
+pub(super) async fn exchange(link: &mut Link, topic: &str, windows: &Windows, config: &Config, timeout: Duration) -> Result<Answers, Error> {
+    link.connect().await?;
+    let request = |place: usize| {
+        let rows = windows.iter().filter_map(|(partition, window)| {
+            let row = PartitionProduceData::default().with_index(*partition as i32);
+            Some(row.with_records(Some(window.get(place)?.clone())))
+        });
+        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(rows.collect());
+        ProduceRequest::default()
+            .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
+            .with_acks(config.acks)
+            .with_timeout_ms(timeout.as_millis() as i32)
+            .with_topic_data(vec![topic])
+    };
+    let requests: Vec<_> = (0..windows.values().map(Vec::len).max().unwrap_or_default()).map(request).collect();
+    let mut responses = Vec::new();
+    let sent = link.pipeline(VERSION_MAX, &requests, (config.acks != 0).then_some(&mut responses)).await;
+    let answers = windows.iter().map(|(partition, window)| {
+        let answer = |place| responses.get(place).map_or_else(|| sent.clone(), |it| answer_in(it, topic, *partition));
+        (*partition, (0..window.len()).map(answer).collect())
+    });
+    Ok(answers.collect())
+}
+
+fn answer_in(response: &ProduceResponse, topic: &str, partition: usize) -> Result<(), Error> {
+    let mut rows = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let row = rows.find(|row| row.index == partition as i32).ok_or_else(|| Error::new(-1, None))?;
+    check(row.error_code, row.error_message.as_ref()).map_err(|error| error.about_topic(topic))
+}

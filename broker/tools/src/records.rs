@@ -1,0 +1,122 @@
+//! Batches and records of all three message formats in one form, for consumers and for `dump-log`.
+
+use std::fmt::Display;
+
+use milena_protocol::{
+    BatchError, BatchHeader, BatchView, Codec, TimestampType,
+    compression::decompress_into,
+    legacy::MessageView,
+    records::{Header, Headers, records},
+};
+
+use crate::client::Error;
+
+/// The most that one batch may hold after decompression.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+
+/// A record batch, or a message of the old formats.
+pub(crate) enum Batch<'a> {
+    Current(BatchView<'a>),
+    Old(MessageView<'a>),
+}
+
+/// A record with its own offset and timestamp.
+#[derive(Debug, Default)]
+pub(crate) struct Record<'a> {
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    /// `None` in format 0.
+    pub(crate) timestamp_type: Option<TimestampType>,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+    /// `None` in the old formats.
+    pub(crate) headers: Option<Headers<'a>>,
+}
+
+impl<'a> Record<'a> {
+    pub(crate) fn headers(&self) -> impl Iterator<Item = Header<'a>> {
+        self.headers.iter().cloned().flatten()
+    }
+}
+
+impl<'a> Batch<'a> {
+    /// The batch at the start of `bytes`; `None` if it is cut off.
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
+        let batch = match BatchView::parse(bytes) {
+            Err(BatchError::OldMagic { .. }) => MessageView::parse(bytes).map(Self::Old),
+            batch => batch.map(Self::Current),
+        };
+        match batch {
+            Err(BatchError::TooShort { .. }) => Ok(None),
+            batch => batch.map(Some).map_err(corrupt),
+        }
+    }
+
+    pub(crate) fn header(&self) -> BatchHeader {
+        match self {
+            Self::Current(batch) => *batch.header(),
+            Self::Old(message) => message.as_batch_header(),
+        }
+    }
+
+    pub(crate) fn magic(&self) -> i8 {
+        match self {
+            Self::Current(_) => 2,
+            Self::Old(message) => message.magic(),
+        }
+    }
+
+    pub(crate) fn timestamp_type(&self) -> Option<TimestampType> {
+        (self.magic() > 0).then(|| self.header().attributes.timestamp_type())
+    }
+
+    pub(crate) fn codec(&self) -> Result<Codec, Error> {
+        self.header().attributes.codec().map_err(|id| corrupt(format!("Unknown compression type id: {id}")))
+    }
+
+    pub(crate) fn crc_is_valid(&self) -> bool {
+        match self {
+            Self::Current(batch) => batch.crc_is_valid(),
+            Self::Old(message) => message.crc_is_valid(),
+        }
+    }
+
+    /// The records. Compressed ones are unpacked into `scratch`.
+    pub(crate) fn records(&self, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
+        let (header, timestamp_type) = (self.header(), self.timestamp_type());
+        let bytes = match (self, self.codec()?) {
+            (Self::Current(batch), Codec::None) => batch.record_bytes(),
+            (Self::Current(batch), codec) => {
+                decompress_into(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX, scratch).map_err(corrupt)?;
+                scratch
+            }
+            (Self::Old(message), _) => {
+                let messages = message.records(DECOMPRESSED_BYTES_MAX, scratch).map_err(corrupt)?;
+                return Ok(Box::new(messages.map(move |inner| {
+                    let inner = inner.map_err(corrupt)?;
+                    let (key, value) = (inner.message.key().map_err(corrupt)?, inner.message.value().map_err(corrupt)?);
+                    Ok(Record { offset: inner.offset, timestamp: inner.timestamp, timestamp_type, key, value, headers: None })
+                })));
+            }
+        };
+        Ok(Box::new(records(bytes, header.records_count).map(move |record| {
+            let record = record.map_err(corrupt)?;
+            Ok(Record {
+                offset: header.base_offset.wrapping_add(record.offset_delta.into()),
+                timestamp: header.record_timestamp(record.timestamp_delta),
+                timestamp_type,
+                key: record.key,
+                value: record.value,
+                headers: Some(record.headers),
+            })
+        })))
+    }
+}
+
+/// The records of a batch. An error ends them.
+pub(crate) type Records<'a> = Box<dyn Iterator<Item = Result<Record<'a>, Error>> + 'a>;
+
+/// The error for bytes that are no valid records.
+pub(crate) fn corrupt(why: impl Display) -> Error {
+    Error::local("CorruptRecordException", why.to_string())
+}

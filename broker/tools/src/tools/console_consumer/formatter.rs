@@ -1,0 +1,132 @@
+//! How the console consumer prints a record: Kafka's formatters and the deserializers of its client library.
+
+use std::borrow::Cow;
+
+use crate::{client::Error, java::decimal, properties::Properties, records::Record};
+
+pub(super) enum Formatter {
+    /// `DefaultMessageFormatter`
+    Columns(Box<Columns>),
+    /// `NoOpMessageFormatter`
+    Nothing,
+}
+
+impl Formatter {
+    /// The formatter of this class. Its package does not matter: it has changed between Kafka's releases.
+    pub(super) fn new(class: Option<&str>, properties: &Properties) -> Result<Self, Error> {
+        match class.and_then(|class| class.rsplit(['.', '$']).next()) {
+            None | Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => Ok(Self::Columns(Box::new(Columns::new(properties)?))),
+            Some("NoOpMessageFormatter") => Ok(Self::Nothing),
+            Some(_) => Err(unknown_class(class.unwrap_or_default())),
+        }
+    }
+
+    /// Appends the text of a record to `line`.
+    pub(super) fn format(&self, partition: i32, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+        match self {
+            Self::Columns(columns) => columns.format(partition, record, line),
+            Self::Nothing => Ok(()),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Column {
+    Timestamp,
+    Partition,
+    Offset,
+    Fixed(&'static str),
+    Headers(Deserializer),
+    Key(Deserializer),
+    Value(Deserializer),
+}
+
+pub(super) struct Columns {
+    shown: Vec<Column>,
+    separator: String,
+    line_separator: String,
+    headers_separator: String,
+    null_literal: String,
+}
+
+impl Columns {
+    fn new(properties: &Properties) -> Result<Self, Error> {
+        let named = |key| deserializer(properties.get(key));
+        let all = [
+            ("print.timestamp", Column::Timestamp),
+            ("print.partition", Column::Partition),
+            ("print.offset", Column::Offset),
+            // Kafka's console consumer gives its formatter neither of these two.
+            ("print.delivery", Column::Fixed("Delivery:NOT_PRESENT")),
+            ("print.epoch", Column::Fixed("Epoch:NOT_PRESENT")),
+            ("print.headers", Column::Headers(named("headers.deserializer")?)),
+            ("print.key", Column::Key(named("key.deserializer")?)),
+            ("print.value", Column::Value(named("value.deserializer")?)),
+        ];
+        let is_shown = |key| properties.is_true(key) || key == "print.value" && properties.get(key).is_none();
+        Ok(Self {
+            shown: all.into_iter().filter_map(|(key, column)| is_shown(key).then_some(column)).collect(),
+            separator: properties.text("key.separator", "\t"),
+            line_separator: properties.text("line.separator", "\n"),
+            headers_separator: properties.text("headers.separator", ","),
+            null_literal: properties.text("null.literal", "null"),
+        })
+    }
+
+    fn format(&self, partition: i32, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+        let null = self.null_literal.as_bytes();
+        for (place, column) in (1..).zip(&self.shown) {
+            match column {
+                Column::Timestamp => match record.timestamp_type {
+                    Some(kind) => line.extend(format!("{kind:?}:{}", record.timestamp).bytes()),
+                    None => line.extend(b"NO_TIMESTAMP"),
+                },
+                Column::Partition => line.extend(format!("Partition:{partition}").bytes()),
+                Column::Offset => line.extend(format!("Offset:{}", record.offset).bytes()),
+                Column::Fixed(text) => line.extend(text.bytes()),
+                Column::Headers(_) if record.headers().next().is_none() => line.extend(b"NO_HEADERS"),
+                Column::Headers(show) => {
+                    let headers = record.headers().map(|it| Ok([it.key, b":", &show(it.value.unwrap_or(null))?].concat()));
+                    line.extend(headers.collect::<Result<Vec<_>, Error>>()?.join(self.headers_separator.as_bytes()));
+                }
+                Column::Key(show) => line.extend_from_slice(&show(record.key.unwrap_or(null))?),
+                Column::Value(show) => line.extend_from_slice(&show(record.value.unwrap_or(null))?),
+            }
+            line.extend(if place < self.shown.len() { self.separator.bytes() } else { self.line_separator.bytes() });
+        }
+        Ok(())
+    }
+}
+
+/// Turns bytes into the text to print.
+type Deserializer = fn(&[u8]) -> Result<Cow<'_, [u8]>, Error>;
+
+fn deserializer(class: Option<&str>) -> Result<Deserializer, Error> {
+    let Some(class) = class.filter(|class| !class.is_empty()) else { return Ok(|bytes| Ok(bytes.into())) };
+    let name = class.strip_prefix("org.apache.kafka.common.serialization.").and_then(|it| it.strip_suffix("Deserializer"));
+    Ok(match name {
+        Some("ByteArray") => |bytes| Ok(bytes.into()),
+        Some("String" | "UUID") => |bytes| Ok(String::from_utf8_lossy(bytes).into_owned().into_bytes().into()),
+        Some("Bytes") => |bytes| Ok(bytes.iter().flat_map(|byte| escaped(*byte)).collect()),
+        Some("Boolean") => |bytes| sized("Boolean", bytes, |[byte]| byte == 1),
+        Some("Short") => |bytes| sized("Short", bytes, i16::from_be_bytes),
+        Some("Integer") => |bytes| sized("Integer", bytes, i32::from_be_bytes),
+        Some("Long") => |bytes| sized("Long", bytes, i64::from_be_bytes),
+        Some("Float") => |bytes| sized("", bytes, |bytes| decimal(f32::from_be_bytes(bytes))),
+        Some("Double") => |bytes| sized("", bytes, |bytes| decimal(f64::from_be_bytes(bytes))),
+        _ => return Err(unknown_class(class)),
+    })
+}
+
+fn escaped(byte: u8) -> Vec<u8> {
+    if (b' '..=b'~').contains(&byte) && byte != b'\\' { vec![byte] } else { format!("\\x{byte:02X}").into_bytes() }
+}
+
+fn sized<const N: usize, T: ToString>(name: &str, bytes: &[u8], read: fn([u8; N]) -> T) -> Result<Cow<'static, [u8]>, Error> {
+    let refuse = |_| Error::local("SerializationException", format!("Size of data received by {name}Deserializer is not {N}"));
+    Ok(read(bytes.try_into().map_err(refuse)?).to_string().into_bytes().into())
+}
+
+fn unknown_class(class: &str) -> Error {
+    Error::of_class("java.lang.ClassNotFoundException", format!("This tool cannot load the Java class {class}"))
+}
