@@ -17,6 +17,7 @@ mod java;
 mod json_file;
 mod options;
 mod producer;
+mod progress;
 mod properties;
 mod records;
 mod shell;

@@ -12,6 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{
     client::{Client, Error, Servers, Settings, addresses},
     options::{Deprecation, Options},
+    progress::Progress,
     properties::Properties,
 };
 
@@ -21,16 +22,18 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 /// Standard output, and what client options need.
 pub(crate) struct Shell {
     stdout: BufWriter<StdoutLock<'static>>,
+    progress: Progress,
     read_properties: ReadProperties,
 }
 
 impl Shell {
     pub(crate) fn new(read_properties: ReadProperties) -> Self {
-        Self { stdout: BufWriter::new(io::stdout().lock()), read_properties }
+        Self { stdout: BufWriter::new(io::stdout().lock()), progress: Progress::new(), read_properties }
     }
 
     /// Prints a line, or several.
     pub(crate) fn say(&mut self, text: impl Display) {
+        self.progress.erase();
         // Whoever reads may have enough, as `head` has.
         let _ = writeln!(self.stdout, "{text}");
     }
@@ -43,7 +46,13 @@ impl Shell {
 
     /// Shows what was said so far.
     pub(crate) fn flush(&mut self) {
+        self.progress.erase();
         let _ = self.stdout.flush();
+    }
+
+    /// Shows on a terminal how far the work has come, until the next output.
+    pub(crate) fn progress(&mut self, done: u64, total: u64, unit: &str) {
+        self.progress.show(done, total, unit);
     }
 
     /// Standard output, for a tool that prints bytes or must notice that the reader is gone.

@@ -21,6 +21,14 @@ pub(crate) fn tabbed(headers: &[&str], rows: &[Vec<String>]) -> String {
     std::iter::once(line(headers.to_vec())).chain(rows).collect::<Vec<_>>().join("\n")
 }
 
+/// Metrics of one group and client (`ToolsUtils.printMetrics`).
+pub(crate) fn metrics(group: &str, client_id: &str, totals: &[(&str, u64)]) -> String {
+    let full_name = |name: &str| format!("{group}:{name}:{{client-id={client_id}}}");
+    let width = totals.iter().map(|(name, _)| full_name(name).len()).max().unwrap_or_default();
+    let rows = totals.iter().map(|(name, total)| format!("{} : {total}.000", padded(&full_name(name), width)));
+    format!("\n{} Value\n{}", padded("Metric Name", width), rows.collect::<Vec<_>>().join("\n"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

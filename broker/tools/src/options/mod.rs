@@ -220,6 +220,11 @@ impl Options {
         given.next().filter(|_| given.next().is_none()).copied()
     }
 
+    /// What belongs to no option.
+    pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
+        self.words.iter().map(String::as_str)
+    }
+
     /// The command of a tool that has several.
     pub(crate) fn command(&self, commands: &[&str]) -> Result<&str, End> {
         let list = commands.join(", ");

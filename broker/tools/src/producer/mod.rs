@@ -120,6 +120,11 @@ impl Producer {
         })
     }
 
+    /// `buffer.memory`
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        self.config.buffer_bytes
+    }
+
     /// Waits for a record, then takes up to `count_max`: those that wait already, and those that arrive within
     /// `linger.ms` while no batch is full. Returns `false` if the channel has ended without one.
     pub(crate) async fn gather(&mut self, records: &mut Receiver<Record>, count_max: usize) -> bool {
@@ -191,7 +196,7 @@ impl Producer {
     }
 
     /// Waits for at most `max.block.ms` until the topic's partitions are known.
-    async fn find_topic(&mut self) -> Result<(), Error> {
+    pub(crate) async fn find_topic(&mut self) -> Result<(), Error> {
         if self.leaders.is_empty() {
             let (topic, ms) = (&self.topic, self.config.block_max.as_millis());
             let found = self.client.operation("metadata", async |client| leaders_of(client, topic).await).await;

@@ -38,4 +38,6 @@ tools! {
     "leader-election" => leader_election, "Elect preferred leaders, or replicas that are not in sync";
     "transactions" => transactions, "List, describe and abort transactions, and find those that hang";
     "delete-records" => delete_records, "Delete the records before an offset";
+    "producer-perf-test" => producer_perf_test, "Measure throughput and latency of a producer";
+    "consumer-perf-test" => consumer_perf_test, "Measure the throughput of a consumer";
 }
