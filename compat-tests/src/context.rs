@@ -42,11 +42,15 @@ use crate::{
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Kafka's tools, and the commands of Milena that take their place with `--own-tools`.
-const OWN_TOOLS: [(&str, &str); 13] = [
+const OWN_TOOLS: &[(&str, &str)] = &[
     ("kafka.admin.ConfigCommand", "configs"),
     ("org.apache.kafka.tools.TransactionsCommand", "transactions"),
     ("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "consumer-groups"),
     ("org.apache.kafka.tools.TopicCommand", "topics"),
+    ("org.apache.kafka.tools.ConsoleProducer", "console-producer"),
+    ("org.apache.kafka.tools.consumer.ConsoleConsumer", "console-consumer"),
+    ("org.apache.kafka.tools.ProducerPerformance", "producer-perf-test"),
+    ("org.apache.kafka.tools.ConsumerPerformance", "consumer-perf-test"),
     ("org.apache.kafka.tools.GetOffsetShell", "get-offsets"),
     ("org.apache.kafka.tools.GroupsCommand", "groups"),
     ("org.apache.kafka.tools.ClusterTool", "cluster"),
@@ -158,6 +162,9 @@ impl<'a> Context<'a> {
         if let Some((_, tool)) = OWN_TOOLS.iter().find(|(java, _)| self.own_tools && *java == class) {
             let mut command = Command::new(&self.tools.milena);
             let (exit_code, stdout, stderr) = run_with_input(command.arg(tool).args(arguments), input)?;
+            // Kafka's tools write such lines to their log, which is off here.
+            let is_logged = |line: &str| line.starts_with("WARN ") || line.starts_with("ERROR ");
+            let stderr = stderr.split_inclusive('\n').filter(|line| !is_logged(line)).collect();
             return Ok(Printed { exit_code, stdout, stderr });
         }
         self.jvm()?.tool(class, arguments, input)

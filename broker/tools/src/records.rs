@@ -95,7 +95,14 @@ impl<'a> Batch<'a> {
                 return Ok(Box::new(messages.map(move |inner| {
                     let inner = inner.map_err(corrupt)?;
                     let (key, value) = (inner.message.key().map_err(corrupt)?, inner.message.value().map_err(corrupt)?);
-                    Ok(Record { offset: inner.offset, timestamp: inner.timestamp, timestamp_type, key, value, headers: None })
+                    Ok(Record {
+                        offset: inner.offset,
+                        timestamp: inner.timestamp,
+                        timestamp_type,
+                        key,
+                        value,
+                        headers: None,
+                    })
                 })));
             }
         };

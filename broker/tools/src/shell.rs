@@ -61,7 +61,12 @@ impl Shell {
     }
 
     /// Replaces deprecated options, the first of each pair, and prints a notice for each one that was given.
-    pub(crate) fn rename(&mut self, options: &mut Options, pairs: &[(&str, &str)], words: Deprecation) -> Result<(), End> {
+    pub(crate) fn rename(
+        &mut self,
+        options: &mut Options,
+        pairs: &[(&str, &str)],
+        words: Deprecation,
+    ) -> Result<(), End> {
         for (old, new) in pairs {
             if let Some(notice) = options.rename(old, new, words)? {
                 self.say(notice);
@@ -102,11 +107,7 @@ impl Shell {
     }
 
     fn client_of(&self, options: &Options, list: &str, servers: Servers) -> Result<Client, End> {
-        let properties = match options.value("command-config")? {
-            Some(file) => self.properties(file)?,
-            None => BTreeMap::new(),
-        };
-        Ok(Client::new(Settings::read(&properties)?, addresses(list)?, servers, warn))
+        new_client(options, &self.file_of(options, "command-config")?, list, servers)
     }
 
     /// The keys and values of a properties file.
@@ -119,7 +120,15 @@ impl Shell {
 /// A client with these settings, for the brokers of `--bootstrap-server` or else of `bootstrap.servers`.
 pub(crate) fn client_with(options: &Options, properties: &Properties) -> Result<Client, End> {
     let list = options.value("bootstrap-server")?.or(properties.get("bootstrap.servers")).unwrap_or_default();
-    Ok(Client::new(Settings::read(&properties.0)?, addresses(list)?, Servers::Brokers, warn))
+    new_client(options, properties, list, Servers::Brokers)
+}
+
+fn new_client(options: &Options, properties: &Properties, list: &str, servers: Servers) -> Result<Client, End> {
+    let settings = Settings::read(&properties.0)?;
+    if options.names_ensemble {
+        return Ok(Client::through_zookeeper(settings, list, warn));
+    }
+    Ok(Client::new(settings, addresses(list)?, servers, warn))
 }
 
 /// Catches SIGINT and SIGTERM from now on. The future ends with the next one, and gives the exit code of a JVM.

@@ -105,12 +105,18 @@ impl Connection {
     }
 
     /// Reads the next answer, which must have this correlation id.
-    pub(super) async fn receive<R: Request>(&mut self, id: i32, version: i16, time: Duration) -> Result<R::Response, Error> {
+    pub(super) async fn receive<R: Request>(
+        &mut self,
+        id: i32,
+        version: i16,
+        time: Duration,
+    ) -> Result<R::Response, Error> {
         decode::<R>(self.receive_body::<R>(id, version, time).await?, version)
     }
 
     async fn receive_body<R: Request>(&mut self, id: i32, version: i16, time: Duration) -> Result<Bytes, Error> {
-        let frame = async { self.stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into()) };
+        let frame =
+            async { self.stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into()) };
         let mut answer = within(time, frame).await?;
         let correlation_id = frame::parse_response_header(&mut answer, api::response_header_version(R::KEY, version))
             .map_err(|error| unreadable(&error))?;

@@ -27,7 +27,10 @@ pub use address::{Address, addresses};
 pub use error::{Error, check};
 pub use partitions::{ListedOffset, TopicPartition, by_topic, timestamp};
 pub use settings::Settings;
-pub(crate) use {link::Link, topics::{Leader, Topics}};
+pub(crate) use {
+    link::Link,
+    topics::{Leader, Topics},
+};
 
 use connection::Connection;
 
@@ -76,6 +79,8 @@ pub enum Servers {
 pub struct Client {
     settings: Settings,
     bootstrap: Vec<Address>,
+    /// The ZooKeeper ensemble that knows the bootstrap servers.
+    ensemble: Option<String>,
     servers: Servers,
     cluster: Option<Cluster>,
     connections: BTreeMap<Address, Connection>,
@@ -98,7 +103,21 @@ pub struct Cluster {
 impl Client {
     /// A client without connections. `warn` takes one line if no server can be reached at first.
     pub fn new(settings: Settings, bootstrap: Vec<Address>, servers: Servers, warn: fn(&str)) -> Self {
-        Self { settings, bootstrap, servers, cluster: None, connections: BTreeMap::new(), warn, last_warning: String::new() }
+        Self {
+            settings,
+            bootstrap,
+            ensemble: None,
+            servers,
+            cluster: None,
+            connections: BTreeMap::new(),
+            warn,
+            last_warning: String::new(),
+        }
+    }
+
+    /// A client that asks a ZooKeeper ensemble for the brokers before its first request.
+    pub fn through_zookeeper(settings: Settings, connect_string: &str, warn: fn(&str)) -> Self {
+        Self { ensemble: Some(connect_string.to_owned()), ..Self::new(settings, Vec::new(), Servers::Brokers, warn) }
     }
 
     /// Which servers this client was given.
@@ -279,6 +298,13 @@ impl Client {
     async fn any_connection(&mut self) -> Result<(Address, Connection), Error> {
         if let Some(open) = self.connections.pop_first() {
             return Ok(open);
+        }
+        if let Some(ensemble) = self.ensemble.as_ref().filter(|_| self.bootstrap.is_empty()) {
+            let found = Box::pin(milena_zookeeper::brokers(ensemble, self.settings.connect_timeout)).await;
+            let refuse = |error| {
+                Error::local("BrokerNotAvailableException", format!("{error} (--bootstrap-server needs no ZooKeeper)"))
+            };
+            self.bootstrap = addresses(&found.map_err(refuse)?.join(","))?;
         }
         let known = self.cluster.iter().flat_map(|cluster| cluster.nodes.values().map(|node| node.address.clone()));
         let addresses: Vec<Address> = known.chain(self.bootstrap.iter().cloned()).collect();

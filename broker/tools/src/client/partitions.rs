@@ -187,7 +187,8 @@ impl Client {
             };
             let topics = by_topic(partitions.into_iter().map(|partition| (partition, times[partition])));
             let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into()).with_isolation_level(isolation_level)
+                .with_replica_id((-1).into())
+                .with_isolation_level(isolation_level)
                 .with_topics(topics.into_iter().map(topic).collect());
             let Some(answer) = self.ask_leader(leader, request, &mut passing).await? else { continue };
             for topic in answer.topics {

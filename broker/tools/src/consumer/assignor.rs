@@ -30,7 +30,11 @@ impl Assignor {
     }
 
     /// The partitions for each subscription. `counts` has the number of partitions of each topic.
-    pub(super) fn assign(self, subscriptions: &[BTreeSet<String>], counts: &BTreeMap<String, usize>) -> Vec<Vec<TopicPartition>> {
+    pub(super) fn assign(
+        self,
+        subscriptions: &[BTreeSet<String>],
+        counts: &BTreeMap<String, usize>,
+    ) -> Vec<Vec<TopicPartition>> {
         let mut shares = vec![Vec::new(); subscriptions.len()];
         let mut turns = (0..subscriptions.len()).cycle();
         for (topic, count) in counts {

@@ -45,7 +45,9 @@ pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config
                 .with_partition_max_bytes(config.partition_bytes_max)
         };
         let topics = wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|rows| {
-            FetchTopic::default().with_topic(topic_name(&rows[0].partition.topic)).with_partitions(rows.iter().map(row).collect())
+            FetchTopic::default()
+                .with_topic(topic_name(&rows[0].partition.topic))
+                .with_partitions(rows.iter().map(row).collect())
         });
         FetchRequest::default()
             .with_max_wait_ms(config.fetch_wait.as_millis() as i32)
@@ -67,7 +69,8 @@ pub(super) fn read(
     config: &Config,
     mut take: impl FnMut(&Record<'_>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, Error> {
-    let mut aborts_ahead: Vec<_> = row.aborted_transactions.iter().flatten().filter(|_| config.reads_committed).collect();
+    let mut aborts_ahead: Vec<_> =
+        row.aborted_transactions.iter().flatten().filter(|_| config.reads_committed).collect();
     aborts_ahead.sort_by_key(|aborted| Reverse(aborted.first_offset));
     let mut aborted_producers = BTreeSet::new();
     let (mut bytes, mut scratch) = (row.records.as_deref().unwrap_or_default(), Vec::new());
@@ -118,15 +121,19 @@ mod tests {
 
     #[test]
     fn read_committed_skips_an_aborted_transaction_and_not_the_next_one() {
-        let data = |id| BatchBuilder::new().producer(id, 0, 0).transactional(true).append(0, None, None, []).build().unwrap();
+        let data =
+            |id| BatchBuilder::new().producer(id, 0, 0).transactional(true).append(0, None, None, []).build().unwrap();
         let marker = |result| EndTransactionMarker { result, coordinator_epoch: 0 }.batch(7, 0, 0);
-        let mut log = [data(7), data(8), marker(TransactionResult::Abort), data(7), marker(TransactionResult::Commit), data(8)];
+        let mut log =
+            [data(7), data(8), marker(TransactionResult::Abort), data(7), marker(TransactionResult::Commit), data(8)];
         (0..).zip(&mut log).for_each(|(offset, batch)| set_base_offset(batch, offset));
         log[5].truncate(30);
         let row = PartitionData::default()
             .with_records(Some(log.concat().into()))
             .with_aborted_transactions(Some(vec![AbortedTransaction::default().with_producer_id(7.into())]));
-        for (level, expected) in [("isolation.level=read_committed", &[1, 3][..]), ("isolation.level=read_uncommitted", &[0, 1, 3])] {
+        for (level, expected) in
+            [("isolation.level=read_committed", &[1, 3][..]), ("isolation.level=read_uncommitted", &[0, 1, 3])]
+        {
             let (mut position, mut offsets) = (Committed::at(0), Vec::new());
             let flow = read(&row, &mut position, &Config::read(&Properties::of(&[level])).unwrap(), |record| {
                 offsets.push(record.offset);

@@ -73,12 +73,20 @@ impl Member {
 
     /// When [`Member::tend`] has something to do.
     pub(super) fn deadline(&self) -> Instant {
-        if self.config.commit_interval.is_some() { self.next_heartbeat.min(self.next_commit) } else { self.next_heartbeat }
+        if self.config.commit_interval.is_some() {
+            self.next_heartbeat.min(self.next_commit)
+        } else {
+            self.next_heartbeat
+        }
     }
 
     /// Commits, sends a heartbeat or joins, as far as that is due. Returns the member's partitions if they have changed;
     /// the caller must stop reading the others before the next call.
-    pub(super) async fn tend(&mut self, client: &mut Client, positions: &Positions) -> Result<Option<Assignment>, Error> {
+    pub(super) async fn tend(
+        &mut self,
+        client: &mut Client,
+        positions: &Positions,
+    ) -> Result<Option<Assignment>, Error> {
         let now = Instant::now();
         if let Some(interval) = self.config.commit_interval.filter(|_| now >= self.next_commit) {
             self.next_commit = now + interval;
@@ -95,7 +103,13 @@ impl Member {
         };
         let Err(error) = outcome else { return outcome };
         match error.code {
-            Some(UNKNOWN_MEMBER_ID | ILLEGAL_GENERATION | FENCED_MEMBER_EPOCH | REBALANCE_IN_PROGRESS | MEMBER_ID_REQUIRED) => {
+            Some(
+                UNKNOWN_MEMBER_ID
+                | ILLEGAL_GENERATION
+                | FENCED_MEMBER_EPOCH
+                | REBALANCE_IN_PROGRESS
+                | MEMBER_ID_REQUIRED,
+            ) => {
                 if self.config.is_classic && error.is(UNKNOWN_MEMBER_ID) {
                     self.id = StrBytes::new();
                 }
@@ -119,13 +133,18 @@ impl Member {
         self.commit(client, positions).await;
         if self.coordinator.is_some() {
             // If this fails, the session times out.
-            let _ = if self.config.is_classic { self.leave_classic(client).await } else { self.leave_incremental(client).await };
+            let _ = if self.config.is_classic {
+                self.leave_classic(client).await
+            } else {
+                self.leave_incremental(client).await
+            };
         }
     }
 
     /// Commits with retries, before the member gives partitions up.
     async fn commit(&mut self, client: &mut Client, positions: &Positions) {
-        let committed = client.operation("commitOffsets", async |client| self.try_commit(client, positions).await).await;
+        let committed =
+            client.operation("commitOffsets", async |client| self.try_commit(client, positions).await).await;
         if let Err(error) = committed {
             client.warn_once(&format!("Synchronous auto-commit of offsets failed: {error}"));
         }
@@ -147,7 +166,12 @@ impl Member {
         committed.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { error.at_once() } else { error })
     }
 
-    async fn ask<R: Request>(&mut self, client: &mut Client, wait: Duration, request: impl FnOnce(i16) -> R) -> Result<R::Response, Error> {
+    async fn ask<R: Request>(
+        &mut self,
+        client: &mut Client,
+        wait: Duration,
+        request: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, Error> {
         let link = if let Some(link) = &mut self.coordinator {
             link
         } else {

@@ -87,7 +87,9 @@ impl Consumer {
         let (mut member, mut resetting, mut positions) = (None, BTreeMap::new(), Positions::new());
         match &subscription {
             Subscription::Partition(partition, time @ ..0) => resetting = [(partition.clone(), *time)].into(),
-            Subscription::Partition(partition, offset) => positions = [(partition.clone(), Committed::at(*offset))].into(),
+            Subscription::Partition(partition, offset) => {
+                positions = [(partition.clone(), Committed::at(*offset))].into();
+            }
             _ => member = Some(Member::new(GroupConfig::read(properties)?)),
         }
         Ok(Self {
@@ -127,7 +129,10 @@ impl Consumer {
 
     /// Does what is due, and gives `take` the records of at most one answer until it breaks. Errors that may pass are
     /// retried by later calls. After a cancelled call only [`Consumer::close`] may follow.
-    pub(crate) async fn poll(&mut self, take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>) -> Result<(), Error> {
+    pub(crate) async fn poll(
+        &mut self,
+        take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
         if Instant::now() >= self.next_refresh {
             self.next_refresh = Instant::now() + self.config.metadata_age_max.max(self.client.settings().retry_backoff);
             let refreshed = Box::pin(self.refresh()).await;
@@ -143,7 +148,8 @@ impl Consumer {
         let found = Box::pin(self.find_positions()).await;
         self.tolerate(found)?;
         self.start_fetches().await?;
-        let deadline = self.member.as_ref().map_or(self.next_refresh, |member| member.deadline().min(self.next_refresh));
+        let deadline =
+            self.member.as_ref().map_or(self.next_refresh, |member| member.deadline().min(self.next_refresh));
         tokio::select! {
             Some(fetched) = self.fetches.next() => self.deliver(fetched, take),
             () = sleep_until(deadline) => Ok(()),
@@ -183,7 +189,8 @@ impl Consumer {
             Subscription::Matching(pattern) => {
                 let mut topics = self.client.topics(None, false).await?;
                 topics.retain(|name, topic| {
-                    let is_hidden = self.config.excludes_internal && topic.as_ref().is_ok_and(|topic| topic.is_internal);
+                    let is_hidden =
+                        self.config.excludes_internal && topic.as_ref().is_ok_and(|topic| topic.is_internal);
                     !is_hidden && pattern.matches(name)
                 });
                 topics
@@ -225,7 +232,8 @@ impl Consumer {
             }
         }
         let mut offsets = BTreeMap::new();
-        let listed = self.client.take_offsets(self.config.reads_committed.into(), &mut self.resetting, &mut offsets).await;
+        let listed =
+            self.client.take_offsets(self.config.reads_committed.into(), &mut self.resetting, &mut offsets).await;
         for (partition, offset) in offsets {
             let offset = offset.map_err(|error| error.about_topic(&partition.topic))?;
             if offset < 0 {
@@ -277,7 +285,11 @@ impl Consumer {
         Ok(())
     }
 
-    fn deliver(&mut self, fetched: Fetched, mut take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>) -> Result<(), Error> {
+    fn deliver(
+        &mut self,
+        fetched: Fetched,
+        mut take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
         let Fetched { node, link, asked, answer } = fetched;
         let Some(answer) = self.tolerate(answer)? else {
             self.links.remove(&node);
@@ -285,10 +297,12 @@ impl Consumer {
             return Ok(());
         };
         self.links.insert(node, Some(link));
-        for (topic, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(move |row| (&it.topic, row))) {
+        for (topic, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(move |row| (&it.topic, row)))
+        {
             let partition = TopicPartition::new(topic, row.partition_index);
             // A rebalance may have taken the partition away or moved its position.
-            let position = self.positions.get_mut(&partition).filter(|position| asked.get(&partition) == Some(position));
+            let position =
+                self.positions.get_mut(&partition).filter(|position| asked.get(&partition) == Some(position));
             let Some(position) = position else { continue };
             let (offset, diverging) = (position.offset, row.diverging_epoch.end_offset);
             if row.error_code == code::OFFSET_OUT_OF_RANGE {

@@ -53,11 +53,16 @@ pub(crate) const BOOTSTRAP_CONTROLLER: Opt =
 pub(crate) const COMMAND_CONFIG: Opt =
     value(&["command-config", "c"], "file", "Properties file with settings of the client, such as request.timeout.ms.");
 /// `--command-property`
-pub(crate) const COMMAND_PROPERTY: Opt =
-    value(&["command-property"], "key=value", "A setting of the client; it wins over --command-config. May be repeated.");
+pub(crate) const COMMAND_PROPERTY: Opt = value(
+    &["command-property"],
+    "key=value",
+    "A setting of the client; it wins over --command-config. May be repeated.",
+);
 /// `--new-consumer` of Kafka 0.9 to 1.1.
 pub(crate) const NEW_CONSUMER: Opt = flag(&["new-consumer"], "Has no effect; accepted for old scripts.");
 
+/// Comes with `--bootstrap-server`, and stands in for it.
+const ZOOKEEPER: Opt = value(&["zookeeper"], "host:port,…/chroot", "Find the brokers through this ZooKeeper ensemble.");
 const HELP: Opt = flag(&["help", "h"], "Print this text.");
 const VERSION: Opt = flag(&["version"], "Print the version of Kafka that this tool stands for.");
 
@@ -89,19 +94,28 @@ pub(crate) struct Options {
     found: Vec<(usize, Option<String>)>,
     /// What belongs to no option.
     words: Vec<String>,
+    /// Whether the value of `--bootstrap-server` came from `--zookeeper`.
+    pub(crate) names_ensemble: bool,
 }
 
 impl Options {
     /// Reads the arguments of a tool. Without any, or with `--help`, it ends with `purpose` and all options.
     pub(crate) fn parse(purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
-        let known = known.iter().copied().chain([HELP, VERSION]).collect();
-        let mut options = Self { known, found: Vec::new(), words: Vec::new() };
+        let bootstrap_server = known.iter().position(|option| option.names[0] == "bootstrap-server");
+        let known = known.iter().copied().chain(bootstrap_server.map(|_| ZOOKEEPER)).chain([HELP, VERSION]).collect();
+        let mut options = Self { known, found: Vec::new(), words: Vec::new(), names_ensemble: false };
         options.read(arguments)?;
         if arguments.is_empty() || options.has("help") {
             return Err(options.usage(purpose));
         }
         if options.has("version") {
             return Err(End::said(crate::KAFKA_VERSION));
+        }
+        if let Some(index) = bootstrap_server.filter(|_| !options.has("bootstrap-server"))
+            && let Some(ensemble) = options.value("zookeeper")?.map(str::to_owned)
+        {
+            options.found.push((index, Some(ensemble)));
+            options.names_ensemble = true;
         }
         Ok(options)
     }
@@ -272,6 +286,16 @@ mod tests {
         }
         assert_eq!(parse("--part 3").unwrap().parsed::<i32>("partitions").unwrap(), Some(3));
         assert_eq!(parse("--broker-list a:1").unwrap().value("bootstrap-server").unwrap(), Some("a:1"));
+    }
+
+    #[test]
+    fn an_ensemble_stands_in_for_brokers_that_are_not_named() {
+        for (line, expected) in
+            [("--zookeeper z/k", ("z/k", true)), ("--zookeeper z --bootstrap-server a:1", ("a:1", false))]
+        {
+            let options = parse(line).unwrap();
+            assert_eq!((options.required("bootstrap-server").unwrap(), options.names_ensemble), expected);
+        }
     }
 
     #[test]

@@ -55,7 +55,8 @@ impl Config {
         let codecs = Codec::ALL.map(|codec| (codec.name(), codec));
         let codec = properties.choice("compression.type", &codecs)?.unwrap_or(Codec::None);
         let key = format!("compression.{}.level", codec.name());
-        let level = if properties.get(&key).is_some() { Level::new(properties.number(&key, 0)?) } else { Level::DEFAULT };
+        let level =
+            if properties.get(&key).is_some() { Level::new(properties.number(&key, 0)?) } else { Level::DEFAULT };
         if !level.is_valid_for(codec) {
             return Err(properties.invalid(&key, "The codec has no such level"));
         }

@@ -21,7 +21,13 @@ pub(super) type Answers = BTreeMap<usize, Vec<Result<(), Error>>>;
 
 /// Sends the first batch of every partition in one request, the second in the next, and so on. `Err` means that nothing
 /// was sent.
-pub(super) async fn exchange(link: &mut Link, topic: &str, windows: &Windows, config: &Config, timeout: Duration) -> Result<Answers, Error> {
+pub(super) async fn exchange(
+    link: &mut Link,
+    topic: &str,
+    windows: &Windows,
+    config: &Config,
+    timeout: Duration,
+) -> Result<Answers, Error> {
     link.connect().await?;
     let request = |place: usize| {
         let rows = windows.iter().filter_map(|(partition, window)| {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    add_partitions_to_txn_request::AddPartitionsToTxnTopic,
 };
 
 use super::config::Config;
@@ -35,14 +36,21 @@ impl Identity {
     }
 
     /// Adds partitions to the transaction, and begins one if none is open.
-    pub(super) async fn add_partitions(self, client: &mut Client, id: &str, topic: &str, partitions: Vec<i32>) -> Result<(), Error> {
+    pub(super) async fn add_partitions(
+        self,
+        client: &mut Client,
+        id: &str,
+        topic: &str,
+        partitions: Vec<i32>,
+    ) -> Result<(), Error> {
         let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(topic)).with_partitions(partitions);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(text(id).into())
             .with_v3_and_below_producer_id(self.id.into())
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let answer = coordinator(client, id).await?.ask(ADD_PARTITIONS_VERSION_MAX, Duration::ZERO, |_| request).await?;
+        let answer =
+            coordinator(client, id).await?.ask(ADD_PARTITIONS_VERSION_MAX, Duration::ZERO, |_| request).await?;
         let mut rows = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         rows.try_for_each(|row| check(row.partition_error_code, None))
     }

@@ -67,7 +67,13 @@ pub(crate) struct Outcome {
 impl Record {
     /// A record of this moment, without headers.
     pub(crate) fn new(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Self {
-        Self { key, value, headers: Vec::new(), timestamp: jiff::Timestamp::now().as_millisecond(), created: Instant::now() }
+        Self {
+            key,
+            value,
+            headers: Vec::new(),
+            timestamp: jiff::Timestamp::now().as_millisecond(),
+            created: Instant::now(),
+        }
     }
 
     /// About its size in a batch.
@@ -78,7 +84,11 @@ impl Record {
     }
 
     fn sent(&self) -> Sent {
-        Sent { created: self.created, key_bytes: self.key.as_ref().map(Vec::len), value_bytes: self.value.as_ref().map(Vec::len) }
+        Sent {
+            created: self.created,
+            key_bytes: self.key.as_ref().map(Vec::len),
+            value_bytes: self.value.as_ref().map(Vec::len),
+        }
     }
 }
 
@@ -163,7 +173,8 @@ impl Producer {
         let delivered = timeout(time, self.deliver()).await;
         for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.len() > 0) {
             let (count, topic, ms) = (queue.records(), &self.topic, time.as_millis());
-            let message = format!("Expiring {count} record(s) for {topic}-{partition}:{ms} ms has passed since batch creation");
+            let message =
+                format!("Expiring {count} record(s) for {topic}-{partition}:{ms} ms has passed since batch creation");
             match &delivered {
                 Ok(Err(error)) => queue.fail(error, &mut self.outcomes),
                 _ => queue.fail(&Error::local("TimeoutException", message), &mut self.outcomes),
@@ -177,7 +188,9 @@ impl Producer {
     /// Commits the open transaction, if there is one. None of its records may have failed.
     pub(crate) async fn commit(&mut self) -> Result<(), Error> {
         let is_open = !mem::take(&mut self.in_transaction).is_empty();
-        let (Some(id), Some(identity), true) = (&self.config.transactional_id, self.identity, is_open) else { return Ok(()) };
+        let (Some(id), Some(identity), true) = (&self.config.transactional_id, self.identity, is_open) else {
+            return Ok(());
+        };
         self.client.operation("commitTransaction", async |client| identity.commit(client, id).await).await
     }
 
@@ -246,9 +259,10 @@ impl Producer {
             by_leader.entry(leader.node).or_default().insert(*partition, queue.window(&self.config));
         }
         let time = self.client.settings().request_timeout;
-        let exchanges = self.links.iter_mut().filter_map(|(node, link)| {
-            Some(exchange(link, &self.topic, by_leader.get(node)?, &self.config, time))
-        });
+        let exchanges = self
+            .links
+            .iter_mut()
+            .filter_map(|(node, link)| Some(exchange(link, &self.topic, by_leader.get(node)?, &self.config, time)));
         for answers in join_all(exchanges).await {
             for (partition, answers) in answers.map_err(|error| trouble = Err(error)).unwrap_or_default() {
                 if let Some(passing) = answers.iter().find(|it| it.as_ref().is_err_and(|error| error.is_retriable)) {

@@ -11,7 +11,9 @@ use tokio::time::{Instant, timeout};
 use crate::{
     client::{TopicPartition, timestamp},
     consumer::{Consumer, Subscription},
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, value},
+    options::{
+        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, value,
+    },
     properties::Properties,
     records::Record,
     shell::{End, Shell, client_with, interruption},
@@ -50,8 +52,11 @@ const OPTIONS: &[Opt] = &[
     value(&["consumer.config"], "file", "Deprecated: use --command-config."),
 ];
 
-const RENAMED: [(&str, &str); 3] =
-    [("consumer-property", "command-property"), ("consumer.config", "command-config"), ("property", "formatter-property")];
+const RENAMED: [(&str, &str); 3] = [
+    ("consumer-property", "command-property"),
+    ("consumer.config", "command-config"),
+    ("property", "formatter-property"),
+];
 
 const DEPRECATION: Deprecation = Deprecation {
     notice: "Option --OLD is deprecated and will be removed in a future version. Use --NEW instead.",
@@ -69,7 +74,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     shell.rename(&mut options, &RENAMED, DEPRECATION)?;
     let properties = consumer_properties(&options, shell)?;
     let mut printer = Printer::new(&options, shell)?;
-    let mut consumer = Consumer::new(client_with(&options, &properties)?, subscription, &properties).map_err(End::of_class)?;
+    let mut consumer =
+        Consumer::new(client_with(&options, &properties)?, subscription, &properties).map_err(End::of_class)?;
     if consumer.is_classic_member() {
         shell.complain(PROTOCOL_HINT);
     }
@@ -97,7 +103,8 @@ fn subscription(options: &Options) -> Result<Subscription, End> {
         }
         return Subscription::of(options);
     };
-    let topic = options.value("topic")?.ok_or_else(|| options.usage("The topic is required when partition is specified."))?;
+    let topic =
+        options.value("topic")?.ok_or_else(|| options.usage("The topic is required when partition is specified."))?;
     let offset = match (options.value("offset")?, options.has("from-beginning")) {
         (Some(_), true) => return Err(options.usage("Options from-beginning and offset cannot be specified together.")),
         (None, true) => timestamp::EARLIEST,
@@ -122,7 +129,9 @@ fn consumer_properties(options: &Options, shell: &Shell) -> Result<Properties, E
             properties.set("group.id", &format!("console-consumer-{}", rand::random_range(0..100_000)));
             properties.set_default("enable.auto.commit", "false");
         }
-        [_] if options.has("partition") => return Err(options.usage("Options group and partition cannot be specified together.")),
+        [_] if options.has("partition") => {
+            return Err(options.usage("Options group and partition cannot be specified together."));
+        }
         [group] => properties.set("group.id", group),
         groups => {
             return Err(options.usage(format!(
@@ -188,7 +197,11 @@ impl Printer {
             let mut printed = Ok(());
             let polling = consumer.poll(|partition, record| {
                 printed = self.print(partition.partition, record, shell);
-                if printed.is_ok() && self.count < self.count_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if printed.is_ok() && self.count < self.count_max {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
             });
             let error = match timeout(time_left, polling).await {
                 Ok(polled) => polled.err().map(|error| error.with_class()),

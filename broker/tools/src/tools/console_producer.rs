@@ -156,7 +156,12 @@ fn read_lines(mut reader: LineReader, records: &WeakSender<Record>) -> Result<()
     }
 }
 
-async fn send_all(mut producer: Producer, mut records: Receiver<Record>, options: &Options, shell: &mut Shell) -> Result<(), End> {
+async fn send_all(
+    mut producer: Producer,
+    mut records: Receiver<Record>,
+    options: &Options,
+    shell: &mut Shell,
+) -> Result<(), End> {
     let (topic, is_sync) = (options.required("topic")?, options.has("sync"));
     let size = |bytes: Option<usize>| bytes.map_or_else(|| "null".to_owned(), |bytes| format!("{bytes} bytes"));
     while producer.gather(&mut records, if is_sync { 1 } else { usize::MAX }).await {

@@ -38,7 +38,11 @@ const OPTIONS: [Opt; 30] = [
     value(&["timeout"], "ms", "How long an operation may take; 30000 by default."),
     flag(&["members"], "describe: the members of the group."),
     flag(&["offsets"], "describe: offsets and lag (the default)."),
-    optional(&["state"], "state,…", "describe: the state of the group. list: show states, or only groups in these states."),
+    optional(
+        &["state"],
+        "state,…",
+        "describe: the state of the group. list: show states, or only groups in these states.",
+    ),
     optional(&["type"], "type,…", "list: show types, or only groups of these types (classic, consumer)."),
     flag(&["verbose"], "describe: show more."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets (the default)."),
@@ -244,9 +248,10 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
         let answer = client.ask(To::Node(coordinator), |_| request).await?;
         check(answer.error_code, None)?;
         let rows = answer.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|row| {
-                (TopicPartition::new(&topic.name, row.partition_index), check(row.error_code, None))
-            })
+            topic
+                .partitions
+                .iter()
+                .map(|row| (TopicPartition::new(&topic.name, row.partition_index), check(row.error_code, None)))
         });
         Ok(rows.collect::<BTreeMap<_, _>>())
     });
@@ -274,7 +279,9 @@ fn offset_deletion(
     let width = outcomes.keys().map(|partition| partition.topic.len()).max().unwrap_or_default().max(15);
     let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
     let rows = outcomes.iter().map(|(partition, outcome)| {
-        let status = outcome.as_ref().map_or_else(|error| format!("Error: {}", error.with_class()), |()| "Successful".to_owned());
+        let status = outcome
+            .as_ref()
+            .map_or_else(|error| format!("Error: {}", error.with_class()), |()| "Successful".to_owned());
         let index = if partition.partition == WHOLE_TOPIC { "-".to_owned() } else { partition.partition.to_string() };
         line(&partition.topic, &index, &status)
     });

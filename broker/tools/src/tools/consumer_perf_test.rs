@@ -8,7 +8,10 @@ use tokio::time::{Instant, timeout};
 use crate::{
     consumer::{Consumer, Subscription},
     java::format_date,
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, optional, value},
+    options::{
+        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, optional,
+        value,
+    },
     properties::Properties,
     shell::{End, Shell, client_with},
     table,
@@ -141,7 +144,8 @@ impl Totals {
     fn columns(&self, earlier: &Self) -> String {
         let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let amounts = [megabytes(self.bytes - earlier.bytes), (self.records - earlier.records) as f64];
-        let rates = |time: Duration| amounts.map(|amount| if time.is_zero() { 0.0 } else { amount / time.as_secs_f64() });
+        let rates =
+            |time: Duration| amounts.map(|amount| if time.is_zero() { 0.0 } else { amount / time.as_secs_f64() });
         let time = self.time.saturating_sub(earlier.time);
         let rebalancing = self.rebalance_time.saturating_sub(earlier.rebalance_time);
         let fetching = time.saturating_sub(rebalancing);
@@ -162,7 +166,12 @@ mod tests {
 
     #[test]
     fn the_rates_of_fetching_leave_the_rebalance_out() {
-        let totals = Totals { records: 100, bytes: 8 << 20, time: Duration::from_secs(4), rebalance_time: Duration::from_secs(3) };
+        let totals = Totals {
+            records: 100,
+            bytes: 8 << 20,
+            time: Duration::from_secs(4),
+            rebalance_time: Duration::from_secs(3),
+        };
         assert_eq!(totals.columns(&Totals::default()), "8.0000, 2.0000, 100, 25.0000, 3000, 1000, 8.0000, 100.0000");
     }
 }

@@ -84,7 +84,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         shell.say(steady.summary(Instant::now(), "steady state records"));
     }
     if options.has("print-metrics") {
-        let totals = [("record-error-total", load.count - report.total.count), ("record-send-total", report.total.count)];
+        let totals =
+            [("record-error-total", load.count - report.total.count), ("record-send-total", report.total.count)];
         shell.say(table::metrics("producer-metrics", &properties.text("client.id", ""), &totals));
     }
     Ok(())
@@ -134,7 +135,8 @@ impl Report {
     fn add(&mut self, records: &[Sent], steady_since: Option<Instant>, shell: &mut Shell) {
         let now = Instant::now();
         for record in records {
-            let (latency_ms, bytes) = (((now - record.created).as_micros() as u64 + 500) / 1000, record.value_bytes.unwrap_or(0));
+            let (latency_ms, bytes) =
+                (((now - record.created).as_micros() as u64 + 500) / 1000, record.value_bytes.unwrap_or(0));
             if let Some(since) = steady_since.filter(|since| record.created >= *since) {
                 if self.steady.is_none() {
                     self.window = Statistics::since(since);

@@ -8,9 +8,10 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::{
     messages::{
-        ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-        LeaveGroupRequest, SyncGroupRequest, consumer_protocol_assignment, join_group_request::JoinGroupRequestProtocol,
-        leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment,
+        ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
+        JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, consumer_protocol_assignment,
+        join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
+        sync_group_request::SyncGroupRequestAssignment,
     },
     protocol::Encodable,
 };
@@ -26,7 +27,11 @@ const PROTOCOL_TYPE: &str = "consumer";
 const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
 
 impl Member {
-    pub(super) async fn tend_classic(&mut self, client: &mut Client, positions: &Positions) -> Result<Option<Assignment>, Error> {
+    pub(super) async fn tend_classic(
+        &mut self,
+        client: &mut Client,
+        positions: &Positions,
+    ) -> Result<Option<Assignment>, Error> {
         if self.must_join && self.epoch > 0 {
             self.commit(client, positions).await;
             self.epoch = 0;
@@ -101,31 +106,45 @@ impl Member {
     }
 
     /// The assignments of all members. Only the leader's answer names members.
-    async fn divide(&mut self, client: &mut Client, joined: &mut JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
+    async fn divide(
+        &mut self,
+        client: &mut Client,
+        joined: &mut JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         let assignor = self.config.assignors.iter().find(|it| joined.protocol_name.as_deref() == Some(it.name()));
         let assignor = *assignor.ok_or_else(|| Error::new(INCONSISTENT_GROUP_PROTOCOL, None))?;
         // Static members come first, so that they keep their partitions when their member ids change.
-        joined.members.sort_by_key(|it| (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone()));
+        joined
+            .members
+            .sort_by_key(|it| (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone()));
         let subscriptions = joined.members.iter().map(|member| {
-            let subscription = embedded::<ConsumerProtocolSubscription>("ConsumerProtocolSubscription", member.metadata.clone());
+            let subscription =
+                embedded::<ConsumerProtocolSubscription>("ConsumerProtocolSubscription", member.metadata.clone());
             subscription.unwrap_or_default().topics.iter().map(ToString::to_string).collect()
         });
         let subscriptions: Vec<BTreeSet<String>> = subscriptions.collect();
         self.divided = partition_counts(client, subscriptions.iter().flatten()).await?;
-        let shares = joined.members.iter().zip(assignor.assign(&subscriptions, &self.divided)).map(|(member, share)| {
-            let topics = by_topic(share.iter().map(|partition| (partition, ()))).into_iter().map(|(name, rows)| {
-                let topic = consumer_protocol_assignment::TopicPartition::default().with_topic(topic_name(name));
-                topic.with_partitions(rows.into_iter().map(|(index, ())| index).collect())
+        let shares =
+            joined.members.iter().zip(assignor.assign(&subscriptions, &self.divided)).map(|(member, share)| {
+                let topics = by_topic(share.iter().map(|partition| (partition, ()))).into_iter().map(|(name, rows)| {
+                    let topic = consumer_protocol_assignment::TopicPartition::default().with_topic(topic_name(name));
+                    topic.with_partitions(rows.into_iter().map(|(index, ())| index).collect())
+                });
+                let assignment =
+                    embed(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))?;
+                Ok(SyncGroupRequestAssignment::default()
+                    .with_member_id(member.member_id.clone())
+                    .with_assignment(assignment))
             });
-            let assignment = embed(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))?;
-            Ok(SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone()).with_assignment(assignment))
-        });
         shares.collect()
     }
 }
 
 /// How many partitions these topics have; 0 for those that do not exist.
-pub(super) async fn partition_counts(client: &mut Client, topics: impl Iterator<Item = &String>) -> Result<BTreeMap<String, usize>, Error> {
+pub(super) async fn partition_counts(
+    client: &mut Client,
+    topics: impl Iterator<Item = &String>,
+) -> Result<BTreeMap<String, usize>, Error> {
     let names = Vec::from_iter(topics.map(String::as_str).collect::<BTreeSet<_>>());
     if names.is_empty() {
         return Ok(BTreeMap::new());

@@ -33,7 +33,11 @@ pub(super) fn new_member_id() -> StrBytes {
 }
 
 impl Member {
-    pub(super) async fn tend_incremental(&mut self, client: &mut Client, positions: &Positions) -> Result<Option<Assignment>, Error> {
+    pub(super) async fn tend_incremental(
+        &mut self,
+        client: &mut Client,
+        positions: &Positions,
+    ) -> Result<Option<Assignment>, Error> {
         let owned = self.owned.iter().map(|(id, partitions)| {
             TopicPartitions::default().with_topic_id(*id).with_partitions(partitions.iter().copied().collect())
         });

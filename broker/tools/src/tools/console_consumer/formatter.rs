@@ -15,7 +15,9 @@ impl Formatter {
     /// The formatter of this class. Its package does not matter: it has changed between Kafka's releases.
     pub(super) fn new(class: Option<&str>, properties: &Properties) -> Result<Self, Error> {
         match class.and_then(|class| class.rsplit(['.', '$']).next()) {
-            None | Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => Ok(Self::Columns(Box::new(Columns::new(properties)?))),
+            None | Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => {
+                Ok(Self::Columns(Box::new(Columns::new(properties)?)))
+            }
             Some("NoOpMessageFormatter") => Ok(Self::Nothing),
             Some(_) => Err(unknown_class(class.unwrap_or_default())),
         }
@@ -86,7 +88,8 @@ impl Columns {
                 Column::Fixed(text) => line.extend(text.bytes()),
                 Column::Headers(_) if record.headers().next().is_none() => line.extend(b"NO_HEADERS"),
                 Column::Headers(show) => {
-                    let headers = record.headers().map(|it| Ok([it.key, b":", &show(it.value.unwrap_or(null))?].concat()));
+                    let headers =
+                        record.headers().map(|it| Ok([it.key, b":", &show(it.value.unwrap_or(null))?].concat()));
                     line.extend(headers.collect::<Result<Vec<_>, Error>>()?.join(self.headers_separator.as_bytes()));
                 }
                 Column::Key(show) => line.extend_from_slice(&show(record.key.unwrap_or(null))?),
@@ -103,7 +106,8 @@ type Deserializer = fn(&[u8]) -> Result<Cow<'_, [u8]>, Error>;
 
 fn deserializer(class: Option<&str>) -> Result<Deserializer, Error> {
     let Some(class) = class.filter(|class| !class.is_empty()) else { return Ok(|bytes| Ok(bytes.into())) };
-    let name = class.strip_prefix("org.apache.kafka.common.serialization.").and_then(|it| it.strip_suffix("Deserializer"));
+    let name =
+        class.strip_prefix("org.apache.kafka.common.serialization.").and_then(|it| it.strip_suffix("Deserializer"));
     Ok(match name {
         Some("ByteArray") => |bytes| Ok(bytes.into()),
         Some("String" | "UUID") => |bytes| Ok(String::from_utf8_lossy(bytes).into_owned().into_bytes().into()),
@@ -122,8 +126,13 @@ fn escaped(byte: u8) -> Vec<u8> {
     if (b' '..=b'~').contains(&byte) && byte != b'\\' { vec![byte] } else { format!("\\x{byte:02X}").into_bytes() }
 }
 
-fn sized<const N: usize, T: ToString>(name: &str, bytes: &[u8], read: fn([u8; N]) -> T) -> Result<Cow<'static, [u8]>, Error> {
-    let refuse = |_| Error::local("SerializationException", format!("Size of data received by {name}Deserializer is not {N}"));
+fn sized<const N: usize, T: ToString>(
+    name: &str,
+    bytes: &[u8],
+    read: fn([u8; N]) -> T,
+) -> Result<Cow<'static, [u8]>, Error> {
+    let refuse =
+        |_| Error::local("SerializationException", format!("Size of data received by {name}Deserializer is not {N}"));
     Ok(read(bytes.try_into().map_err(refuse)?).to_string().into_bytes().into())
 }
 

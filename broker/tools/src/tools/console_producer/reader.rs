@@ -36,7 +36,8 @@ impl LineReader {
         if let Some((one, other)) = DISTINCT.iter().find(|(one, other)| properties.get(one) == properties.get(other)) {
             return Err(refuse(format!("{one} and {other} may not be equal")));
         }
-        let [key_end, headers_end, between_headers, header_key_end] = SEPARATORS.map(|(key, _)| properties.text(key, ""));
+        let [key_end, headers_end, between_headers, header_key_end] =
+            SEPARATORS.map(|(key, _)| properties.text(key, ""));
         Ok(Self {
             headers_end: properties.is_true("parse.headers").then_some(headers_end),
             key_end: properties.is_true("parse.key").then_some(key_end),

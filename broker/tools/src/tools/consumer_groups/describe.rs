@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{chosen, error_text, failed};
 use crate::{
-    table::padded,
     client::{Client, Error, Node, TopicPartition, timestamp},
     groups::{Committed, Group, committed, describe},
     options::Options,
     shell::{End, Shell},
+    table::padded,
 };
 
 const MISSING: &str = "-";
@@ -26,7 +26,8 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
             shell.say(members(group, verbose));
         } else if options.has("state") {
             if note(group, shell) {
-                let nodes = client.operation("describeCluster", async |client| Ok(client.cluster().await?.nodes.clone()));
+                let nodes =
+                    client.operation("describeCluster", async |client| Ok(client.cluster().await?.nodes.clone()));
                 shell.say(state(group, nodes.await.map_err(failed)?.get(&group.coordinator), verbose));
             }
         } else {
@@ -100,7 +101,9 @@ fn rows(
     }
     let owned: BTreeSet<&TopicPartition> = group.members.iter().flat_map(|member| &member.partitions).collect();
     let nobody = [MISSING; 3].map(str::to_owned);
-    rows.extend(committed.keys().filter(|partition| !owned.contains(partition)).map(|partition| row(partition, &nobody)));
+    rows.extend(
+        committed.keys().filter(|partition| !owned.contains(partition)).map(|partition| row(partition, &nobody)),
+    );
     rows
 }
 
@@ -183,9 +186,8 @@ fn members(group: &Group, verbose: bool) -> String {
     let width = |column: usize, least: usize| {
         rows.iter().skip(1).map(|(row, _)| row[column].len()).max().unwrap_or_default().max(least)
     };
-    let more_width = |column: usize| {
-        rows.iter().skip(1).map(|(_, more)| more[column].len()).max().unwrap_or_default().max(20)
-    };
+    let more_width =
+        |column: usize| rows.iter().skip(1).map(|(_, more)| more[column].len()).max().unwrap_or_default().max(20);
     let widths = [width(0, 15), width(1, 15), width(2, 17), width(3, 15), width(4, 15), 15];
     let more_widths = [15, more_width(1), 15, more_width(3), 0];
     let line = |(row, more): &([String; 6], [String; 5])| {
@@ -241,10 +243,8 @@ mod tests {
     #[test]
     fn a_row_has_the_owner_and_the_lag() {
         let committed = |offset| Committed { offset, leader_epoch: None };
-        let offsets_of = BTreeMap::from([
-            (TopicPartition::new("t", 0), committed(5)),
-            (TopicPartition::new("t", 1), committed(6)),
-        ]);
+        let offsets_of =
+            BTreeMap::from([(TopicPartition::new("t", 0), committed(5)), (TopicPartition::new("t", 1), committed(6))]);
         let ends = BTreeMap::from([(TopicPartition::new("t", 0), 7), (TopicPartition::new("t", 2), 9)]);
         let text = offsets("g", &rows(&group(), &offsets_of, &ends), false);
         let rows: Vec<Vec<&str>> = text.lines().skip(2).map(|line| line.split_whitespace().collect()).collect();

@@ -68,7 +68,8 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         }
         let offsets = planned(client, options, &group, &place, shell).await?;
         if execute && !offsets.is_empty() {
-            let done = client.operation("alterConsumerGroupOffsets", async |client| commit(client, &group, &offsets).await);
+            let done =
+                client.operation("alterConsumerGroupOffsets", async |client| commit(client, &group, &offsets).await);
             done.await.map_err(failed)?;
         }
         plan.insert(group, offsets);
@@ -80,7 +81,9 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
 fn place(options: &Options, groups: &[String]) -> Result<Place, End> {
     let Some(place) = options.only_one_of(&PLACES) else {
         let places = PLACES.map(|place| format!("[{place}]")).join(", ");
-        return Err(options.usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {places}")));
+        return Err(
+            options.usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {places}"))
+        );
     };
     let text = options.value(place)?.unwrap_or_default();
     let wrong = || End::failed(format!("Cannot parse argument '{text}' of option {place}"));
@@ -158,8 +161,12 @@ async fn planned(
         return within_range(client, plan.clone(), shell).await;
     }
     let present = client.operation("listConsumerGroupOffsets", async |client| committed(client, group).await);
-    let present: Offsets =
-        present.await.map_err(failed)?.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
+    let present: Offsets = present
+        .await
+        .map_err(failed)?
+        .into_iter()
+        .map(|(partition, committed)| (partition, committed.offset))
+        .collect();
     let topics = options.values("topic");
     let wanted = if options.has("all-topics") {
         present.keys().cloned().collect()
@@ -219,7 +226,8 @@ async fn within_range(client: &mut Client, mut offsets: Offsets, shell: &mut She
     let starts = at(client, partitions.clone(), timestamp::EARLIEST, shell).await?;
     let ends = at(client, partitions, timestamp::LATEST, shell).await?;
     for (partition, offset) in &mut offsets {
-        let (start, end) = (starts.get(partition).copied().unwrap_or(0), ends.get(partition).copied().unwrap_or(i64::MAX));
+        let (start, end) =
+            (starts.get(partition).copied().unwrap_or(0), ends.get(partition).copied().unwrap_or(i64::MAX));
         let (limit, how) = if *offset > end { (end, "higher than latest") } else { (start, "lower than earliest") };
         if *offset > end || *offset < start {
             shell.complain(format_args!(

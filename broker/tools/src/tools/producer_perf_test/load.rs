@@ -1,11 +1,6 @@
 //! The records of a test, made at the wanted rate.
 
-use std::{
-    fs,
-    sync::OnceLock,
-    thread,
-    time::Duration,
-};
+use std::{fs, sync::OnceLock, thread, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tokio::{sync::mpsc::Sender, time::Instant};
@@ -48,12 +43,16 @@ impl Load {
             ));
         }
         if options.only_one_of(&["record-size", "payload-file", "payload-monotonic"]).is_none() {
-            return Err(options.usage("one of the arguments --record-size --payload-file --payload-monotonic is required"));
+            return Err(
+                options.usage("one of the arguments --record-size --payload-file --payload-monotonic is required")
+            );
         }
         positive(options, "record-size")?;
         let payload = match (options.parsed::<i32>("record-size")?, options.value("payload-file")?) {
             (Some(size), _) => Payload::Letters(size as usize),
-            (_, Some(file)) => Payload::OneOf(read_payloads(file, options.value("payload-delimiter")?.unwrap_or("\n"), shell)?),
+            (_, Some(file)) => {
+                Payload::OneOf(read_payloads(file, options.value("payload-delimiter")?.unwrap_or("\n"), shell)?)
+            }
             _ => Payload::Counting,
         };
         Ok(Self { count, warmup_count, steady_since: OnceLock::new(), throughput, payload })
