@@ -6,6 +6,8 @@ use std::time::Duration;
 use milena_controller::Changes;
 use tokio::sync::watch;
 
+use crate::config::readvertised;
+use crate::logging::lifecycle;
 use crate::node::Node;
 
 /// How often to retry partitions whose log could not be created because the disk was full.
@@ -29,8 +31,14 @@ pub(crate) async fn apply_all(node: Arc<Node>, mut changes: Changes, mut stop: w
             node.replication_quotas.configure(&change.delta.configs, &change.image);
             node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
         }
+        let advertised = readvertised::all(&node.config, &change.image, node.id)
+            .filter(|new| readvertised::all(&node.config, &node.image(), node.id) != Some(new))
+            .map(str::to_owned);
         let (now, offset) = (node.now(), change.image.offset);
         node.replicas.apply(&change.delta, change.image, now).await;
         node.controller.put_in_force(offset);
+        if let Some(listeners) = advertised {
+            lifecycle::readvertised(&listeners);
+        }
     }
 }

@@ -10,7 +10,7 @@ use super::{
     BrokerSettings, ConfigError, ServerConfig,
     broker_keys::{UpdateMode, base_name, broker_key, replication_rate},
     describe::synonym_names,
-    listeners, log_config, rules,
+    listeners, log_config, readvertised, rules,
     sasl_keys::sasl_key,
     settings::is_listener_limit,
     shipped::Unset,
@@ -262,7 +262,11 @@ fn validate<'a>(
         Err(InvalidAlteration::InvalidRequest(format!("{what}: [{}]", found.join(", "))))
     };
     let mode = |name: &str| broker_key(name).map(|key| key.update_mode);
-    listed("Cannot update these configs dynamically", &|name| mode(name) == Some(UpdateMode::ReadOnly))?;
+    let readvertises = scope == BrokerScope::ThisBroker
+        && resulting.get(readvertised::KEY).is_some_and(|value| readvertised::is_taken(config, value));
+    listed("Cannot update these configs dynamically", &|name| {
+        mode(name) == Some(UpdateMode::ReadOnly) && !(readvertises && name == readvertised::KEY)
+    })?;
     listed("These security configs can be dynamically updated only per-listener using the listener prefix", &|name| {
         PER_LISTENER_ONLY.contains(&name)
     })?;

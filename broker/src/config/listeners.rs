@@ -427,7 +427,7 @@ fn check_advertised(
 }
 
 /// `name://host:port`, the host perhaps in brackets, perhaps empty.
-fn parse_listener(text: &str) -> Option<(String, Endpoint)> {
+pub(super) fn parse_listener(text: &str) -> Option<(String, Endpoint)> {
     let (name, address) = text.split_once("://")?;
     let endpoint = parse_address(address)?;
     (!name.trim().is_empty()).then(|| (normalize(name), endpoint))

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::context::Context;
 use super::wire::text;
-use crate::config::Advertised;
+use crate::config::{Advertised, readvertised};
 use crate::node::Node;
 
 /// A broker as clients of one listener see it.
@@ -38,8 +38,12 @@ pub(super) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Opt
 /// Host and port of a broker for clients of this request's listener; `None` if the broker has no such listener.
 pub(super) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Option<Endpoint> {
     let registered = broker.end_point(&context.connection.listener)?;
-    let (mut host, port) = (text(&registered.host), i32::from(registered.port));
-    if broker.id == context.node.id && advertises_as_reached(context) {
+    let (mut host, mut port) = (text(&registered.host), i32::from(registered.port));
+    if let Some(all) = readvertised::all(&context.node.config, &context.node.image(), broker.id)
+        && let Some(endpoint) = readvertised::endpoint(all, &context.connection.listener)
+    {
+        (host, port) = (text(&endpoint.host), i32::from(endpoint.port));
+    } else if broker.id == context.node.id && advertises_as_reached(context) {
         host = shown(context.connection.local.ip());
     }
     Some(Endpoint { id: BrokerId(broker.id), host, port, rack: broker.rack.as_deref().map(text) })

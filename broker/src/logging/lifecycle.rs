@@ -111,6 +111,14 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr]) {
     }
 }
 
+/// A dynamic `advertised.listeners` has taken effect.
+pub fn readvertised(listeners: &str) {
+    info!(
+        target: "kafka.server.DynamicBrokerConfig",
+        "Clients are now told {listeners}. Testcontainers waits for the words \"Checking need to trigger auto leader balancing\"."
+    );
+}
+
 /// A signal ends the process; shutting down begins.
 pub fn terminating(node_id: i32, roles: ProcessRoles, signal: &str) {
     info!(
