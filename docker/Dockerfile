@@ -1,25 +1,30 @@
-# One node, laid out like the official Kafka image. Build it from the root of the repository:
+# One image in the place of apache/kafka, cp-kafka, confluent-local, bitnami/kafka and wurstmeister/kafka
+# (docs/containers.md). Build it from the root of the repository:
 #   docker build -f docker/Dockerfile -t milena .
 #   docker run -p 9092:9092 milena
-# The binary needs nothing but the C library; the shell and coreutils of Debian are here for the scripts of those who
-# wrap Kafka images. KAFKA_* variables, CLUSTER_ID and /mnt/shared/config/server.properties mean what they mean there.
-FROM rust:1.95-slim-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
+ARG RUST=rust:1.95-slim-bookworm
+ARG DEBIAN=debian:bookworm-slim
+
+# A binary that lies at docker/milena is taken as it is.
+FROM ${RUST} AS build
 WORKDIR /milena
 COPY . .
-RUN cargo build --release --locked
+RUN [ -f docker/milena ] || { cargo build --release --locked && strip -o docker/milena target/release/milena; }
 
-FROM debian:bookworm-slim
-RUN useradd --uid 1000 --create-home appuser \
-    && mkdir -p /etc/kafka/docker /etc/kafka/secrets /mnt/shared/config /opt/kafka/bin /var/lib/kafka/data \
-    && printf '#!/bin/sh\nexec /opt/kafka/bin/milena docker "$@"\n' > /etc/kafka/docker/run \
-    && chmod +x /etc/kafka/docker/run \
-    && ln -s milena /opt/kafka/bin/kafka-storage.sh \
-    && chown -R appuser:appuser /etc/kafka /opt/kafka /var/lib/kafka /mnt/shared/config
-COPY --from=build /milena/target/release/milena /opt/kafka/bin/milena
-ENV KAFKA_LOG_DIRS=/var/lib/kafka/data
-USER appuser
+FROM ${DEBIAN} AS assemble
+ARG PACKAGES="busybox ca-certificates netcat-openbsd"
+RUN dpkg -s $PACKAGES >/dev/null 2>&1 || { apt-get update && apt-get install -y --no-install-recommends $PACKAGES; }
+COPY --from=build /milena/docker /docker
+RUN bash /docker/assemble.sh /image
+
+FROM scratch
+COPY --from=assemble /image /
+ENV PATH=/usr/local/bin:/usr/bin KAFKA_HOME=/opt/kafka MILENA_HEALTH_SOCKET=/dev/shm/milena-health
 WORKDIR /opt/kafka
 EXPOSE 9092
-VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]
+VOLUME /var/lib/kafka/data
+HEALTHCHECK --interval=5s --start-period=5m CMD ["milena", "health"]
 CMD ["/etc/kafka/docker/run"]
+# With the group of a mounted docker.sock, the broker can read its published port there.
+ARG GROUP=0
+USER 1000:${GROUP}

@@ -14,6 +14,7 @@ services:
       KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
     volumes:
       - data:/var/lib/kafka/data
+    read_only: true
     stop_grace_period: 30s
 
 volumes:

@@ -5,9 +5,12 @@
 //! Kafka's tools allow.
 
 mod advice;
+mod check;
 mod cluster;
 mod daemon;
 mod docker;
+mod health;
+mod provision;
 mod replicate;
 mod serve;
 mod signals;
@@ -44,13 +47,25 @@ struct Cli {
 }
 
 #[derive(Debug, Args)]
-struct ServerArguments {
+struct ConfigArguments {
     /// A properties file as Kafka's config/server.properties; without one, Kafka's shipped values hold, on localhost only
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
     /// Optional property that should override values set in server.properties file
     #[arg(long = "override", value_name = "property=value", value_parser = property)]
     overrides: Vec<(String, String)>,
+}
+
+impl ConfigArguments {
+    fn sources(self, environment: Vec<(String, String)>) -> Sources {
+        Sources { file: self.file, environment, overrides: self.overrides }
+    }
+}
+
+#[derive(Debug, Args)]
+struct ServerArguments {
+    #[command(flatten)]
+    config: ConfigArguments,
     /// Go on in the background once clients are served, printing to kafkaServer.out in $LOG_DIR or logs
     #[arg(long)]
     daemon: bool,
@@ -64,8 +79,12 @@ enum Command {
     /// Format the log directories, or tell about them, as kafka-storage.sh
     #[command(subcommand)]
     Storage(storage::Command),
-    /// Stop the brokers that --daemon started, as kafka-server-stop.sh; with $LOG_DIR, only those that print there
-    Stop,
+    /// Stop the brokers that --daemon or kafka-server-start.sh started; with $LOG_DIR, only those that print there
+    Stop(stop::Arguments),
+    /// Print the configuration, where each value comes from, and what a start would refuse
+    Check(ConfigArguments),
+    /// Ask the node of this container whether it serves
+    Health,
     /// Start several brokers on this machine, to try a cluster
     Cluster(cluster::Arguments),
     /// Give the partitions of a cluster more replicas
@@ -78,11 +97,13 @@ enum Command {
     },
     /// Print the version
     Version,
-    /// Start as the official image's /etc/kafka/docker/run does: arguments KEY=VALUE are added to the environment
-    Docker {
-        /// Variables
-        #[arg(value_name = "KEY=VALUE", value_parser = property)]
-        variables: Vec<(String, String)>,
+    /// Start as the images of Apache, Confluent, bitnami and wurstmeister do
+    Docker(docker::Arguments),
+    /// zookeeper-server-start.sh and zookeeper-server-stop.sh
+    #[command(hide = true)]
+    Zookeeper {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        ignored: Vec<OsString>,
     },
 }
 
@@ -117,7 +138,16 @@ pub fn run(
         .collect();
     match cli.command {
         Some(Command::Storage(command)) => storage::run(&command),
-        Some(Command::Stop) => stop::run(&environment),
+        Some(Command::Stop(arguments)) => stop::run(&arguments, &environment),
+        Some(Command::Check(config)) => check::run(&config.sources(environment), &[]),
+        Some(Command::Health) => health::ask(&environment),
+        Some(Command::Zookeeper { .. }) => {
+            say(
+                "Nothing to do: Milena keeps its metadata itself, and one broker needs no ZooKeeper. Several brokers find \
+                 each other by controller.quorum.voters, or in a ZooKeeper that you run.",
+            );
+            ExitCode::SUCCESS
+        }
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::Replicate(arguments)) => replicate::run(&arguments),
         Some(Command::InstallScripts { dir }) => tools::install_scripts(&dir),
@@ -125,10 +155,10 @@ pub fn run(
             say(Cli::command().render_version().trim_end());
             ExitCode::SUCCESS
         }
-        Some(Command::Docker { variables }) => serve::run(&docker::sources(environment, variables), Place::Foreground),
+        Some(Command::Docker(arguments)) => docker::run(arguments, environment),
         None => {
-            let ServerArguments { file, overrides, daemon, background } = cli.server;
-            let missing = file.as_deref().filter(|file| !file.exists()).and_then(Path::to_str);
+            let ServerArguments { config, daemon, background } = cli.server;
+            let missing = config.file.as_deref().filter(|file| !file.exists()).and_then(Path::to_str);
             if let Some(advice) = missing.and_then(advice::on_missing_file) {
                 return fail(&advice);
             }
@@ -138,7 +168,7 @@ pub fn run(
                 return daemon::start(&others, &environment);
             }
             let place = if background { Place::Background } else { Place::Foreground };
-            serve::run(&Sources { file, environment, overrides }, place)
+            serve::run(&config.sources(environment), place, serve::Extras::default())
         }
     }
 }
@@ -158,7 +188,7 @@ fn is_daemon(argument: &OsString) -> bool {
 }
 
 /// `-override` becomes `--override`. A binary that is called `kafka-storage` (or `.sh`) is `milena storage`, and
-/// `kafka-server-stop` is `milena stop`.
+/// `kafka-server-stop` is `milena stop`, as is `milena server-stop`.
 fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut normalized = Vec::new();
     for (index, argument) in arguments.into_iter().enumerate() {
@@ -168,6 +198,11 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
             let script = tools::OTHER_SCRIPTS.iter().find(|(script, _)| name.starts_with(script));
             normalized.push(argument);
             normalized.extend(script.and_then(|(_, command)| *command).map(OsString::from));
+        } else if normalized.len() == 1
+            && let Some((_, command)) =
+                tools::OTHER_SCRIPTS.iter().find(|(script, _)| script.trim_start_matches("kafka-") == text)
+        {
+            normalized.extend(command.map(OsString::from));
         } else if text.len() > 2 && text.starts_with('-') && text.as_bytes()[1].is_ascii_lowercase() {
             normalized.push(format!("-{text}").into());
         } else {

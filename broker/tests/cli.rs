@@ -432,6 +432,35 @@ fn a_daemon_serves_when_its_command_has_ended_until_it_is_stopped() {
 }
 
 #[test]
+fn check_tells_where_values_come_from_and_starts_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = "log.dirs=data\nssl.key.password=secret\nnum.partition=3\n";
+    std::fs::write(dir.path().join("a.properties"), file).unwrap();
+    let check = |over: &str| {
+        let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
+        check.args(["check", "a.properties", "--override", over]).current_dir(dir.path()).env_clear();
+        outcome(&check.envs([("KAFKA_CFG_NODE_ID", "7"), ("KAFKA_NODE_ID", "8")]).output().unwrap())
+    };
+    let (code, out, err) = check("broker.rack=r");
+    assert_eq!((code, err.as_str()), (0, ""));
+    for (start, end) in [
+        ("log.dirs=data ", "(line 1 of a.properties)"),
+        ("ssl.key.password=[hidden] ", "(line 2 of a.properties)"),
+        ("node.id=7 ", "(the variable KAFKA_CFG_NODE_ID)"),
+        ("broker.rack=r ", "(an --override)"),
+        ("process.roles=broker,controller ", "(implied)"),
+        ("warning: num.partition in line 3", "did you mean num.partitions?"),
+    ] {
+        assert!(out.lines().any(|line| line.starts_with(start) && line.ends_with(end)), "{start}\n{out}");
+    }
+    assert!(!dir.path().join("data").exists());
+
+    let (code, out, err) = check("num.partitions=abc");
+    assert_eq!(code, 1);
+    assert!(out.contains("num.partitions=abc ") && err.starts_with("refused: Invalid value abc"), "{out}{err}");
+}
+
+#[test]
 fn a_daemon_that_cannot_start_says_why_and_exits_1() {
     let node = Node::new("num.partitions=abc\n");
     let logs = node.dir.path().join("logs");

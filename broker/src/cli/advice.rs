@@ -9,7 +9,7 @@ use crate::config::of_option;
 use super::property;
 
 /// Words that are a command and no file.
-const COMMANDS: [&str; 5] = ["storage", "docker", "stop", "version", "help"];
+const COMMANDS: [&str; 7] = ["storage", "check", "health", "docker", "stop", "version", "help"];
 
 /// One line for an argument that a start does not take; `None` where clap's own answer is as good.
 pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> {

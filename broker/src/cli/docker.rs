@@ -1,97 +1,104 @@
-//! What the official image's run script makes of its environment (`/etc/kafka/docker/{run,configureDefaults,configure}`).
+//! `milena docker`: what the start scripts of five Kafka images make of their variables and mounts (docs/containers.md).
 //!
-//! A mounted `/mnt/shared/config/server.properties` is the file, the variables lie over it. Without one the variables
-//! are laid over the shipped values. A container's loopback reaches nobody: without listeners it binds to all
-//! interfaces, and advertises localhost as the official image does, which is where a published port is found.
-//! Absent: the image's TLS and SASL variables, which ask for listeners that are not served.
+//! Nothing says which image a container was written for. So every rule acts only on the variables of its own image, and
+//! only sets keys that the user has not set. The outcome is more `KAFKA_*` variables: no file has to be writable.
 
-use std::path::{Path, PathBuf};
+mod bitnami;
+mod listeners;
+mod log_dirs;
+mod secrets;
+mod setup;
+mod wurstmeister;
 
-use crate::config::Sources;
+use std::{
+    io::Write as _,
+    path::Path,
+    process::{Command, ExitCode, Stdio},
+};
 
-const MOUNTED: &str = "/mnt/shared/config/server.properties";
-/// The cluster id that the official image falls back to.
-const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+use clap::Args;
 
-/// The sources of a start in a container.
-pub(super) fn sources(environment: Vec<(String, String)>, arguments: Vec<(String, String)>) -> Sources {
-    from_parts(environment, arguments, Some(PathBuf::from(MOUNTED)).filter(|file| Path::exists(file)))
+use super::{Place, check, fail, property, say, serve};
+use crate::config::{Sources, given, properties};
+use setup::Setup;
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// Print the configuration as milena check does, and start nothing
+    #[arg(long)]
+    check: bool,
+    /// Print the configuration as a properties file, passwords included, and start nothing
+    #[arg(long, conflicts_with = "check")]
+    properties: bool,
+    /// Variables to add to the environment
+    #[arg(value_name = "KEY=VALUE", value_parser = property)]
+    variables: Vec<(String, String)>,
 }
 
-fn from_parts(
-    mut environment: Vec<(String, String)>,
-    arguments: Vec<(String, String)>,
-    mounted: Option<PathBuf>,
-) -> Sources {
-    for (name, value) in arguments {
-        environment.retain(|(known, _)| *known != name);
-        environment.push((name, value));
-    }
-    let value = |name: &str| environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
-    let mut added = Vec::new();
-    if value("CLUSTER_ID").is_none() {
-        added.push(("CLUSTER_ID".to_owned(), DEFAULT_CLUSTER_ID.to_owned()));
-    }
-    if value("KAFKA_LISTENERS").is_none() {
-        match value("KAFKA_ADVERTISED_LISTENERS") {
-            Some(advertised) => added.push(("KAFKA_LISTENERS".to_owned(), on_all_interfaces(&advertised))),
-            None if mounted.is_none() => {
-                added.push(("KAFKA_LISTENERS".to_owned(), "PLAINTEXT://:9092".to_owned()));
-                added.push(("KAFKA_ADVERTISED_LISTENERS".to_owned(), "PLAINTEXT://localhost:9092".to_owned()));
-            }
-            None => {}
+pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> ExitCode {
+    let run = || -> Result<ExitCode, String> {
+        let setup = translate(environment.into_iter().chain(arguments.variables), Path::new("/"))?;
+        let sources = setup.sources();
+        if arguments.check {
+            return Ok(check::run(&sources, &setup.extras.warnings));
+        }
+        if arguments.properties {
+            say(&as_file(&sources)?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        if let Some(controllers) = setup.variable("KAFKA_INITIAL_CONTROLLERS")
+            && let Some(cluster_id) = setup.variable("CLUSTER_ID")
+            && setup.list("process.roles").contains(&"controller")
+        {
+            format(&as_file(&sources)?, cluster_id, controllers).map_err(|error| format!("cannot format: {error}"))?;
+        }
+        Ok(serve::run(&sources, Place::Foreground, setup.extras))
+    };
+    run().unwrap_or_else(|message| fail(&message))
+}
+
+/// Applies the rules of all images in a container whose files are below `root`.
+fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> Result<Setup, String> {
+    let mut setup = Setup::new(variables.collect(), root)?;
+    bitnami::read_files(&mut setup)?;
+    wurstmeister::run_commands(&mut setup)?;
+    wurstmeister::host_and_port(&mut setup);
+    listeners::complete(&mut setup);
+    log_dirs::choose(&mut setup);
+    log_dirs::name_the_cluster(&mut setup);
+    replicate_internal_topics(&mut setup);
+    secrets::stores(&mut setup)?;
+    bitnami::certificates(&mut setup)?;
+    bitnami::users(&mut setup)?;
+    Ok(setup)
+}
+
+/// The images of Apache and Confluent start from Kafka's defaults, not from its file for one node.
+fn replicate_internal_topics(setup: &mut Setup) {
+    if setup.list("controller.quorum.voters").len() >= 3 && setup.list("process.roles").len() == 2 {
+        setup.set_default("offsets.topic.replication.factor", "3");
+        if setup.key("transaction.state.log.replication.factor").is_none() {
+            setup.set("transaction.state.log.replication.factor", "3");
+            setup.set_default("transaction.state.log.min.isr", "2");
         }
     }
-    environment.extend(added);
-    Sources { file: mounted, environment, overrides: Vec::new() }
 }
 
-/// `PLAINTEXT://example.com:9092` becomes `PLAINTEXT://0.0.0.0:9092`.
-fn on_all_interfaces(advertised: &str) -> String {
-    advertised
-        .split(',')
-        .filter(|listener| !listener.trim().is_empty())
-        .map(|listener| match (listener.split_once("://"), listener.rsplit_once(':')) {
-            (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
-            _ => listener.to_owned(),
-        })
-        .collect::<Vec<_>>()
-        .join(",")
+fn as_file(sources: &Sources) -> Result<String, String> {
+    Ok(properties::write(&given(sources).map_err(|error| error.to_string())?))
+}
+
+/// Runs `milena storage format` for the first voters of a dynamic quorum.
+fn format(file: &str, cluster_id: &str, controllers: &str) -> std::io::Result<()> {
+    let mut storage = Command::new(std::env::current_exe()?)
+        .args(["storage", "format", "--ignore-formatted", "--config=/dev/stdin"])
+        .args([format!("--cluster-id={cluster_id}"), format!("--initial-controllers={controllers}")])
+        .stdin(Stdio::piped())
+        .spawn()?;
+    storage.stdin.take().expect("it is piped").write_all(file.as_bytes())?;
+    let status = storage.wait()?;
+    if status.success() { Ok(()) } else { Err(std::io::Error::other(status.to_string())) }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pair(name: &str, value: &str) -> (String, String) {
-        (name.to_owned(), value.to_owned())
-    }
-
-    #[test]
-    fn listeners_are_derived_from_what_is_advertised() {
-        let environment = vec![pair("KAFKA_ADVERTISED_LISTENERS", "A://h:1,B://[::1]:2,"), pair("X", "1")];
-        let sources = from_parts(environment, vec![pair("X", "2"), pair("CLUSTER_ID", "c")], None);
-        assert_eq!(
-            sources.environment,
-            [
-                pair("KAFKA_ADVERTISED_LISTENERS", "A://h:1,B://[::1]:2,"),
-                pair("X", "2"),
-                pair("CLUSTER_ID", "c"),
-                pair("KAFKA_LISTENERS", "A://0.0.0.0:1,B://0.0.0.0:2"),
-            ]
-        );
-    }
-
-    #[test]
-    fn a_bare_container_serves_all_interfaces_under_the_images_cluster_id() {
-        let sources = from_parts(Vec::new(), Vec::new(), None);
-        assert_eq!(
-            sources.environment,
-            [
-                pair("CLUSTER_ID", DEFAULT_CLUSTER_ID),
-                pair("KAFKA_LISTENERS", "PLAINTEXT://:9092"),
-                pair("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://localhost:9092"),
-            ]
-        );
-    }
-}
+mod tests;

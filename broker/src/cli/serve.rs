@@ -1,7 +1,9 @@
 //! Runs the broker until a signal ends it.
 
-use std::{process::ExitCode, time::Duration};
+use std::{convert::Infallible, future::pending, process::ExitCode, time::Duration};
 
+use futures_util::future::OptionFuture;
+use milena_metadata::scram::ScramMechanism;
 use tokio::time::timeout;
 
 use crate::{
@@ -11,19 +13,30 @@ use crate::{
     logging::{self, Levels, lifecycle},
 };
 
-use super::{Place, daemon, fail, signals::Signals};
+use super::{
+    Place, daemon, fail, health,
+    provision::{self, User},
+    signals::Signals,
+};
 
 /// A start that ends this soon after a signal may serve clients already: then the broker stops in order.
 const ALMOST_STARTED: Duration = Duration::from_millis(200);
 
+/// What the variables of an image mean beside a configuration.
+#[derive(Default)]
+pub(super) struct Extras {
+    pub(super) warnings: Vec<String>,
+    pub(super) scram_users: Vec<(ScramMechanism, User)>,
+}
+
 /// Starts, serves, stops. The exit code is that of Kafka's JVM: 143, 130 or 129 after TERM, INT or HUP, 1 on a failure.
-pub(super) fn run(sources: &Sources, place: Place) -> ExitCode {
+pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
     let Loaded { config, warnings, notes } = match load(sources) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error.to_string()),
     };
     logging::install(Levels::from_environment(&sources.environment));
-    for warning in &warnings {
+    for warning in extras.warnings.iter().chain(&warnings) {
         tracing::warn!(target: "kafka.server.KafkaConfig", "{warning}");
     }
     for note in &notes {
@@ -34,20 +47,19 @@ pub(super) fn run(sources: &Sources, place: Place) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
-    let served = runtime.block_on(serve(config, place));
+    let served = runtime.block_on(serve(config, place, &sources.environment, &extras));
     // What still runs is a recovery that a signal has made pointless; the next start begins it anew.
     runtime.shutdown_background();
     served.unwrap_or_else(|message| fail(&message))
 }
 
-async fn serve(config: ServerConfig, place: Place) -> Result<ExitCode, String> {
+async fn serve(
+    config: ServerConfig,
+    place: Place,
+    variables: &[(String, String)],
+    extras: &Extras,
+) -> Result<ExitCode, String> {
     let (node_id, roles) = (config.node_id, config.process_roles);
-    let as_reached: Vec<String> = config
-        .listeners
-        .iter()
-        .filter(|listener| listener.advertised == Advertised::AsReached)
-        .map(|listener| listener.name.clone())
-        .collect();
     let mut signals = Signals::install().map_err(|error| format!("cannot register signal handlers: {error}"))?;
     if place == Place::Background {
         signals.outlive_the_terminal();
@@ -71,22 +83,6 @@ async fn serve(config: ServerConfig, place: Place) -> Result<ExitCode, String> {
         }
     };
     let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    if roles.broker {
-        lifecycle::unfenced(node_id);
-    }
-    if !as_reached.is_empty() {
-        tracing::info!(
-            target: "kafka.server.KafkaConfig",
-            "clients of {names} are told the address that they reached; behind a published container port or a NAT that \
-             address is wrong: set advertised.listeners={first}://<host that clients know>:<port>",
-            names = as_reached.join(", "),
-            first = as_reached[0]
-        );
-    }
-    lifecycle::started(node_id, roles, broker.addresses());
-    if place == Place::Background {
-        daemon::ready();
-    }
     let ended = async {
         match early {
             Some(ended) => ended,
@@ -94,6 +90,8 @@ async fn serve(config: ServerConfig, place: Place) -> Result<ExitCode, String> {
         }
     };
     let (code, failure) = tokio::select! {
+        biased;
+        never = Box::pin(announce(&broker, place, variables, extras)) => match never {},
         ended = ended => {
             lifecycle::terminating(node_id, roles, ended.name);
             (ExitCode::from(ended.exit_code), None)
@@ -106,4 +104,44 @@ async fn serve(config: ServerConfig, place: Place) -> Result<ExitCode, String> {
     Box::pin(broker.shutdown()).await;
     lifecycle::shut_down(node_id, roles);
     Ok(code)
+}
+
+/// Creates what the variables ask for, says that the node has started, and answers health checks from then on.
+async fn announce(broker: &Broker, place: Place, variables: &[(String, String)], extras: &Extras) -> Infallible {
+    let node = broker.node();
+    let roles = node.config.process_roles;
+    for (mechanism, user) in &extras.scram_users {
+        provision::create_scram_user(node, *mechanism, user).await;
+    }
+    let topics = provision::topics(variables).unwrap_or_else(|error| {
+        tracing::error!(target: "milena", "{error}");
+        Vec::new()
+    });
+    let waiting = provision::create_topics(node, topics).await;
+    let checks = health::listen(variables);
+    if roles.broker {
+        lifecycle::unfenced(node.id);
+    }
+    note_addresses_as_reached(&node.config);
+    lifecycle::started(node.id, roles, broker.addresses());
+    health::notify_systemd(variables);
+    if place == Place::Background {
+        daemon::ready();
+    }
+    let answers = OptionFuture::from(checks.map(|checks| health::answer(checks, node)));
+    tokio::join!(provision::create_topics_later(node, waiting), answers);
+    pending().await
+}
+
+fn note_addresses_as_reached(config: &ServerConfig) {
+    let as_reached = config.listeners.iter().filter(|listener| listener.advertised == Advertised::AsReached);
+    let names: Vec<&str> = as_reached.map(|listener| listener.name.as_str()).collect();
+    if let Some(first) = names.first() {
+        tracing::info!(
+            target: "kafka.server.KafkaConfig",
+            "clients of {names} are told the address that they reached; behind a published container port or a NAT that \
+             address is wrong: set advertised.listeners={first}://<host that clients know>:<port>",
+            names = names.join(", "),
+        );
+    }
 }

@@ -9,8 +9,13 @@ use super::{fail, say};
 use crate::config::properties;
 
 /// Scripts that are commands of their own, with these commands.
-pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 3] =
-    [("kafka-storage", Some("storage")), ("kafka-server-stop", Some("stop")), ("kafka-server-start", None)];
+pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
+    ("kafka-storage", Some("storage")),
+    ("kafka-server-stop", Some("stop")),
+    ("kafka-server-start", None),
+    ("zookeeper-server-start", Some("zookeeper")),
+    ("zookeeper-server-stop", Some("zookeeper")),
+];
 
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
 const CLUSTER_COMMANDS: [&str; 3] = ["cluster-id", "unregister", "list-endpoints"];
@@ -38,7 +43,9 @@ pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
 
 /// The part of `milena help` about tools.
 pub(super) fn help() -> String {
-    let lines = TOOLS.iter().map(|(name, purpose)| format!("  {name:<20} {purpose}\n"));
+    let of_servers =
+        [("server-start", "Start a broker, as milena without a command"), ("server-stop", "The same as milena stop")];
+    let lines = TOOLS.iter().chain(&of_servers).map(|(name, purpose)| format!("  {name:<20} {purpose}\n"));
     format!("Kafka's tools, as kafka-<name>.sh (milena help <name> shows the options):\n{}", lines.collect::<String>())
 }
 
@@ -47,6 +54,8 @@ pub(super) fn install_scripts(dir: &Path) -> ExitCode {
     let install = || -> io::Result<usize> {
         let binary = std::env::current_exe()?;
         fs::create_dir_all(dir)?;
+        // Links beside the binary stay right when the folder is moved, as into a package.
+        let binary = binary.strip_prefix(fs::canonicalize(dir)?).unwrap_or(&binary);
         let tools = TOOLS.iter().map(|(name, _)| format!("kafka-{name}"));
         let others = OTHER_SCRIPTS.iter().map(|(name, _)| (*name).to_owned());
         let names: Vec<String> = tools.chain(others).flat_map(|name| [format!("{name}.sh"), name]).collect();
@@ -55,7 +64,7 @@ pub(super) fn install_scripts(dir: &Path) -> ExitCode {
             if fs::symlink_metadata(&link).is_ok_and(|there| there.is_symlink()) {
                 fs::remove_file(&link)?;
             }
-            symlink(&binary, &link).map_err(|error| io::Error::other(format!("{}: {error}", link.display())))?;
+            symlink(binary, &link).map_err(|error| io::Error::other(format!("{}: {error}", link.display())))?;
         }
         Ok(names.len())
     };

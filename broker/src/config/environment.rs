@@ -3,9 +3,11 @@
 //! `KAFKA_` goes, the rest is lower-cased, then in this order `_` becomes `.`, `...` becomes `-`, `..` becomes `_`.
 //! Left out are the variables that the image leaves out, and a few more that never were keys: what `kafka-run-class.sh`
 //! reads, and what Kubernetes sets in every pod beside a service named `kafka` (`KAFKA_PORT=tcp://…`).
+//!
+//! `KAFKA_CFG_*` is the form of bitnami's image, and wins over the other.
 
 /// Variables of Kafka's scripts and images that are no keys.
-const NO_KEYS: [&str; 20] = [
+const NO_KEYS: [&str; 21] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -26,33 +28,74 @@ const NO_KEYS: [&str; 20] = [
     "KAFKA_MODE",
     "JAVA_DEBUG_PORT",
     "KAFKA_CREATE_TOPICS",
+    "KAFKA_CREATE_TOPICS_SEPARATOR",
 ];
 
+/// How the variables of bitnami's image begin that are no keys.
+const NO_KEYS_OF_BITNAMI: [&str; 15] = [
+    "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CFG_TLS_TYPE",
+    "KAFKA_CLIENT_LISTENER_NAME",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_SASL_MECHANISM",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CONTROLLER_PASSWORD",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_ENABLE_KRAFT",
+    "KAFKA_INITIAL_CONTROLLERS",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_KRAFT_",
+    "KAFKA_SKIP_KRAFT_STORAGE_INIT",
+    "KAFKA_TLS_",
+];
+
+/// Whether only bitnami's image knows a variable.
+pub(crate) fn is_of_bitnami(name: &str) -> bool {
+    NO_KEYS_OF_BITNAMI.iter().chain(&["KAFKA_CFG_"]).any(|start| name.starts_with(start))
+}
+
 /// The key of a variable; `None` if it is not one.
-fn key(name: &str, value: &str) -> Option<String> {
-    let rest = name.strip_prefix("KAFKA_").filter(|rest| !rest.is_empty())?;
+pub(crate) fn key(name: &str, value: &str) -> Option<String> {
+    let rest = name.strip_prefix("KAFKA_CFG_").or(name.strip_prefix("KAFKA_")).filter(|rest| !rest.is_empty())?;
     let of_a_kubernetes_service =
         rest.starts_with("SERVICE_") || rest.starts_with("PORT") && value.starts_with("tcp://") || {
             // KAFKA_PORT_9092_TCP_ADDR and its kin carry no URL.
             rest.strip_prefix("PORT_").is_some_and(|rest| rest.contains("_TCP"))
         };
-    if NO_KEYS.contains(&name) || of_a_kubernetes_service {
+    let is_no_key = NO_KEYS.contains(&name) || NO_KEYS_OF_BITNAMI.iter().any(|start| name.starts_with(start));
+    if is_no_key || of_a_kubernetes_service {
         return None;
     }
-    Some(rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+    let key = rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    // That image keeps the underscore in these two names of listeners.
+    Some(if is_of_bitnami(name) {
+        key.replace("sasl.ssl", "sasl_ssl").replace("sasl.plaintext", "sasl_plaintext")
+    } else {
+        key
+    })
 }
 
-/// The variables that set a key, in their order, each as its name, the key and the value.
+/// The variable that sets a key.
+pub(crate) fn variable(key: &str) -> String {
+    format!("KAFKA_{}", key.replace('_', "__").replace('.', "_").to_uppercase())
+}
+
+/// The variables that set a key, each as its name, the key and the value. Later ones win.
 pub(super) fn keys(environment: &[(String, String)]) -> impl Iterator<Item = (&str, String, &str)> {
-    environment.iter().filter_map(|(name, value)| Some((name.as_str(), key(name, value)?, value.as_str())))
+    let mut ordered: Vec<_> = environment.iter().collect();
+    ordered.sort_by_key(|(name, _)| is_of_bitnami(name));
+    ordered.into_iter().filter_map(|(name, value)| Some((name.as_str(), key(name, value)?, value.as_str())))
+}
+
+/// The value of a variable, unless it is empty.
+pub(crate) fn value<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    environment.iter().find(|(it, value)| it == name && !value.is_empty()).map(|(_, value)| value.as_str())
 }
 
 /// `CLUSTER_ID`, unless empty.
 pub(super) fn cluster_id(environment: &[(String, String)]) -> Option<String> {
-    environment
-        .iter()
-        .find(|(name, value)| name == "CLUSTER_ID" && !value.trim().is_empty())
-        .map(|(_, value)| value.trim().to_owned())
+    value(environment, "CLUSTER_ID").map(str::trim).filter(|id| !id.is_empty()).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -68,6 +111,8 @@ mod tests {
     fn underscores_are_replaced_in_the_images_order() {
         check("KAFKA_LOG_DIRS", Some("log.dirs"));
         check("KAFKA_NODE_ID", Some("node.id"));
+        check("KAFKA_CFG_NODE_ID", Some("node.id"));
+        check("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", Some("listener.name.sasl_ssl.ssl.client.auth"));
         check("KAFKA_A__B", Some("a_b"));
         check("KAFKA_A___B", Some("a-b"));
         check(

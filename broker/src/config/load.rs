@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use super::{
     BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, environment, file, forgiven, key_classes,
     key_names, legacy, listeners, literal,
-    origins::Origins,
+    origins::{Origins, public_value},
     rules,
     shipped::{self, Unset},
     values::Values,
@@ -37,11 +37,16 @@ pub struct Loaded {
     pub notes: Vec<String>,
 }
 
-/// Lays the sources over each other and checks the result.
-///
-/// # Errors
-/// A file that cannot be read or is not clear, or the first thing that Kafka or this broker refuses.
-pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+/// The sources laid over each other, unchecked.
+struct Layers {
+    set: BTreeMap<String, String>,
+    origins: Origins,
+    unset: Unset,
+    shipped: BTreeMap<String, String>,
+    warnings: Vec<String>,
+}
+
+fn layers(sources: &Sources) -> Result<Layers, ConfigError> {
     let mut file = sources.file.as_deref().map(file::read).transpose()?;
     let mut origins = file.as_ref().map(Origins::of_file).unwrap_or_default();
     let mut over = BTreeMap::new();
@@ -54,24 +59,46 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         origins.add_override(&key);
         over.insert(key, value.clone());
     }
-    if let Some(file) = &file
-        && file.values.is_empty()
-        && over.is_empty()
-    {
-        return Err(ConfigError::EmptyFile(file.path.clone()));
-    }
     let (unset, shipped) = match file {
         Some(_) => (Unset::AsKafka, BTreeMap::new()),
         None => (Unset::LoopbackListeners, shipped::values(&sources.environment)),
     };
-    let mut warnings = file.as_mut().map(|file| std::mem::take(&mut file.warnings)).unwrap_or_default();
-    let name = file.as_ref().map(|file| file.path.display().to_string());
+    let warnings = file.as_mut().map(|file| std::mem::take(&mut file.warnings)).unwrap_or_default();
     let mut set = file.map_or_else(|| shipped.clone(), |file| file.values);
     if unset == Unset::LoopbackListeners && over.contains_key("log.dir") {
         // The shipped `log.dirs` must not win over it.
         set.remove("log.dirs");
     }
     set.extend(over);
+    Ok(Layers { set, origins, unset, shipped, warnings })
+}
+
+/// The keys and values that the sources give, unchecked.
+pub(crate) fn given(sources: &Sources) -> Result<BTreeMap<String, String>, ConfigError> {
+    Ok(layers(sources)?.set)
+}
+
+/// `key=value` and its origin for each key of `config`, or of the sources if they were refused. Secrets are hidden.
+pub(crate) fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String, String)> {
+    let Ok(Layers { set, origins, shipped, .. }) = layers(sources) else { return Vec::new() };
+    let explained = config.map_or(&set, |config| &config.static_config).iter().map(|(key, value)| {
+        let place = origins.place(key);
+        let ours = if shipped.contains_key(key) { "the value without a file" } else { "implied" };
+        (format!("{key}={}", public_value(key, value)), place.strip_prefix(" in ").unwrap_or(ours).to_owned())
+    });
+    explained.collect()
+}
+
+/// Lays the sources over each other and checks the result.
+///
+/// # Errors
+/// A file that cannot be read or is not clear, or the first thing that Kafka or this broker refuses.
+pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+    let Layers { mut set, origins, unset, shipped, mut warnings } = layers(sources)?;
+    if let Some(file) = sources.file.as_ref().filter(|_| set.is_empty()) {
+        return Err(ConfigError::EmptyFile(file.clone()));
+    }
+    let name = sources.file.as_ref().map(|file| file.display().to_string());
     warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));
     let variables = origins.variables(&set);

@@ -84,10 +84,23 @@ impl Origins {
     }
 }
 
+/// Keys that Kafka's table lacks and that hold no secret.
+const PUBLIC: [&str; 8] = [
+    "advertised.host.name",
+    "advertised.port",
+    "allow.everyone.if.no.acl.found",
+    "host.name",
+    "port",
+    "super.users",
+    "zookeeper.connect",
+    "zookeeper.connection.timeout.ms",
+];
+
 /// The value, unless it is a password or belongs to a key of which nobody knows what it holds.
-fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
+pub(super) fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
     match broker_key(base_name(key)) {
         Some(key) if key.definition.kind != ConfigType::Password => value,
+        None if PUBLIC.contains(&key) => value,
         _ => "[hidden]",
     }
 }

@@ -31,6 +31,20 @@ pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> 
     Ok(entries(&latin_1(bytes))?.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
+/// The lines from which [`parse`] reads these keys and values.
+pub(crate) fn write(values: &BTreeMap<String, String>) -> String {
+    let escaped = |text: &str, special: &[u8]| -> String {
+        let escape = |(at, unit): (usize, u16)| match u8::try_from(unit) {
+            Ok(byte) if special.contains(&byte) || byte == b' ' && at == 0 => format!("\\{}", char::from(byte)),
+            Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+            _ => format!("\\u{unit:04x}"),
+        };
+        text.encode_utf16().enumerate().map(escape).collect()
+    };
+    let lines = values.iter().map(|(key, value)| format!("{}={}", escaped(key, b"\\=: #!"), escaped(value, b"\\")));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// Every byte is the character of its number.
 pub(super) fn latin_1(bytes: &[u8]) -> Vec<u16> {
     bytes.iter().copied().map(u16::from).collect()
@@ -178,6 +192,13 @@ mod tests {
         (b"\\\na=1", &[("a", "1")]),
         (b"a=1\\\n  \\\n  2", &[("a", "12")]),
     ];
+
+    #[test]
+    fn what_is_written_is_read_back() {
+        let values =
+            [("#a b=", " x\\\n\u{1f600}\\"), ("c", "")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        assert_eq!(parse(write(&values).as_bytes()), Ok(values));
+    }
 
     #[test]
     fn reads_as_java_does() {

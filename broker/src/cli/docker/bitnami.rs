@@ -1,0 +1,173 @@
+//! The variables of bitnami's image beside `KAFKA_CFG_*`: values in files, the folder of certificates, users and passwords.
+//!
+//! Absent: the `producer.properties` and `consumer.properties` that the image writes, and TLS or SASL towards ZooKeeper.
+
+use milena_metadata::scram::ScramMechanism;
+
+use super::{listeners, setup::Setup};
+use crate::{
+    cli::provision::User,
+    config::{broker_keys::broker_key, environment},
+};
+
+/// Where users mount certificates and JAAS files.
+const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
+
+const JAAS_OPTION: &str = "-Djava.security.auth.login.config";
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
+/// The variables with names and with passwords, and the name if there is none.
+type Account = (&'static str, &'static str, &'static str);
+const CLIENTS: Account = ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS", "user");
+const BROKER: Account = ("KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD", "user");
+const CONTROLLER: Account = ("KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD", "controller_user");
+const DEFAULT_PASSWORD: &str = "bitnami";
+
+/// `KAFKA_CLIENT_PASSWORDS_FILE` names a file with the value of `KAFKA_CLIENT_PASSWORDS`, and so on.
+pub(super) fn read_files(setup: &mut Setup) -> Result<(), String> {
+    for (name, file) in setup.variables.clone() {
+        let Some(meant) = name.strip_suffix("_FILE").filter(|meant| environment::is_of_bitnami(meant)) else {
+            continue;
+        };
+        let is_key = environment::key(&name, &file).is_some_and(|key| broker_key(&key).is_some());
+        if !is_key && !file.is_empty() && !meant.ends_with("_TRUSTSTORE") {
+            let value = setup.read(&file).map_err(|error| format!("{name}: {error}"))?;
+            setup.variables.remove(&name);
+            setup.variables.insert(meant.to_owned(), value);
+        }
+    }
+    Ok(())
+}
+
+/// Takes `kafka.keystore.*` and `kafka.truststore.*` from the folder `certs`.
+pub(super) fn certificates(setup: &mut Setup) -> Result<(), String> {
+    let secured = listeners::with(setup, "SSL");
+    if secured.is_empty() {
+        return Ok(());
+    }
+    let kind =
+        setup.variable("KAFKA_TLS_TYPE").or(setup.variable("KAFKA_CFG_TLS_TYPE")).unwrap_or("JKS").to_uppercase();
+    let store = |name: &str| mounted(setup, &format!("certs/kafka.{name}.{}", kind.to_lowercase()));
+    let keystore = store("keystore");
+    let truststore = setup.variable("KAFKA_TLS_TRUSTSTORE_FILE").map(str::to_owned).or_else(|| store("truststore"));
+    let password = setup.variable("KAFKA_CERTIFICATE_PASSWORD").map(str::to_owned);
+    let client_auth = setup.variable("KAFKA_TLS_CLIENT_AUTH").or(keystore.is_some().then_some("required"));
+    let mut keys = vec![("ssl.client.auth", client_auth.map(str::to_owned)), ("ssl.key.password", password.clone())];
+    match keystore {
+        Some(chain) if kind == "PEM" => keys.extend([
+            ("ssl.keystore.type", Some(kind.clone())),
+            ("ssl.keystore.certificate.chain", Some(setup.read(&chain)?)),
+            ("ssl.keystore.key", Some(setup.read(&chain.replace(".pem", ".key"))?)),
+            ("ssl.truststore.type", Some(kind)),
+            ("ssl.truststore.location", truststore),
+        ]),
+        Some(_) => keys.extend([
+            ("ssl.keystore.location", keystore),
+            ("ssl.keystore.password", password.clone()),
+            ("ssl.truststore.password", password.filter(|_| truststore.is_some())),
+            ("ssl.truststore.location", truststore),
+        ]),
+        None => {}
+    }
+    for (key, value) in keys.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+        setup.set_default(key, &value);
+    }
+    for listener in secured {
+        if let Some(value) = setup.variable(&format!("KAFKA_TLS_{listener}_CLIENT_AUTH")).map(str::to_owned) {
+            setup.set_default(&of_listener(&listener, "ssl.client.auth"), &value);
+        }
+    }
+    Ok(())
+}
+
+/// Writes the JAAS text of every SASL listener, and notes the users that need SCRAM credentials.
+pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
+    let secured = listeners::with(setup, "SASL");
+    if secured.is_empty() {
+        return Ok(());
+    }
+    let has_jaas_file = name_the_jaas_file(setup);
+    // The image's default user must not appear beside users that were configured in Kafka's way.
+    let has_own_users = has_jaas_file || setup.has_key_ending("sasl.jaas.config");
+    if !setup.is_for_bitnami() || has_own_users && setup.variable(CLIENTS.0).is_none() {
+        return Ok(());
+    }
+    setup.set_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    for listener in secured {
+        let is_named = |key: &str| setup.list(key).iter().any(|name| name.eq_ignore_ascii_case(&listener));
+        let enabled = of_listener(&listener, "sasl.enabled.mechanisms");
+        // The user as which this node logs in there, and the other users.
+        let (own, clients) = if is_named("controller.listener.names") {
+            let mechanism = setup.key("sasl.mechanism.controller.protocol").unwrap_or("PLAIN").to_owned();
+            setup.set_default("sasl.mechanism.controller.protocol", &mechanism);
+            setup.set_default(&enabled, &mechanism);
+            (accounts(setup, CONTROLLER)?, Vec::new())
+        } else if is_named("inter.broker.listener.name") || is_named("security.inter.broker.protocol") {
+            setup.set_default("sasl.mechanism.inter.broker.protocol", "PLAIN");
+            (accounts(setup, BROKER)?, accounts(setup, CLIENTS)?)
+        } else {
+            (Vec::new(), accounts(setup, CLIENTS)?)
+        };
+        let mechanisms = setup.key(&enabled).or(setup.key("sasl.enabled.mechanisms")).unwrap_or_default().to_owned();
+        for mechanism in mechanisms.split(',').map(str::trim) {
+            let Some(text) = jaas(mechanism, own.first(), &clients) else { continue };
+            if !has_jaas_file {
+                setup.set_default(&of_listener(&listener, &format!("{mechanism}.sasl.jaas.config")), &text);
+            }
+            if let Some(scram) = ScramMechanism::from_name(mechanism) {
+                let logs_in = setup.key("sasl.mechanism.inter.broker.protocol") == Some(mechanism);
+                let users = own.iter().filter(|_| logs_in).chain(&clients);
+                setup.extras.scram_users.extend(users.map(|user| (scram, user.clone())));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds a mounted `kafka_jaas.conf` to `KAFKA_OPTS`. Returns whether these name a JAAS file.
+fn name_the_jaas_file(setup: &mut Setup) -> bool {
+    let options = setup.variable("KAFKA_OPTS").unwrap_or_default();
+    if options.contains(JAAS_OPTION) {
+        return true;
+    }
+    let Some(file) = mounted(setup, "kafka_jaas.conf") else { return false };
+    setup.variables.insert("KAFKA_OPTS".to_owned(), format!("{options} {JAAS_OPTION}={file}"));
+    true
+}
+
+fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
+    let (of_names, of_passwords, default_name) = account;
+    let items = |name: &str, default: &str| -> Vec<String> {
+        let items = setup.variable(name).unwrap_or(default).split(|char| account == CLIENTS && ",; ".contains(char));
+        items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    };
+    let (names, passwords) = (items(of_names, default_name), items(of_passwords, DEFAULT_PASSWORD));
+    if names.len() != passwords.len() {
+        return Err(format!("{of_passwords} must have one password for each of {of_names}"));
+    }
+    let warning = format!("{of_passwords} is not set: everybody knows the default password of bitnami's image");
+    if setup.variable(of_passwords).is_none() && !setup.extras.warnings.contains(&warning) {
+        setup.extras.warnings.push(warning);
+    }
+    Ok(names.into_iter().zip(passwords).map(|(name, password)| User { name, password }).collect())
+}
+
+/// `None` for a mechanism without passwords.
+fn jaas(mechanism: &str, own: Option<&User>, clients: &[User]) -> Option<String> {
+    let option = |name: &str, value: &str| format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""));
+    let login = own.map(|own| option("username", &own.name) + &option("password", &own.password)).unwrap_or_default();
+    if mechanism != "PLAIN" {
+        return mechanism.starts_with("SCRAM").then(|| format!("{SCRAM_MODULE} required{login};"));
+    }
+    let users = clients.iter().chain(own).map(|user| option(&format!("user_{}", user.name), &user.password));
+    Some(format!("{PLAIN_MODULE} required{login}{};", users.collect::<String>()))
+}
+
+fn of_listener(listener: &str, key: &str) -> String {
+    format!("listener.name.{listener}.{key}").to_lowercase()
+}
+
+fn mounted(setup: &Setup, file: &str) -> Option<String> {
+    CONFIG_DIRS.iter().map(|dir| format!("{dir}/{file}")).find(|file| setup.path(file).is_file())
+}

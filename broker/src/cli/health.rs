@@ -1,0 +1,82 @@
+//! Tells systemd and Docker whether the node serves.
+//!
+//! Both are told through Unix sockets, so a health check needs no address, certificate or password.
+
+use std::{
+    fs,
+    io::{self, Read as _},
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::{
+            fs::FileTypeExt as _,
+            net::{SocketAddr, UnixDatagram, UnixStream},
+        },
+    },
+    process::ExitCode,
+    time::Duration,
+};
+
+use tokio::{io::AsyncWriteExt as _, net::UnixListener};
+
+use super::{fail, say};
+use crate::{config::environment, node::Node};
+
+const SOCKET: &str = "MILENA_HEALTH_SOCKET";
+const HEALTHY: &str = "healthy";
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause after a failed `accept`, as when file descriptors run out.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// `milena health`.
+pub(super) fn ask(variables: &[(String, String)]) -> ExitCode {
+    let Some(path) = environment::value(variables, SOCKET) else {
+        return fail(&format!("set {SOCKET} to one path for the broker and for this command"));
+    };
+    let answer = UnixStream::connect(path).and_then(|node| {
+        node.set_read_timeout(Some(TIMEOUT))?;
+        io::read_to_string(node.take(100))
+    });
+    match answer.as_deref() {
+        Ok(HEALTHY) => {
+            say(HEALTHY);
+            ExitCode::SUCCESS
+        }
+        Ok(trouble) => fail(trouble),
+        Err(error) => fail(&format!("no started node answers at {path}: {error}")),
+    }
+}
+
+/// Opens the socket of `milena health`, if the variables name one.
+pub(super) fn listen(variables: &[(String, String)]) -> Option<UnixListener> {
+    let path = environment::value(variables, SOCKET)?;
+    if fs::metadata(path).is_ok_and(|earlier| earlier.file_type().is_socket()) {
+        // If this fails, so does the next step.
+        let _ = fs::remove_file(path);
+    }
+    let warn = |error: &io::Error| tracing::warn!(target: "milena", "cannot answer health checks at {path}: {error}");
+    UnixListener::bind(path).inspect_err(warn).ok()
+}
+
+/// Answers until it is dropped.
+pub(super) async fn answer(listener: UnixListener, node: &Node) {
+    loop {
+        let Ok((mut asking, _)) = listener.accept().await else {
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        };
+        let is_alive = node.image().brokers.alive().any(|broker| broker.id == node.id);
+        let answer = if is_alive || !node.config.process_roles.broker { HEALTHY } else { "the broker is fenced" };
+        // The command may have given up.
+        let _ = asking.write_all(answer.as_bytes()).await;
+    }
+}
+
+/// Ends the start of a unit with `Type=notify` (`sd_notify(3)`).
+pub(super) fn notify_systemd(variables: &[(String, String)]) {
+    let Some(path) = environment::value(variables, "NOTIFY_SOCKET") else { return };
+    let address =
+        path.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(path), SocketAddr::from_abstract_name);
+    if let Err(error) = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address)) {
+        tracing::warn!(target: "milena", "cannot tell systemd that the broker has started: {error}");
+    }
+}

@@ -1,0 +1,146 @@
+//! What the variables of images ask a broker to create once it runs: topics and SCRAM users. What exists is left as it is.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        AlterUserScramCredentialsRequest, CreateTopicsRequest,
+        alter_user_scram_credentials_request::ScramCredentialUpsertion,
+        create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    },
+};
+use milena_metadata::{
+    decide::{Operation, Response},
+    scram::{ITERATIONS, ScramMechanism},
+};
+use milena_tools::client::{text, topic_name};
+
+use crate::{config::environment, node::Node};
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often to look whether enough brokers have started.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// No `Debug`: it holds a password.
+#[derive(Clone)]
+pub(super) struct User {
+    pub(super) name: String,
+    pub(super) password: String,
+}
+
+/// Gives a user a SCRAM credential unless there is one.
+pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, user: &User) {
+    if node.image().scram.get(&user.name, mechanism).is_some() {
+        return;
+    }
+    let (salt, iterations) = (rand::random::<[u8; 24]>(), *ITERATIONS.start());
+    let credential = ScramCredentialUpsertion::default()
+        .with_name(text(&user.name))
+        .with_mechanism(mechanism.id())
+        .with_iterations(iterations)
+        .with_salt(salt.to_vec().into())
+        .with_salted_password(mechanism.salted_password(user.password.as_bytes(), &salt, iterations).into());
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
+    let error =
+        match node.submit(Operation::AlterUserScramCredentials { version: 0, request }, CONTROLLER_TIMEOUT).await {
+            Ok(Response::AlterUserScramCredentials(answer)) => {
+                answer.results.iter().find_map(|row| ResponseError::try_from_code(row.error_code))
+            }
+            other => other.err(),
+        };
+    if let Some(error) = error {
+        tracing::error!(target: "milena", "cannot create the SCRAM user {}: {error}", user.name);
+    }
+}
+
+/// The topics of `KAFKA_CREATE_TOPICS`.
+pub(super) fn topics(variables: &[(String, String)]) -> Result<Vec<CreatableTopic>, String> {
+    let separator = environment::value(variables, "KAFKA_CREATE_TOPICS_SEPARATOR").unwrap_or(",");
+    // Compose files write a line end as the shell does: `$'\n'`.
+    let separator = if separator.contains('\n') || separator.contains("\\n") { "\n" } else { separator };
+    let list = environment::value(variables, "KAFKA_CREATE_TOPICS").unwrap_or_default().trim_matches('"');
+    let refused = |entry| format!("{entry} in KAFKA_CREATE_TOPICS is not name:partitions:replicas[:cleanup.policy]");
+    let entries = list.split(separator).map(str::trim).filter(|entry| !entry.is_empty());
+    entries.map(|entry| topic(entry).ok_or_else(|| refused(entry))).collect()
+}
+
+/// Numbers that are left out are the broker's defaults.
+fn topic(entry: &str) -> Option<CreatableTopic> {
+    let mut fields = entry.splitn(4, ':');
+    let policy =
+        |policy| CreatableTopicConfig::default().with_name(text("cleanup.policy")).with_value(Some(text(policy)));
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(fields.next()?))
+        .with_num_partitions(fields.next().unwrap_or("-1").parse().ok()?)
+        .with_replication_factor(fields.next().unwrap_or("-1").parse().ok()?)
+        .with_configs(fields.filter(|policy| !policy.is_empty()).map(policy).collect());
+    Some(topic)
+}
+
+/// Creates the topics for which there are enough brokers, and returns the others.
+pub(super) async fn create_topics(node: &Node, topics: Vec<CreatableTopic>) -> Vec<CreatableTopic> {
+    let mut waiting = Vec::new();
+    for topic in topics {
+        if node.image().topics.by_name(&topic.name).is_none() && !try_to_create(node, &topic).await {
+            waiting.push(topic);
+        }
+    }
+    waiting
+}
+
+/// Creates each topic as soon as there are enough brokers for it.
+pub(super) async fn create_topics_later(node: &Node, mut waiting: Vec<CreatableTopic>) {
+    for topic in &waiting {
+        tracing::info!(target: "milena", "{} of KAFKA_CREATE_TOPICS waits for more brokers", topic.name.0);
+    }
+    while !waiting.is_empty() {
+        tokio::time::sleep(LOOK_EVERY).await;
+        waiting = create_topics(node, waiting).await;
+    }
+}
+
+/// Returns false if it is worth another try.
+async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
+    let replicas = match topic.replication_factor {
+        -1 => node.settings().default_replication_factor,
+        factor => factor,
+    };
+    if replicas.max(0) as usize > node.image().brokers.alive().count() {
+        return false;
+    }
+    let request = CreateTopicsRequest::default().with_topics(vec![topic.clone()]);
+    let answer = node.submit(Operation::CreateTopics { version: 7, request }, CONTROLLER_TIMEOUT).await;
+    let Ok(Response::CreateTopics(answer)) = answer else { return false };
+    for row in answer.topics {
+        let (name, message) = (row.name.0, row.error_message.unwrap_or_default());
+        match ResponseError::try_from_code(row.error_code) {
+            None => tracing::info!(target: "milena", "Created topic {name}."),
+            Some(ResponseError::TopicAlreadyExists) => {}
+            Some(_) => tracing::error!(target: "milena", "cannot create {name} of KAFKA_CREATE_TOPICS: {message}"),
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(list: &str, separator: &str) -> Result<String, String> {
+        let variables = [("KAFKA_CREATE_TOPICS", list), ("KAFKA_CREATE_TOPICS_SEPARATOR", separator)];
+        let topics = topics(&variables.map(|(name, value)| (name.to_owned(), value.to_owned())))?;
+        let shown = topics.iter().map(|topic| {
+            let policy = topic.configs.first().and_then(|config| config.value.as_deref()).unwrap_or("-");
+            format!("{} {} {} {policy}", topic.name.0, topic.num_partitions, topic.replication_factor)
+        });
+        Ok(shown.collect::<Vec<_>>().join("; "))
+    }
+
+    #[test]
+    fn topics_are_read_as_compose_files_write_them() {
+        assert_eq!(read("a:3:2, b:1:1:compact,c,", "").unwrap(), "a 3 2 -; b 1 1 compact; c -1 -1 -");
+        assert_eq!(read("a:1:1:compact,delete\nb:2:1\n", "$'\n'").unwrap(), "a 1 1 compact,delete; b 2 1 -");
+        assert!(read("a:three:1", "").unwrap_err().starts_with("a:three:1 in KAFKA_CREATE_TOPICS"));
+    }
+}
