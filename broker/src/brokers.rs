@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use milena_net::PeerStream;
+use milena_net::{Connector, PeerStream};
 use milena_protocol::{api, frame, guard};
 use parking_lot::Mutex;
 
@@ -26,6 +26,7 @@ pub struct Brokers {
     /// `node.id` of this broker.
     pub id: i32,
     listener: String,
+    connector: Connector,
     replicas: Arc<Replicas>,
     /// Connections that wait for their next request, by broker and its epoch: a broker that restarted is another one.
     idle: Mutex<BTreeMap<(i32, i64), Vec<PeerStream>>>,
@@ -33,8 +34,14 @@ pub struct Brokers {
 
 impl Brokers {
     /// No connections yet. `listener` is the name that all brokers give the listener for each other.
-    pub fn new(id: i32, listener: &str, replicas: &Arc<Replicas>) -> Arc<Self> {
-        Arc::new(Self { id, listener: listener.to_owned(), replicas: Arc::clone(replicas), idle: Mutex::default() })
+    pub fn new(id: i32, listener: &str, connector: Connector, replicas: &Arc<Replicas>) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            listener: listener.to_owned(),
+            connector,
+            replicas: Arc::clone(replicas),
+            idle: Mutex::default(),
+        })
     }
 
     /// Sends a request and returns the body of its answer, which holds a message of this API and version.
@@ -45,7 +52,7 @@ impl Brokers {
         let (epoch, host, port) = self.address(broker)?;
         let mut stream = match self.take((broker, epoch)) {
             Some(stream) => stream,
-            None => PeerStream::connect(&host, port, CONNECT_TIMEOUT).await?,
+            None => self.connector.connect(&host, port, CONNECT_TIMEOUT).await?,
         };
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(&mut stream, self.id, key, version, body)).await;
         let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
@@ -59,7 +66,7 @@ impl Brokers {
     /// The broker is not alive, or does not accept it in time.
     pub async fn connect(&self, broker: i32) -> io::Result<PeerStream> {
         let (_, host, port) = self.address(broker)?;
-        PeerStream::connect(&host, port, CONNECT_TIMEOUT).await
+        self.connector.connect(&host, port, CONNECT_TIMEOUT).await
     }
 
     /// The epoch of a living broker, and where it listens.
@@ -76,7 +83,7 @@ impl Brokers {
     fn take(&self, broker: (i32, i64)) -> Option<PeerStream> {
         let mut idle = self.idle.lock();
         let streams = idle.get_mut(&broker)?;
-        streams.retain_mut(PeerStream::is_idle);
+        streams.retain_mut(|stream| stream.is_idle() && !stream.is_expiring());
         streams.pop()
     }
 

@@ -7,18 +7,19 @@ mod error;
 mod log_dirs;
 mod quorum;
 mod registration;
+mod security;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
-use milena_controller::{Controller, ControllerConfig, ListenAddress, VoterAddress};
+use milena_controller::{Controller, ControllerConfig, VoterAddress};
 use milena_net::listener::SocketOptions;
 use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -27,7 +28,7 @@ use registration::{register, unfence, unless_refused};
 
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
-use crate::config::{Bind, Listener, LiveConfig, ServerConfig, Voter};
+use crate::config::{Bind, LiveConfig, ServerConfig, Voter};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
 use crate::fetch::convert::Conversions;
@@ -51,8 +52,6 @@ use crate::{Broker, descriptors, metadata_updates, replication};
 const NO_BROKER: i64 = -1;
 /// How long requests under way may take to end at a shutdown.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Connections to the controllers' listener that may wait until this node serves them.
-const WAITING_CLIENTS_MAX: usize = 64;
 /// How long the start waits for syncs that a crash left to do.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of sealed segments' indexes that stay in memory.
@@ -60,6 +59,8 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     let sasl = Sasl::load(&config)?;
+    config.tls.load()?;
+    let to_brokers = security::to_brokers(&config, &sasl)?;
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
@@ -69,9 +70,8 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
     let usable = directories.iter().filter(|directory| !directory.health.is_offline());
     let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
-    let (clients, of_controller) = mpsc::channel(WAITING_CLIENTS_MAX);
     let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, &disk, &descriptors)?;
-    of_quorum.clients = Some(clients);
+    let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
     of_quorum.has_lost_log = found.has_lost_metadata;
     let controller = Controller::start(of_quorum, Arc::clone(&disk), env.clone()).await?;
     let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
@@ -97,6 +97,10 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
     let live = Arc::new(LiveConfig::new(&config));
     let image = changes.start();
     live.on_image(&image);
+    // Not earlier: the metadata may name newer stores than the file.
+    if is_broker && config.is_one_of_several() {
+        config.tls.check_trusts_itself(&config.inter_broker_listener_name)?;
+    }
     directories.cordon(&live.settings().cordoned_log_dirs);
     let settings = Arc::new(LiveTopicSettings(Arc::clone(&live)));
     let now = env.clock.now();
@@ -114,7 +118,7 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
         &replicas.image(),
     );
     let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
-    let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, &replicas);
+    let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
     let coordinators = Coordinators::new(&replicas, &live, &env, producer_ids, Arc::clone(&brokers));
     let node = Arc::new(Node {
         id: config.node_id,
@@ -154,9 +158,7 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
         duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
     }
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
-    if let Some(listener) = node.config.controller_listeners.first() {
-        listeners.push(BoundListener::of_controller(&listener.name, of_controller));
-    }
+    listeners.extend(of_controller);
     Ok(Broker {
         server: tokio::spawn(server::serve(Arc::clone(&node), listeners, shares.connections, stopped)),
         duties,
@@ -216,8 +218,6 @@ fn describe_quorum(
     controller.snapshot_interval = config.quorum.snapshot_interval;
     let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
     controller.voters = config.quorum.voters.iter().map(voter).collect();
-    let listener = |listener: &Listener| ListenAddress { hosts: hosts(&listener.bind), port: listener.port };
-    controller.listeners = config.controller_listeners.iter().map(listener).collect();
     if config.quorum.voters.is_empty() {
         quorum::describe(&mut controller, config, directories, disk, descriptors)?;
     } else {

@@ -216,7 +216,9 @@ fn readers(folder: &str) -> String {
 #[test]
 fn every_key_is_read_or_says_why_it_has_no_effect() {
     let readers: String =
-        ["src", "sasl/src", "coordinator/src", "../controller/src", "../controller/metadata/src"].map(readers).concat();
+        ["src", "sasl/src", "tls/src", "coordinator/src", "../controller/src", "../controller/metadata/src"]
+            .map(readers)
+            .concat();
     let broker = milena::config::broker_keys::broker_keys().map(|key| key.definition.name);
     let broker = broker.map(|name| (name, milena::config::documentation(name).unwrap()));
     let topic = milena_metadata::topic_config::TOPIC_CONFIGS.iter();

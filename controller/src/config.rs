@@ -3,11 +3,10 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
 use milena_metadata::Record;
-use milena_net::listener::HandedOver;
-use tokio::sync::mpsc;
+use milena_net::Connector;
 use uuid::Uuid;
 
-use crate::{endpoints::Endpoints, node::NodeId};
+use crate::{endpoints::Endpoints, node::NodeId, peers::Access};
 
 /// One of `controller.quorum.voters`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +27,14 @@ impl fmt::Display for VoterAddress {
 }
 
 /// A port to listen on; hosts as `milena_net::Listener::bind` takes them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct ListenAddress {
     /// Names or addresses; an empty one stands for all interfaces.
     pub hosts: Vec<String>,
     /// The port.
     pub port: u16,
+    /// Who gets in.
+    pub access: Access,
 }
 
 /// How a dynamic quorum begins: one that `controller.quorum.voters` does not name.
@@ -87,8 +88,10 @@ pub struct ControllerConfig {
     pub is_controller: bool,
     /// Where other controllers are listened to.
     pub listeners: Vec<ListenAddress>,
-    /// Takes connections of Kafka's clients to these listeners; without it they are closed.
-    pub clients: Option<mpsc::Sender<HandedOver>>,
+    /// The first of `controller.listener.names`: the listener of other controllers that this node connects to.
+    pub listener_name: String,
+    /// How those connections are secured.
+    pub connector: Connector,
     /// Whether a lone node starts although its port is taken: nobody else may need it.
     pub is_listener_optional: bool,
     /// Keys set in `server.properties`; decisions describe configs with their true source.
@@ -127,7 +130,8 @@ impl ControllerConfig {
             incarnation_id: Some(Uuid::from_bytes(rand::random())),
             is_controller: true,
             listeners: Vec::new(),
-            clients: None,
+            listener_name: String::new(),
+            connector: Connector::default(),
             is_listener_optional: true,
             static_config: BTreeMap::new(),
             bootstrap_records: Vec::new(),

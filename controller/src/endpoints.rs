@@ -13,7 +13,7 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The listeners of a controller; other controllers use the first one. Empty if `controller.quorum.voters` says where it is.
+/// The listeners of a controller; other nodes use the one that they name first, or else its first one. Empty if `controller.quorum.voters` says where it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Endpoints(pub Vec<Endpoint>);
 

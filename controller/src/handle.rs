@@ -400,8 +400,8 @@ impl Parts {
         if !listeners.is_empty() {
             self.peers.is_listening.store(true, Ordering::Release);
             // Ends with the runtime.
-            let clients = self.config.clients.clone();
-            tokio::spawn(answering::serve(listeners, clients, Arc::clone(&self.peers), Arc::clone(answers)));
+            let clock = Arc::clone(&self.env.clock);
+            tokio::spawn(answering::serve(listeners, clock, Arc::clone(&self.peers), Arc::clone(answers)));
         }
         let (disk, published) = (Arc::clone(&self.disk), Arc::clone(&self.published));
         let opened = RaftNode::open(&self.config, disk, &self.env, published, Arc::clone(&self.peers)).await?;
@@ -428,13 +428,13 @@ impl Parts {
     }
 
     /// A lone node may start without its port, and is then told why it is closed.
-    fn listen(&self) -> Result<(Vec<Listener>, Option<ListenerError>), StartError> {
+    fn listen(&self) -> Result<(Vec<answering::Entrance>, Option<ListenerError>), StartError> {
         let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: BACKLOG };
         let (mut listeners, mut closed) = (Vec::new(), None);
         for address in &self.config.listeners {
             let hosts: Vec<&str> = address.hosts.iter().map(String::as_str).collect();
             match Listener::bind(&hosts, address.port, options) {
-                Ok(bound) => listeners.extend(bound),
+                Ok(bound) => listeners.extend(bound.into_iter().map(|socket| (socket, address.access.clone()))),
                 Err(error) if self.config.is_listener_optional && self.is_alone() => closed = Some(error),
                 Err(error) => return Err(StartError::Listener(error)),
             }

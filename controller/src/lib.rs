@@ -59,6 +59,7 @@ pub use handle::{ChangeVoterError, Controller, ControllerFailure, StartError};
 pub use log::{METADATA_DIRECTORY, segments::MetadataLogError};
 pub use milena_metadata::{MetadataDelta, MetadataImage, Operation, Response};
 pub use node::NodeId;
+pub use peers::Access;
 pub use quorum::{QuorumReplica, QuorumStatus};
 pub use voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest};
 pub use writer::{SubmitError, Submitted};

@@ -28,6 +28,11 @@ impl Refusals {
         self.set(address, format!("{reason} (says the controller at {address})"));
     }
 
+    /// TLS or SASL with the controller at `address` has failed.
+    pub(crate) fn note_failed_authentication(&self, address: &str, reason: &str) {
+        self.set(address, format!("{reason} (with the controller at {address})"));
+    }
+
     /// This node finds the reason itself.
     pub(crate) fn note_own(&self, reason: &str) {
         self.set("", reason.to_owned());

@@ -99,7 +99,8 @@ impl Node {
     async fn try_to_start(&self) -> Result<Controller, StartError> {
         let cluster_id = Some("cluster".to_owned());
         let mut config = ControllerConfig::new(self.id, self.key().directory_id, cluster_id, PathBuf::from("/data"));
-        config.listeners = vec![ListenAddress { hosts: vec!["127.0.0.1".to_owned()], port: self.port }];
+        config.listeners =
+            vec![ListenAddress { hosts: vec!["127.0.0.1".to_owned()], port: self.port, access: Default::default() }];
         config.endpoints = self.endpoints();
         config.beginning = self.beginning.clone();
         config.bootstrap_servers = self.bootstrap.iter().map(|port| ("127.0.0.1".to_owned(), *port)).collect();

@@ -9,14 +9,15 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use tokio::io::AsyncReadExt;
 
 use crate::Activity;
 use crate::budget::FREE_BYTES;
 use crate::memory::{Held, Seat};
 use crate::socket::Reading;
+use crate::tls::{self, Session};
 
 /// Buffers of larger frames go with them; one of a smaller frame, a producer's by its defaults, may serve the next.
 const KEPT_BYTES: usize = 1024 * 1024;
@@ -50,7 +51,8 @@ pub struct Frame {
 /// The receiving direction of a connection.
 #[derive(Debug)]
 pub struct FrameReader {
-    socket: Reading,
+    pub(crate) socket: Reading,
+    pub(crate) tls: Option<Session>,
     buffer: BytesMut,
     /// The frame under way, if it is larger than [`KEPT_BYTES`]: it gets memory of just its size.
     large: Vec<u8>,
@@ -63,8 +65,15 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    pub(crate) fn new(socket: Reading, activity: Activity, seat: Arc<Seat>) -> Self {
-        Self { socket, buffer: BytesMut::new(), large: Vec::new(), allowance: 0, kept: 0, activity, seat }
+    /// `buffer` has the bytes that were read already.
+    pub(crate) fn new(
+        socket: Reading,
+        tls: Option<Session>,
+        buffer: BytesMut,
+        activity: Activity,
+        seat: Arc<Seat>,
+    ) -> Self {
+        Self { socket, tls, buffer, large: Vec::new(), allowance: 0, kept: 0, activity, seat }
     }
 
     /// The next frame, or `None` when the peer ended the stream between frames. The frame before must have been
@@ -102,6 +111,9 @@ impl FrameReader {
                 self.buffer = BytesMut::new();
                 self.keep(0);
             }
+            if self.tls.as_ref().is_some_and(Session::has_input) {
+                return Poll::Ready(Ok(()));
+            }
             self.socket.poll_read_ready(task)
         })
         .await
@@ -111,7 +123,7 @@ impl FrameReader {
         if self.buffer.capacity() - self.buffer.len() < wanted {
             self.buffer.reserve(FREE_BYTES);
         }
-        self.socket.read_buf(&mut self.buffer).await
+        tls::read(self.tls.as_ref(), &mut self.socket, &mut self.buffer).await
     }
 
     async fn read_large(&mut self, total: usize) -> io::Result<usize> {
@@ -130,12 +142,12 @@ impl FrameReader {
                 self.large.reserve_exact(ahead);
             }
             let room = self.large.capacity() - self.large.len();
-            self.socket.read_buf(&mut (&mut self.large).limit(step.min(room))).await?
+            tls::read(self.tls.as_ref(), &mut self.socket, &mut (&mut self.large).limit(step.min(room))).await?
         } else {
             self.buffer.reserve(step);
             // The beginning of the next frame may come along.
             let most = if step == remaining { step + FREE_BYTES } else { step };
-            self.socket.read_buf(&mut (&mut self.buffer).limit(most)).await?
+            tls::read(self.tls.as_ref(), &mut self.socket, &mut (&mut self.buffer).limit(most)).await?
         };
         self.allowance -= read.min(self.allowance);
         Ok(read)
@@ -190,7 +202,6 @@ impl FrameReader {
 mod tests {
     use std::io::Write as _;
     use std::net::TcpStream;
-    use std::task::Poll;
     use std::time::Duration;
 
     use crate::listener::{Accepted, Listener, SocketOptions};

@@ -1,22 +1,27 @@
 //! Sockets, and nothing but sockets: the only crate that names `TcpListener`, `TcpStream` and `sendfile`.
 //!
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
-//! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes, [`activity`] tells when a connection is idle, [`memory`] bounds the bytes
+//! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
+//! `tls` encrypts, [`activity`] tells when a connection is idle, [`memory`] bounds the bytes
 //! under way by the rules of `budget`. Nothing here decides what a frame means.
 
 pub mod activity;
 mod budget;
+mod connector;
 pub mod frames;
 pub mod listener;
 pub mod memory;
 pub mod peer;
 pub mod send;
 pub mod socket;
+mod tls;
 
 pub use activity::Activity;
 pub use budget::{RequestRoom, Room};
+pub use connector::{Connector, SaslClient};
 pub use frames::{Frame, FrameError, FrameReader};
 pub use listener::{Accepted, Incoming, Listener, ListenerError};
 pub use memory::{Ended, Memory, Seat};
 pub use peer::PeerStream;
 pub use send::Sender;
+pub use tls::TlsFailure;

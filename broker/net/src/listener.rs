@@ -5,19 +5,19 @@
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
-use std::time::Duration;
 
+use bytes::BytesMut;
+use milena_tls::Tls;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::memory::{EndReceiver, Memory, Seat};
 use crate::socket::{Listening, Socket as Connected, simulated};
+use crate::tls::{self, Session};
 use crate::{Activity, FrameReader, Sender};
 
 /// What a request begins with.
 const LENGTH_AND_KEY_BYTES: usize = 6;
-/// Between two looks at a first request of which less than that has arrived.
-const PEEK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Options every accepted connection gets. A size of -1 leaves the operating system's default, as in Kafka.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +61,10 @@ pub struct Listener {
 /// A connection that was accepted and not yet let in; dropping it closes it.
 #[derive(Debug)]
 pub struct Incoming {
-    stream: Connected,
+    pub(crate) stream: Connected,
+    pub(crate) tls: Option<Session>,
+    /// The beginning of the first request, if it was looked at.
+    pub(crate) received: BytesMut,
     /// The peer.
     pub peer: SocketAddr,
 }
@@ -83,10 +86,27 @@ pub struct Accepted {
     pub local: SocketAddr,
 }
 
+impl Accepted {
+    /// Completes the TLS handshake if TLS is expected. Returns the peer's verified certificate if it showed one.
+    ///
+    /// # Errors
+    /// A [`TlsFailure`](crate::TlsFailure), or the peer has left, is too slow or must make room for others.
+    pub async fn handshake(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let Some(tls) = &self.frames.tls else { return Ok(None) };
+        let mut socket = tokio::io::join(&mut self.frames.socket, self.sender.socket.stream());
+        tokio::select! {
+            certificate = tls.accept(&mut socket) => certificate,
+            _ = &mut self.ended => Err(io::ErrorKind::ConnectionAborted.into()),
+        }
+    }
+}
+
 /// A connection on its way to another runtime.
 #[derive(Debug)]
 pub struct HandedOver {
     stream: OfNoRuntime,
+    tls: Option<Session>,
+    received: BytesMut,
     peer: SocketAddr,
 }
 
@@ -107,13 +127,25 @@ impl HandedOver {
             OfNoRuntime::Machine(stream) => Connected::Machine(TcpStream::from_std(stream)?),
             OfNoRuntime::Simulated(stream) => stream,
         };
-        Ok(Incoming { stream, peer: self.peer })
+        Ok(Incoming { stream, tls: self.tls, received: self.received, peer: self.peer })
     }
 }
 
 impl Incoming {
-    pub(crate) fn into_stream(self) -> Connected {
-        self.stream
+    /// Expects TLS on this connection. [`handshake`](Self::handshake) or [`Accepted::handshake`] must follow.
+    ///
+    /// # Errors
+    /// The stores cannot be read.
+    pub fn expect_tls(&mut self, tls: &Tls) -> io::Result<()> {
+        self.tls = Some(Session::server(tls)?);
+        Ok(())
+    }
+
+    /// As [`Accepted::handshake`].
+    pub async fn handshake(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let Some(tls) = &self.tls else { return Ok(None) };
+        self.stream.set_options();
+        tls.accept(&mut self.stream).await
     }
 
     /// The API key of the first request, which stays to be read. Cancel-safe.
@@ -121,15 +153,12 @@ impl Incoming {
     /// # Errors
     /// The peer has left without one.
     pub async fn first_api_key(&mut self) -> io::Result<i16> {
-        let mut head = [0; LENGTH_AND_KEY_BYTES];
-        loop {
-            match self.stream.peek(&mut head).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                LENGTH_AND_KEY_BYTES => return Ok(i16::from_be_bytes([head[4], head[5]])),
-                // The socket says that it can be read as long as there is one byte.
-                _ => tokio::time::sleep(PEEK_AGAIN).await,
+        while self.received.len() < LENGTH_AND_KEY_BYTES {
+            if tls::read(self.tls.as_ref(), &mut self.stream, &mut self.received).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
+        Ok(i16::from_be_bytes([self.received[4], self.received[5]]))
     }
 
     /// Takes the connection out of this runtime.
@@ -141,7 +170,7 @@ impl Incoming {
             Connected::Machine(stream) => OfNoRuntime::Machine(stream.into_std()?),
             stream @ Connected::Simulated(_) => OfNoRuntime::Simulated(stream),
         };
-        Ok(HandedOver { stream, peer: self.peer })
+        Ok(HandedOver { stream, tls: self.tls, received: self.received, peer: self.peer })
     }
 
     /// Sets the socket's options and splits it.
@@ -152,8 +181,8 @@ impl Incoming {
         let activity = Activity::default();
         let (seat, ended) = memory.enter(activity.clone());
         Accepted {
-            frames: FrameReader::new(reader, activity.clone(), Arc::clone(&seat)),
-            sender: Sender::new(writer, activity.clone()),
+            frames: FrameReader::new(reader, self.tls.clone(), self.received, activity.clone(), Arc::clone(&seat)),
+            sender: Sender::new(writer, self.tls, activity.clone()),
             activity,
             seat,
             ended,
@@ -200,7 +229,7 @@ impl Listener {
     /// What `accept` says, such as that no descriptor is left; see [`is_out_of_descriptors`].
     pub async fn accept(&self) -> io::Result<Incoming> {
         let (stream, peer) = self.socket.accept().await?;
-        Ok(Incoming { stream, peer: unmap(peer) })
+        Ok(Incoming { stream, tls: None, received: BytesMut::new(), peer: unmap(peer) })
     }
 }
 

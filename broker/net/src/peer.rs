@@ -6,10 +6,13 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use milena_tls::Tls;
+use tokio::io::AsyncWriteExt;
+use tokio::time::Instant;
 
 use crate::listener::Incoming;
 use crate::socket::Socket;
+use crate::tls::{self, SEND_STEP_BYTES, Session};
 
 const LENGTH_BYTES: usize = 4;
 /// How much room a frame under way is given at once.
@@ -19,11 +22,13 @@ const STEP_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub struct PeerStream {
     socket: Socket,
+    tls: Option<Session>,
     received: BytesMut,
+    pub(crate) usable_until: Option<Instant>,
 }
 
 impl PeerStream {
-    /// Connects to the first address of `host` that accepts, within `timeout`.
+    /// Connects to the first address of `host` that accepts, within `timeout`. [`Connector`](crate::Connector) adds TLS and SASL.
     ///
     /// # Errors
     /// What the resolver or the last address said; [`io::ErrorKind::TimedOut`] when the time is over.
@@ -35,12 +40,22 @@ impl PeerStream {
     fn new(socket: Socket) -> Self {
         socket.set_options();
         socket.end_with_lost_machine();
-        Self { socket, received: BytesMut::new() }
+        Self { socket, tls: None, received: BytesMut::new(), usable_until: None }
+    }
+
+    /// Runs the client's TLS handshake on a new connection to `host`.
+    pub(crate) async fn start_tls(&mut self, tls: &Tls, host: &str) -> io::Result<()> {
+        self.tls.insert(Session::client(tls, host)?).handshake(&mut self.socket).await
     }
 
     /// Whether the peer has neither closed the connection nor sent what nobody asked for.
     pub fn is_idle(&mut self) -> bool {
-        self.received.is_empty() && self.socket.is_quiet()
+        self.received.is_empty() && !self.tls.as_ref().is_some_and(Session::has_input) && self.socket.is_quiet()
+    }
+
+    /// Whether the SASL session ends soon (`connections.max.reauth.ms`). The next request then needs a new connection.
+    pub fn is_expiring(&self) -> bool {
+        self.usable_until.is_some_and(|until| until <= Instant::now())
     }
 
     /// Sends one frame.
@@ -52,10 +67,19 @@ impl PeerStream {
         // One piece for a small frame: a second packet would wait for the first one's acknowledgement.
         if frame.len() < STEP_BYTES {
             let whole = [&length.to_be_bytes(), frame].concat();
-            return self.socket.write_all(&whole).await;
+            return self.write_all(&whole).await;
         }
-        self.socket.write_all(&length.to_be_bytes()).await?;
-        self.socket.write_all(frame).await
+        self.write_all(&length.to_be_bytes()).await?;
+        self.write_all(frame).await
+    }
+
+    async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(tls) = &self.tls else { return self.socket.write_all(bytes).await };
+        for step in bytes.chunks(SEND_STEP_BYTES) {
+            tls.encrypt(step)?;
+            tls.flush(&mut self.socket).await?;
+        }
+        Ok(())
     }
 
     /// The next frame of at most `max_bytes`, or `None` when the peer ended the stream between frames. Cancel-safe.
@@ -84,7 +108,7 @@ impl PeerStream {
             };
             // The buffer doubles, because each time it grows everything in it is copied.
             self.received.reserve(missing.min(STEP_BYTES.max(self.received.len())));
-            if self.socket.read_buf(&mut self.received).await? == 0 {
+            if tls::read(self.tls.as_ref(), &mut self.socket, &mut self.received).await? == 0 {
                 return if self.received.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
             }
         }
@@ -93,7 +117,7 @@ impl PeerStream {
 
 impl From<Incoming> for PeerStream {
     fn from(incoming: Incoming) -> Self {
-        Self::new(incoming.into_stream())
+        Self { tls: incoming.tls, received: incoming.received, ..Self::new(incoming.stream) }
     }
 }
 
@@ -133,7 +157,7 @@ mod tests {
         let (mut here, there) = pair().await;
         assert!(here.is_idle());
         drop(there);
-        here.socket.peek(&mut [0]).await.unwrap();
+        assert!(here.receive(0).await.unwrap().is_none());
         assert!(!here.is_idle());
     }
 

@@ -1,9 +1,12 @@
 //! Writing an answer: pieces of memory gathered into one `writev`, file ranges handed to the kernel by `sendfile`.
 //!
 //! A file range below [`COPY_BELOW_BYTES`] is read and sent with its neighbours: one system call either way, and no
-//! second packet. A range whose source has no descriptor (a simulated disk, TLS) is read in bounded steps.
+//! second packet. A range whose source has no descriptor (a simulated disk) is read in bounded steps.
+//! With TLS, everything is gathered and encrypted in bounded steps.
 //! A range that turns out shorter than promised after its header left is an error: the connection must be closed.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 
@@ -15,6 +18,7 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::Activity;
 use crate::socket::Writing;
+use crate::tls::{SEND_STEP_BYTES, Session};
 
 /// Below this a copy through memory is cheaper than `sendfile`.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
@@ -23,18 +27,24 @@ const COPY_STEP_BYTES: usize = 256 * 1024;
 /// Pieces gathered into one `writev`.
 const MAX_SLICES: usize = 64;
 
+thread_local! {
+    /// One step of an answer before it is encrypted. No connection keeps it while it waits for its peer.
+    static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEND_STEP_BYTES]);
+}
+
 /// The sending direction of a connection.
 #[derive(Debug)]
 pub struct Sender {
-    socket: Writing,
+    pub(crate) socket: Writing,
+    tls: Option<Session>,
     activity: Activity,
     bytes_copied: u64,
     bytes_sent_by_kernel: u64,
 }
 
 impl Sender {
-    pub(crate) fn new(socket: Writing, activity: Activity) -> Self {
-        Self { socket, activity, bytes_copied: 0, bytes_sent_by_kernel: 0 }
+    pub(crate) fn new(socket: Writing, tls: Option<Session>, activity: Activity) -> Self {
+        Self { socket, tls, activity, bytes_copied: 0, bytes_sent_by_kernel: 0 }
     }
 
     /// Bytes that went out from our memory, and bytes that the kernel took from the page cache itself.
@@ -44,6 +54,9 @@ impl Sender {
 
     /// Writes the chunks in order. Not cancel-safe: a dropped call leaves half an answer on the wire.
     pub async fn send(&mut self, chunks: Vec<Chunk>) -> io::Result<()> {
+        if let Some(tls) = self.tls.clone() {
+            return self.send_encrypted(&tls, chunks.into()).await;
+        }
         let mut gathered: Vec<Bytes> = Vec::with_capacity(chunks.len().min(MAX_SLICES));
         for chunk in chunks {
             match chunk {
@@ -59,6 +72,19 @@ impl Sender {
             }
         }
         self.write_all(&mut gathered, false).await
+    }
+
+    async fn send_encrypted(&mut self, tls: &Session, mut chunks: VecDeque<Chunk>) -> io::Result<()> {
+        while !chunks.is_empty() {
+            let step = PLAIN.with_borrow_mut(|plain| {
+                let filled = take_into(&mut chunks, plain)?;
+                tls.encrypt(&plain[..filled]).map(|()| filled)
+            })?;
+            tls.flush(&mut self.socket.stream()).await?;
+            self.activity.note(step);
+            self.bytes_copied += step as u64;
+        }
+        Ok(())
     }
 
     /// `more`: a file range follows at once, so let the kernel fill its packet.
@@ -134,6 +160,42 @@ impl Sender {
     }
 }
 
+impl Drop for Sender {
+    fn drop(&mut self) {
+        if let Some(tls) = &self.tls {
+            tls.close(&mut self.socket.stream());
+        }
+    }
+}
+
+/// Moves bytes from the front of `chunks` into `buffer` until one of them ends, and returns their number.
+fn take_into(chunks: &mut VecDeque<Chunk>, buffer: &mut [u8]) -> io::Result<usize> {
+    let mut filled = 0;
+    while let Some(chunk) = chunks.front_mut() {
+        let room = &mut buffer[filled..];
+        let (step, left) = match chunk {
+            Chunk::Bytes(bytes) => {
+                let step = bytes.len().min(room.len());
+                bytes.copy_to_slice(&mut room[..step]);
+                (step, bytes.len())
+            }
+            Chunk::File(range) => {
+                let step = range.len.min(room.len());
+                range.source.read_exact_at(&mut room[..step], range.position)?;
+                range.position += step as u64;
+                range.len -= step;
+                (step, range.len)
+            }
+        };
+        filled += step;
+        if left > 0 {
+            break;
+        }
+        chunks.pop_front();
+    }
+    Ok(filled)
+}
+
 /// Tries at once, and waits for room only when the kernel asks for it.
 async fn when_writable(
     socket: &OwnedWriteHalf,
@@ -197,7 +259,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (_, writer) = listener.accept().await.unwrap().0.into_split();
-        let mut sender = Sender::new(Writing::Machine(writer), Activity::default());
+        let mut sender = Sender::new(Writing::Machine(writer), None, Activity::default());
         let chunks = vec![
             Chunk::Bytes(Bytes::from_static(b"head")),
             Chunk::File(FileRange { source, position: 10, len: range_bytes }),

@@ -3,7 +3,6 @@
 //! A simulation names its network once, with [`replace`]. Nothing else in the broker knows the difference.
 
 use std::fmt::Debug;
-use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -126,14 +125,6 @@ impl Socket {
         }
     }
 
-    /// Waits for bytes and leaves them there; 0 at the end of the stream. Cancel-safe.
-    pub(crate) async fn peek(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Machine(socket) => socket.peek(buffer).await,
-            Self::Simulated(socket) => poll_fn(|task| socket.poll_peek(task, &mut ReadBuf::new(buffer))).await,
-        }
-    }
-
     /// Whether the peer has neither closed the connection nor sent anything that was not read.
     pub(crate) fn is_quiet(&mut self) -> bool {
         match self {
@@ -184,6 +175,15 @@ pub(crate) enum Writing {
     Simulated(tokio::io::WriteHalf<Box<dyn Connection>>),
 }
 
+impl Writing {
+    pub(crate) fn stream(&mut self) -> &mut (dyn AsyncWrite + Send + Unpin) {
+        match self {
+            Self::Machine(socket) => socket,
+            Self::Simulated(socket) => socket,
+        }
+    }
+}
+
 impl AsyncRead for Reading {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
@@ -216,6 +216,14 @@ impl AsyncRead for Socket {
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.stream().poll_write(task, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.stream().poll_write_vectored(task, slices)
     }
 
     fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -4,7 +4,7 @@
 
 mod plan;
 
-use std::{collections::BTreeMap, io, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, fs, io, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::Args;
 use kafka_protocol::{
@@ -17,11 +17,12 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable, StrBytes},
 };
-use milena_net::PeerStream;
+use milena_net::{Connector, PeerStream};
+use milena_tools::client::Settings;
 use tokio::time::{Instant, sleep};
 
 use super::{fail, say};
-use crate::brokers;
+use crate::{brokers, config::properties};
 use plan::{Broker, Replicated};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,6 +45,9 @@ pub(super) struct Arguments {
     /// Only this topic; may be given several times. Without it all topics, also those of groups and transactions
     #[arg(long)]
     topic: Vec<String>,
+    /// A client's properties file with security.protocol, ssl.* and sasl.*
+    #[arg(long, value_name = "file")]
+    command_config: Option<PathBuf>,
 }
 
 /// Asks for the replicas and waits until they are in sync.
@@ -56,7 +60,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 async fn replicate(arguments: &Arguments) -> io::Result<()> {
-    let mut cluster = Cluster { servers: &arguments.bootstrap_server, broker: None, has_answered: false };
+    let connector = connector(arguments)?;
+    let mut cluster = Cluster { servers: &arguments.bootstrap_server, connector, broker: None, has_answered: false };
     let factor = usize::from(arguments.replication_factor);
     loop {
         // A partition on its way has replicas that it will not keep.
@@ -84,9 +89,18 @@ async fn replicate(arguments: &Arguments) -> io::Result<()> {
     }
 }
 
+fn connector(arguments: &Arguments) -> io::Result<Connector> {
+    let Some(file) = &arguments.command_config else { return Ok(Connector::default()) };
+    let failed = |reason: String| io::Error::other(format!("{}: {reason}", file.display()));
+    let text = fs::read(file).map_err(|error| failed(error.to_string()))?;
+    let keys = properties::parse(&text).map_err(|error| failed(error.to_string()))?;
+    Ok(Settings::read(&keys).map_err(|error| failed(error.message))?.connector)
+}
+
 /// Whoever of the servers answers.
 struct Cluster<'a> {
     servers: &'a [String],
+    connector: Connector,
     broker: Option<PeerStream>,
     has_answered: bool,
 }
@@ -111,7 +125,7 @@ impl Cluster<'_> {
     ) -> io::Result<A> {
         let mut broker = match self.broker.take() {
             Some(broker) => broker,
-            None => connect(self.servers).await?,
+            None => connect(&self.connector, self.servers).await?,
         };
         let answer = ask(&mut broker, key, version, question).await?;
         (self.broker, self.has_answered) = (Some(broker), true);
@@ -119,14 +133,14 @@ impl Cluster<'_> {
     }
 }
 
-async fn connect(servers: &[String]) -> io::Result<PeerStream> {
+async fn connect(connector: &Connector, servers: &[String]) -> io::Result<PeerStream> {
     let mut trouble = Vec::new();
     for server in servers {
         let address = server.trim().rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let Some((host, port)) = address else {
             return Err(io::Error::other(format!("'{server}' is not of the form host:port")));
         };
-        match PeerStream::connect(host.trim_matches(['[', ']']), port, CONNECT_TIMEOUT).await {
+        match connector.connect(host.trim_matches(['[', ']']), port, CONNECT_TIMEOUT).await {
             Ok(stream) => return Ok(stream),
             Err(error) => trouble.push(format!("{server} does not answer: {error}")),
         }

@@ -14,6 +14,7 @@ use super::{
     sasl_keys::sasl_key,
     settings::is_listener_limit,
     shipped::Unset,
+    tls::{self, TlsListeners},
     values::{Values, parse, split_list},
 };
 
@@ -24,6 +25,7 @@ pub struct LiveConfig {
     node_id: i32,
     static_config: Arc<BTreeMap<String, String>>,
     settings: ArcSwap<BrokerSettings>,
+    tls: TlsListeners,
     changes: watch::Sender<()>,
 }
 
@@ -34,6 +36,7 @@ impl LiveConfig {
             node_id: config.node_id,
             static_config: Arc::clone(&config.static_config),
             settings: ArcSwap::new(Arc::clone(&config.settings)),
+            tls: config.tls.clone(),
             changes: watch::Sender::new(()),
         }
     }
@@ -57,7 +60,9 @@ impl LiveConfig {
                 tracing::error!("the dynamic broker config {key} is ignored: {error}");
             }
         }
-        match read(&overlay(&self.static_config, &readable(default), &readable(own))) {
+        let set = overlay(&self.static_config, &readable(default), &readable(own));
+        self.tls.reconfigure(&set);
+        match read(&set) {
             Ok(settings) => {
                 self.settings.store(Arc::new(settings));
                 self.changes.send_replace(());
@@ -84,10 +89,11 @@ fn readable(configs: &ConfigMap) -> ConfigMap {
 /// Static keys under the dynamic ones that may be dynamic; those take the synonyms of a key out of force as well.
 fn overlay(static_config: &BTreeMap<String, String>, default: &ConfigMap, own: &ConfigMap) -> BTreeMap<String, String> {
     let mut set = static_config.clone();
+    let is_dynamic = |key: &str| broker_key(key).is_some_and(|key| key.update_mode != UpdateMode::ReadOnly);
     for (key, value) in default.iter().chain(own) {
-        if is_listener_limit(key) {
+        if is_listener_limit(key) || tls::of_single_listener(key).is_some_and(is_dynamic) {
             set.insert(key.to_string(), value.to_string());
-        } else if broker_key(key).is_some_and(|key| key.update_mode != UpdateMode::ReadOnly) {
+        } else if is_dynamic(key) {
             for synonym in synonym_names(key) {
                 set.remove(synonym);
             }
@@ -350,6 +356,10 @@ fn check_whole(
         }
     }
     check_listener_limits(before, after)?;
+    let stores = config.tls.validate(after, &config.inter_broker_listener_name);
+    stores.map_err(|error| {
+        reconfiguration(&format!("Validation of dynamic config update of SSLFactory failed: {error}"))
+    })?;
     check_local_retention(&new)?;
     let (old_cleaners, new_cleaners) = (old.long("log.cleaner.threads"), new.long("log.cleaner.threads"));
     if new_cleaners < old_cleaners / 2 {

@@ -9,10 +9,11 @@ use milena_coordinator::group::consumer::assignor::Assignor;
 
 use super::{
     ConfigError,
-    broker_keys::broker_key,
+    broker_keys::{base_name, broker_key},
     rules,
     sasl_keys::{self, sasl_key},
     settings::{RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
+    tls,
     values::Values,
 };
 
@@ -96,8 +97,18 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
         &["metric.reporters", "metrics.", "kafka.metrics.", "telemetry.", "controller.performance."],
     ),
     ("tiered storage is not served", &["remote.", "log.local.retention.", "follower.fetch.last.tiered.offset.enable"]),
-    ("no listener uses TLS or SASL", &["ssl.", "security.providers"]),
-    ("only connection limits of a single listener are served yet", &["listener.name."]),
+    (
+        "they choose among Java's implementations of TLS",
+        &[
+            "ssl.protocol",
+            "ssl.provider",
+            "ssl.keymanager.algorithm",
+            "ssl.trustmanager.algorithm",
+            "ssl.secure.random.implementation",
+            "security.providers",
+        ],
+    ),
+    ("a single listener has only its own connection limits, TLS and SASL", &["listener.name."]),
     (
         "Kafka 4 removed them",
         &[
@@ -190,6 +201,7 @@ pub fn documentation(name: &str) -> Option<String> {
 
 /// Why a key has no effect; the longest name that matches decides.
 fn reason(name: &str) -> Option<&'static str> {
+    let name = tls::of_single_listener(name).unwrap_or(name);
     if HONOURED.contains(&name) || is_listener_limit(name) {
         return None;
     }
@@ -208,10 +220,8 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     let refused = |key: &str, value: &str, reason: &str| {
         Err(ConfigError::NotSupported { key: key.to_owned(), value: value.to_owned(), reason: reason.to_owned() })
     };
-    for (key, harmless) in PLUG_INS {
-        if let Some(class) = set.get(key).map(|class| class.trim()).filter(|class| !class.is_empty())
-            && !harmless.contains(&class)
-        {
+    for (key, class) in set.iter().map(|(key, class)| (key, class.trim())).filter(|(_, class)| !class.is_empty()) {
+        if PLUG_INS.iter().any(|(name, harmless)| *name == base_name(key) && !harmless.contains(&class)) {
             return refused(key, class, "a plug-in written in Java cannot run in this broker; remove the key");
         }
     }
@@ -240,6 +250,6 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
 
 /// Whether this broker has something to say about a key: it is Kafka's, or Kafka once had it.
 pub(super) fn is_known(name: &str) -> bool {
-    let name = sasl_key(name).unwrap_or(name);
+    let name = sasl_key(name).or(tls::of_single_listener(name)).unwrap_or(name);
     broker_key(name).is_some() || reason(name).is_some() || SPOKEN_FOR.contains(&name) || is_listener_limit(name)
 }

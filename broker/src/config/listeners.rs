@@ -1,9 +1,8 @@
 //! Listeners: where the broker binds, what it advertises, by which protocol; and Kafka's rules for them.
 //!
-//! `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.3.1. Two things differ. A
+//! `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.3.1. One thing differs. A
 //! listener that `advertised.listeners` does not name and whose host is empty advertises the address that the client
-//! reached ([`Advertised::AsReached`]) where Kafka answers with the machine's canonical name. And a controller
-//! listener is checked but not bound: this broker's controllers do not speak Kafka's Raft.
+//! reached ([`Advertised::AsReached`]) where Kafka answers with the machine's canonical name.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr};
 
@@ -13,7 +12,7 @@ use super::{
     values::{Values, split_list},
 };
 
-/// Kafka's security protocols. Only [`Plaintext`](Self::Plaintext) is served so far.
+/// Kafka's security protocols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SecurityProtocol {
     /// No encryption, no authentication.
@@ -120,6 +119,7 @@ pub struct Listener {
 pub(super) struct Network {
     pub(super) listeners: Vec<Listener>,
     pub(super) controller_listeners: Vec<Listener>,
+    pub(super) controller_protocol: Option<(String, SecurityProtocol)>,
     pub(super) inter_broker_listener_name: String,
 }
 
@@ -196,18 +196,6 @@ pub(super) fn network(
     if roles.broker {
         check_advertised(&bound, advertised.as_deref(), &controller_names, &inter_broker_listener_name)?;
     }
-    for endpoint in &bound {
-        if endpoint.protocol.uses_tls() || endpoint.protocol.uses_sasl() && is_controller(endpoint) {
-            return Err(ConfigError::NotSupported {
-                key: "listeners".to_owned(),
-                value: values.list("listeners").join(","),
-                reason: format!(
-                    "listener {} asks for {}, and this release serves PLAINTEXT only; it does not start rather than serve it open",
-                    endpoint.name, endpoint.protocol
-                ),
-            });
-        }
-    }
     let listener = |endpoint: &NamedEndpoint| {
         let named = advertised.iter().flatten().find(|advertised| advertised.name == endpoint.name);
         let shown = named.map_or(&endpoint.endpoint, |advertised| &advertised.endpoint);
@@ -231,9 +219,11 @@ pub(super) fn network(
             advertised,
         }
     };
+    let named = |name: &String| bound.iter().find(|endpoint| endpoint.name == *name);
     Ok(Network {
         listeners: bound.iter().filter(|endpoint| !is_controller(endpoint)).map(listener).collect(),
-        controller_listeners: bound.iter().filter(|endpoint| is_controller(endpoint)).map(listener).collect(),
+        controller_listeners: controller_names.iter().filter_map(named).map(listener).collect(),
+        controller_protocol: controller_names.first().and_then(|name| Some((name.clone(), *protocols.get(name)?))),
         inter_broker_listener_name,
     })
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use super::{
-    BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, environment, file, forgiven, key_classes,
-    key_names, legacy, listeners, literal,
+    BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, TlsListeners, environment, file, forgiven,
+    key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
     rules,
     shipped::{self, Unset},
@@ -153,13 +153,15 @@ fn check_set(
     let if_set = |key: &str, ours: Duration| {
         if set.contains_key(key) { Duration::from_millis(values.long(key).max(1) as u64) } else { ours }
     };
-    let config = ServerConfig {
+    let mut config = ServerConfig {
         node_id: values.int("node.id"),
         process_roles: roles,
         cluster_id: None,
         kafka_opts: String::new(),
         listeners: network.listeners,
         controller_listeners: network.controller_listeners,
+        controller_protocol: network.controller_protocol,
+        tls: TlsListeners::default(),
         inter_broker_listener_name: network.inter_broker_listener_name,
         rack: values.optional_text("broker.rack").map(str::to_owned),
         authorizer: super::authorizer::read(&set, &mut warnings)?,
@@ -188,6 +190,8 @@ fn check_set(
         settings: Arc::new(BrokerSettings::from_values(&values, &set)?),
         static_config: Arc::new(shown(set, unset)),
     };
+    config.tls = TlsListeners::read(&config)?;
+    warnings.extend(config.tls.unused(&config.static_config));
     Ok(Loaded { config, warnings, notes: Vec::new() })
 }
 

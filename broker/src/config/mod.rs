@@ -34,6 +34,7 @@ mod sasl_keys;
 mod server_config;
 mod settings;
 mod shipped;
+mod tls;
 mod values;
 
 pub use describe::{ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
@@ -51,3 +52,4 @@ pub(crate) use load::{explain, given};
 pub use log_config::log_config;
 pub use server_config::{ProcessRoles, QuorumConfig, ServerConfig, Voter};
 pub use settings::{BrokerSettings, ListenerLimits};
+pub use tls::{TlsListener, TlsListeners};

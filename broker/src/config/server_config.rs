@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use milena_metadata::authorizer::Authorizer;
 
-use super::{BrokerSettings, Endpoint, Listener};
+use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners};
 
 /// `process.roles`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +63,10 @@ pub struct ServerConfig {
     pub listeners: Vec<Listener>,
     /// `controller.listener.names` with their addresses, which the controller binds.
     pub controller_listeners: Vec<Listener>,
+    /// The first of `controller.listener.names` with its protocol, also on a node that does not serve it.
+    pub controller_protocol: Option<(String, SecurityProtocol)>,
+    /// The TLS of the listeners that use it.
+    pub tls: TlsListeners,
     /// The name of the listener on which brokers talk to each other.
     pub inter_broker_listener_name: String,
     /// `broker.rack`.
@@ -93,6 +97,12 @@ impl ServerConfig {
     /// The listeners of both roles that use SASL.
     pub fn sasl_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.listeners.iter().chain(&self.controller_listeners).filter(|listener| listener.protocol.uses_sasl())
+    }
+
+    /// The name and the protocol of the listener at which this node reaches controllers.
+    pub fn listener_of_controllers(&self) -> Option<(&str, SecurityProtocol)> {
+        let named = self.controller_protocol.as_ref().map(|(name, protocol)| (name.as_str(), *protocol));
+        self.controller_listeners.first().map(|listener| (listener.name.as_str(), listener.protocol)).or(named)
     }
 
     /// The configuration that these keys alone make, without the shipped values, the environment or warnings: what

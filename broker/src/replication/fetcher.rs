@@ -105,15 +105,15 @@ impl Fetcher {
                 self.followed.due().await;
                 pause = PAUSE_MIN;
             }
-            let Err(error) = match self.connect().await {
+            let error = match self.connect().await {
                 Ok(connection) => {
                     pause = PAUSE_MIN;
                     self.node.departed.remove(self.leader);
-                    let ended = self.follow(connection).await;
+                    let Err(error) = self.follow(connection).await else { continue };
                     self.node.departed.add(self.leader);
-                    ended
+                    error
                 }
-                Err(error) => Err(error),
+                Err(error) => error,
             };
             let (id, leader) = (self.node.id, self.leader);
             tracing::info!(
@@ -130,7 +130,8 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    async fn follow(&self, mut connection: Connection) -> io::Result<Infallible> {
+    /// Ends without an error when the SASL session needs a new connection.
+    async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
         let mut refused = Refused::default();
         // Those that wait for the limit of replication.
@@ -138,6 +139,9 @@ impl Fetcher {
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
         loop {
+            if connection.stream.is_expiring() {
+                return Ok(());
+            }
             if connection.under_way < UNDER_WAY_MAX {
                 let due = self.followed.take_due(PARTITIONS_MAX);
                 let fetches = due.into_iter().filter_map(|partition| {

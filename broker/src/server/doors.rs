@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::log::Limited;
 use super::quotas::{AddressFull, ConnectionQuotas, Limits, ListenerLimits, Windows};
-use super::{Entrance, connection};
+use super::{Entrance, connection, handshake};
 use crate::config::BrokerSettings;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
@@ -156,7 +156,7 @@ impl Doors {
         // Not begun anew when another connection ends: one that was accepted may wait in it.
         let mut next = std::pin::pin!(self.next(&listener, &entrance));
         loop {
-            let (accepted, info) = tokio::select! {
+            let (mut accepted, mut info) = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => break,
                 Some(_) = connections.join_next() => continue,
                 accepted = &mut next => accepted,
@@ -164,9 +164,14 @@ impl Doors {
             next.set(self.next(&listener, &entrance));
             match self.admit(&accepted, &listener, info.peer.ip()) {
                 Ok(slot) => {
-                    let (node, stop) = (Arc::clone(&self.node), stop.clone());
+                    let (node, mut stop) = (Arc::clone(&self.node), stop.clone());
                     connections.spawn(async move {
                         let _slot = slot;
+                        if let Some(tls) = node.config.tls.get(&info.listener)
+                            && !handshake::succeeds(tls, &mut accepted, &mut info, &mut stop).await
+                        {
+                            return;
+                        }
                         connection::run(node, info, accepted, stop).await;
                     });
                 }
@@ -188,7 +193,7 @@ impl Doors {
         static FAILED: Limited = Limited::new();
         loop {
             self.slot(listener).await;
-            match entrance.accept().await {
+            match entrance.accept(self.node.config.tls.get(listener)).await {
                 Ok(incoming) => {
                     let delay = self.quotas.lock().record(listener, self.started.elapsed());
                     if !delay.is_zero() {

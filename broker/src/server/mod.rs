@@ -3,6 +3,7 @@
 mod authentication;
 mod connection;
 mod doors;
+mod handshake;
 mod log;
 mod memory_limit;
 mod quotas;
@@ -18,6 +19,7 @@ use milena_net::listener::{HandedOver, Incoming, Listener, ListenerError, Socket
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::config::TlsListener;
 use crate::handlers::context::EndpointType;
 use crate::node::Node;
 use doors::Doors;
@@ -46,10 +48,16 @@ impl Entrance {
         }
     }
 
-    /// Waits for the next connection. Cancel-safe.
-    async fn accept(&self) -> io::Result<Incoming> {
+    /// Waits for the next connection. One that the controller passes on has its TLS already. Cancel-safe.
+    async fn accept(&self, tls: Option<&TlsListener>) -> io::Result<Incoming> {
         match self {
-            Self::Socket(socket) => socket.accept().await,
+            Self::Socket(socket) => {
+                let mut incoming = socket.accept().await?;
+                if let Some(listener) = tls {
+                    incoming.expect_tls(&listener.tls)?;
+                }
+                Ok(incoming)
+            }
             Self::Controller(clients) => match clients.lock().await.recv().await {
                 Some(client) => client.accept(),
                 // It has stopped.

@@ -18,6 +18,9 @@ pub enum StartError {
     /// The SASL of a listener cannot be set up.
     #[error(transparent)]
     Sasl(#[from] milena_sasl::ConfigError),
+    /// A keystore or a truststore cannot be used.
+    #[error(transparent)]
+    Tls(#[from] crate::config::ConfigError),
     /// A disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

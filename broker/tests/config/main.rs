@@ -231,10 +231,15 @@ fn refuses_listeners_as_kafka_does() {
 }
 
 #[test]
+fn a_listener_with_tls_needs_a_certificate() {
+    let text = format!("{COMPLETE}listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT");
+    assert!(with_file(text, "").unwrap_err().to_string().contains("it has no certificate"));
+}
+
+#[test]
 fn never_starts_open_where_security_was_asked_for() {
     for text in [
-        "listeners=SSL://:9092,CONTROLLER://:9093 | listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT | \
-         security.inter.broker.protocol=SSL",
+        "listener.name.plaintext.principal.builder.class=com.example.Builder",
         "authorizer.class.name=com.example.Authorizer",
         "principal.builder.class=com.example.Builder",
         "sasl.server.callback.handler.class=com.example.Handler",
@@ -535,8 +540,8 @@ fn users_of_an_authorizer_that_is_not_there_are_named_with_that_reason() {
     assert_eq!(
         loaded.warnings,
         [
-            "accepted without effect, since no listener uses TLS or SASL: ssl.client.auth",
             "accepted without effect, since authorizer.class.name is not set: super.users",
+            "accepted without effect, since no listener uses TLS: ssl.client.auth",
         ]
     );
 }

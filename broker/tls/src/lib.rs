@@ -1,1 +1,41 @@
-//! Keystores, truststores and Kafka's TLS settings.
+//! Kafka's `ssl.*` keys, made into configurations of rustls.
+//!
+//! [`Settings`] has the keys of one listener or client. [`Tls`] reads the keystore and the truststore that they name, and
+//! reads them again when they change. `trust` decides which certificates count, `names` reads their names, and
+//! [`PrincipalRules`] makes a principal of a name.
+//!
+//! Absent: sockets. `milena-net` runs the handshakes.
+
+mod configs;
+mod identity;
+mod names;
+mod principal;
+mod reloading;
+mod settings;
+mod stores;
+#[cfg(test)]
+mod tests;
+mod trust;
+mod verifier;
+
+pub use configs::Configs;
+pub use principal::PrincipalRules;
+pub use reloading::Tls;
+pub use settings::Settings;
+
+/// Why settings, a store or a certificate cannot be used. The text contains no secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+impl From<String> for Error {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl From<&str> for Error {
+    fn from(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+}

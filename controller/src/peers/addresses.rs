@@ -40,6 +40,8 @@ pub(super) struct Addresses {
     are_outdated: AtomicBool,
     /// `controller.quorum.bootstrap.servers`
     bootstrap: Vec<(String, u16)>,
+    /// The listener whose protocol this node speaks to others.
+    listener_name: String,
     found: Mutex<BTreeMap<i32, VoterAddress>>,
     changed: Notify,
 }
@@ -50,6 +52,7 @@ impl Addresses {
             configured: config.voters.iter().map(|voter| (voter.node_id, voter.clone())).collect(),
             are_outdated: AtomicBool::new(false),
             bootstrap: config.bootstrap_servers.clone(),
+            listener_name: config.listener_name.clone(),
             found: Mutex::default(),
             changed: Notify::new(),
         };
@@ -84,7 +87,8 @@ impl Addresses {
     pub(super) fn learn<'a>(&self, members: impl Iterator<Item = (i32, &'a Endpoints)>) {
         let mut found = self.found.lock();
         for (node_id, endpoints) in members {
-            if let Some(first) = endpoints.0.first() {
+            let named = endpoints.0.iter().find(|endpoint| endpoint.name == self.listener_name);
+            if let Some(first) = named.or(endpoints.0.first()) {
                 // A controller that calls itself localhost is elsewhere for others.
                 if is_loopback(&first.host) && found.get(&node_id).is_some_and(|known| !is_loopback(&known.host)) {
                     continue;

@@ -5,17 +5,18 @@ use std::{future::Future, io, sync::Arc, time::Duration};
 
 use milena_net::{
     PeerStream,
-    listener::{HandedOver, Incoming, Listener, is_out_of_descriptors},
+    listener::{Incoming, Listener, is_out_of_descriptors},
 };
+use milena_storage::env::Clock;
 use tokio::{
-    sync::mpsc,
     task::JoinSet,
     time::{Instant, timeout},
 };
 
 use super::{
     Peers,
-    greeting::{ANYBODY, Hello, KEY, Refusal, Standing, VERSION, Welcome},
+    access::{Access, Caller},
+    greeting::{ANYBODY, Hello, Refusal, Standing, VERSION, Welcome},
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
@@ -40,32 +41,38 @@ pub(crate) trait Answering: Send + Sync + 'static {
     fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send;
 }
 
-/// Takes connections of Kafka's clients. One that it has no room for is closed.
-pub(crate) type Clients = Option<mpsc::Sender<HandedOver>>;
+/// A socket, and who gets in there.
+pub(crate) type Entrance = (Listener, Access);
 
 /// Accepts and answers until it is dropped.
 pub(crate) async fn serve(
-    listeners: Vec<Listener>,
-    clients: Clients,
+    listeners: Vec<Entrance>,
+    clock: Arc<dyn Clock>,
     peers: Arc<Peers>,
     answering: Arc<impl Answering>,
 ) {
     let mut acceptors = JoinSet::new();
     for listener in listeners {
-        acceptors.spawn(accept(listener, clients.clone(), Arc::clone(&peers), Arc::clone(&answering)));
+        acceptors.spawn(accept(listener, Arc::clone(&clock), Arc::clone(&peers), Arc::clone(&answering)));
     }
     while acceptors.join_next().await.is_some() {}
     // Without a listener there is nothing to wait for.
     std::future::pending::<()>().await;
 }
 
-async fn accept(listener: Listener, clients: Clients, peers: Arc<Peers>, answering: Arc<impl Answering>) {
+async fn accept(
+    (listener, access): Entrance,
+    clock: Arc<dyn Clock>,
+    peers: Arc<Peers>,
+    answering: Arc<impl Answering>,
+) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok(incoming) => {
-                    connections.spawn(talk(incoming, clients.clone(), Arc::clone(&peers), Arc::clone(&answering)));
+                    let (clock, peers) = (Arc::clone(&clock), Arc::clone(&peers));
+                    connections.spawn(talk(incoming, access.clone(), clock, peers, Arc::clone(&answering)));
                 }
                 Err(error) => {
                     if is_out_of_descriptors(&error) {
@@ -79,26 +86,45 @@ async fn accept(listener: Listener, clients: Clients, peers: Arc<Peers>, answeri
     }
 }
 
-async fn talk(mut incoming: Incoming, clients: Clients, peers: Arc<Peers>, answering: Arc<impl Answering>) {
+async fn talk(
+    incoming: Incoming,
+    access: Access,
+    clock: Arc<dyn Clock>,
+    peers: Arc<Peers>,
+    answering: Arc<impl Answering>,
+) {
+    let host = incoming.peer.ip();
     let talked = async {
-        if timeout(HELLO_TIMEOUT, incoming.first_api_key()).await?? == KEY {
-            return converse(incoming.into(), &peers, &*answering).await;
+        match timeout(HELLO_TIMEOUT, access.receive(incoming, &peers, &*clock)).await?? {
+            Some((stream, caller)) => converse(stream, &caller, &peers, &*answering).await,
+            None => Ok(()),
         }
-        let client = incoming.hand_over()?;
-        clients
-            .is_some_and(|clients| clients.try_send(client).is_ok())
-            .then_some(())
-            .ok_or(io::ErrorKind::WouldBlock.into())
     };
-    if let Err(error) = talked.await {
+    let Err(error) = talked.await else { return };
+    if error.kind() == io::ErrorKind::PermissionDenied && peers.turned_away.is_news(ANYBODY, "", Instant::now()) {
+        tracing::warn!("The controller refused /{host}: {:.300}", error.to_string().escape_debug().to_string());
+    } else {
         tracing::debug!("A connection to the controller ended: {error}");
     }
 }
 
-async fn converse(mut stream: PeerStream, peers: &Peers, answering: &impl Answering) -> io::Result<()> {
+async fn converse(
+    mut stream: PeerStream,
+    caller: &Caller<'_>,
+    peers: &Peers,
+    answering: &impl Answering,
+) -> io::Result<()> {
     let first = timeout(HELLO_TIMEOUT, stream.receive(HELLO_BYTES_MAX)).await??;
     let Some(first) = first else { return Ok(()) };
     let hello = Hello::decode(first).ok_or(io::ErrorKind::InvalidData)?;
+    if let Some(reason) = caller.refusal(peers) {
+        // This node looks behind the addresses in its configuration, and would take a refusal for another controller.
+        if hello.from == peers.me {
+            return Ok(());
+        }
+        stream.send(&Welcome::encode(&Err(Refusal { reason: reason.clone(), newest: None }))).await?;
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+    }
     let welcome = match accept_caller(peers, &hello).await {
         Ok(()) => Ok(Welcome {
             cluster_id: peers.cluster_id(),
@@ -115,7 +141,7 @@ async fn converse(mut stream: PeerStream, peers: &Peers, answering: &impl Answer
         return Ok(());
     }
     let _connected = peers.connected(&hello);
-    match answer_requests(stream, peers, &hello, answering).await {
+    match answer_requests(stream, caller, peers, &hello, answering).await {
         Ok(Some(stream)) => {
             peers.reversed.add(Link::reversed(stream, hello));
             Ok(())
@@ -154,13 +180,14 @@ async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
 /// Answers until the connection ends, or returns it when the caller wants to answer on it.
 async fn answer_requests(
     mut stream: PeerStream,
+    caller: &Caller<'_>,
     peers: &Peers,
     hello: &Hello,
     answering: &impl Answering,
 ) -> io::Result<Option<PeerStream>> {
     while let Some(message) = stream.receive(MESSAGE_BYTES_MAX).await? {
-        if !peers.starts.is_current(hello.from, hello.start) {
-            // An older copy. It hears why when it connects again.
+        if !peers.starts.is_current(hello.from, hello.start) || caller.refusal(peers).is_some() {
+            // An older copy, or its ACL was removed. It hears why when it connects again.
             return Ok(None);
         }
         let request = Request::decode(message).ok_or(io::ErrorKind::InvalidData)?;

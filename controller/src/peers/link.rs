@@ -102,7 +102,7 @@ impl Link {
     pub(crate) async fn look_at(peers: &Peers, node_id: i32, timeout: Duration) -> Option<Welcome> {
         let address = peers.address(node_id)?;
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, node_id, None) };
-        Self::say(&address.host, address.port, &hello, timeout).await.ok()?.1?.ok()
+        Self::say(peers, &address.host, address.port, &hello, timeout).await.ok()?.1?.ok()
     }
 
     fn hello(peers: &Peers, to: i32, start: Option<Start>) -> Hello {
@@ -126,10 +126,11 @@ impl Link {
         start: Option<Start>,
         timeout: Duration,
     ) -> Result<(PeerStream, Option<Result<Welcome, Refusal>>), LinkError> {
-        Self::say(host, port, &Self::hello(peers, to, start), timeout).await
+        Self::say(peers, host, port, &Self::hello(peers, to, start), timeout).await
     }
 
     async fn say(
+        peers: &Peers,
         host: &str,
         port: u16,
         hello: &Hello,
@@ -137,13 +138,18 @@ impl Link {
     ) -> Result<(PeerStream, Option<Result<Welcome, Refusal>>), LinkError> {
         let not_sent = |error: String| LinkError::NotSent(error);
         let opening = async {
-            let mut stream = PeerStream::connect(host, port, timeout).await?;
+            let mut stream = peers.dialing.connect(host, port, timeout).await?;
             stream.send(&hello.encode()).await?;
             let answer = stream.receive(MESSAGE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
             Ok::<_, io::Error>((stream, Welcome::decode(answer)))
         };
         let opened = tokio::time::timeout(timeout, opening).await.map_err(|_| not_sent("no answer in time".into()))?;
-        opened.map_err(|error| not_sent(error.to_string()))
+        opened.map_err(|error| {
+            if error.kind() == io::ErrorKind::PermissionDenied {
+                peers.refusals.note_failed_authentication(&format!("{host}:{port}"), &error.to_string());
+            }
+            not_sent(error.to_string())
+        })
     }
 
     /// The other end of a connection: whoever said `hello` answers on it.

@@ -3,8 +3,10 @@
 //! `greeting` and `message` hold what is said, `link` carries it, `answering` accepts connections on the controller's listener. Raft, forwarded operations and admission
 //! each use connections of their own, so that a large answer never looks like a dead node. `reversed` holds connections of brokers that do not listen.
 
+mod access;
 mod addresses;
 pub(crate) mod answering;
+mod dialing;
 mod fields;
 pub(crate) mod greeting;
 mod incarnations;
@@ -20,6 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
 
 use uuid::Uuid;
 
+pub use access::Access;
 pub(crate) use addresses::{Found, another, find, is_there};
 
 use crate::{
@@ -29,7 +32,8 @@ use crate::{
     endpoints::Endpoints,
     node::NodeId,
     peers::{
-        addresses::Addresses, incarnations::Incarnations, message::Role, reversed::Reversed, turned_away::TurnedAway,
+        addresses::Addresses, dialing::Dialing, incarnations::Incarnations, message::Role, reversed::Reversed,
+        turned_away::TurnedAway,
     },
     refusals::Refusals,
     starts::Starts,
@@ -49,6 +53,7 @@ pub(crate) struct Peers {
     /// Where others reach this controller.
     pub(crate) endpoints: Endpoints,
     addresses: Addresses,
+    dialing: Dialing,
     /// Connections of nodes that do not listen.
     pub(crate) reversed: Reversed,
     /// Unknown on a new node, until it hears of a cluster or forms one.
@@ -79,6 +84,7 @@ impl Peers {
             reversed: Reversed::default(),
             endpoints: config.endpoints.clone(),
             addresses: Addresses::new(config),
+            dialing: Dialing::new(config.connector.clone()),
             cluster_id: Mutex::new(config.cluster_id.clone()),
             is_listening: AtomicBool::new(false),
             is_new: AtomicBool::new(false),

@@ -11,7 +11,7 @@ use milena_net::PeerStream;
 use milena_protocol::{api, frame, guard};
 use tokio::time::timeout;
 
-use super::{Address, Error, Settings, error::code};
+use super::{Address, Error, Settings, error::code, security::connection_error};
 
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The version of ApiVersions that shows all features.
@@ -29,10 +29,9 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects and learns the versions. `Err` if the server cannot be reached or closes the connection.
     pub(super) async fn open(address: &Address, settings: &Settings) -> Result<Self, Error> {
-        let stream = PeerStream::connect(&address.host, address.port, settings.connect_timeout).await;
-        let stream = stream.map_err(|error| {
-            Error::disconnected(format!("Connection to {address} could not be established: {error}"))
-        })?;
+        let stream = settings.connector.connect(&address.host, address.port, settings.connect_timeout).await;
+        let stream = stream
+            .map_err(|error| connection_error(&format!("Connection to {address} could not be established"), &error))?;
         let client_id = StrBytes::from_string(settings.client_id.clone());
         let mut connection = Self { stream, client_id, correlation_id: 0, versions: BTreeMap::new() };
         let answer = connection.api_versions(settings.request_timeout).await?;
@@ -129,7 +128,7 @@ impl Connection {
 
 async fn within<T>(time: Duration, transfer: impl Future<Output = io::Result<T>>) -> Result<T, Error> {
     let outcome = timeout(time, transfer).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    outcome.map_err(|error| Error::disconnected(format!("The connection broke: {error}")))
+    outcome.map_err(|error| connection_error("The connection broke", &error))
 }
 
 fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, Error> {

@@ -9,6 +9,7 @@ mod connection;
 pub mod error;
 mod link;
 mod partitions;
+mod security;
 mod settings;
 mod topics;
 

@@ -2,13 +2,17 @@
 
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
-use super::Error;
+use milena_net::Connector;
+
+use super::{Error, security};
 
 /// How a client behaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Settings {
     /// `client.id`
     pub client_id: String,
+    /// `security.protocol`, `ssl.*` and `sasl.*`
+    pub connector: Connector,
     /// `default.api.timeout.ms`: the time for one operation, with all its requests.
     pub operation_timeout: Duration,
     /// `request.timeout.ms`: the time for one answer.
@@ -25,19 +29,16 @@ impl Settings {
     /// Reads the keys of a properties file.
     ///
     /// # Errors
-    /// A value is no number, or the file asks for TLS or SASL.
+    /// A value is no number, or the keys for TLS or SASL cannot be used.
     pub fn read(properties: &BTreeMap<String, String>) -> Result<Self, Error> {
         let get = |key: &str| properties.get(key).map(String::as_str);
         let time = |key: &str, default: u64| -> Result<Duration, Error> {
             Ok(Duration::from_millis(get(key).map_or(Ok(default), |text| number(key, text))?))
         };
-        if let Some(protocol) = get("security.protocol").filter(|protocol| !protocol.eq_ignore_ascii_case("PLAINTEXT"))
-        {
-            let message = format!("security.protocol={protocol} is not supported yet: only PLAINTEXT is");
-            return Err(Error::local("UnsupportedVersionException", message));
-        }
+        let client_id = get("client.id").unwrap_or("adminclient-1");
         Ok(Self {
-            client_id: get("client.id").unwrap_or("adminclient-1").to_owned(),
+            client_id: client_id.to_owned(),
+            connector: security::connector(properties, client_id)?,
             operation_timeout: time("default.api.timeout.ms", 60_000)?,
             request_timeout: time("request.timeout.ms", 30_000)?,
             connect_timeout: time("socket.connection.setup.timeout.ms", 10_000)?,
@@ -69,7 +70,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_done_is_refused() {
-        assert!(read(&[("security.protocol", "SASL_SSL")]).is_err());
+        assert!(read(&[("security.protocol", "SASL_SSL")]).is_err(), "no credentials");
+        assert!(read(&[("security.protocol", "TLS")]).is_err());
         assert!(read(&[("security.protocol", "plaintext")]).is_ok());
         assert_eq!(
             read(&[("request.timeout.ms", "soon")]).unwrap_err().message,

@@ -1,0 +1,78 @@
+//! The one way to open a connection to a listener: TCP, then TLS, then SASL. Brokers, controllers and tools all use it.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use milena_sasl::{ClientExchange, ClientStep, Login, Opening};
+use milena_tls::Tls;
+use tokio::time::{Instant, timeout};
+
+use crate::PeerStream;
+use crate::tls::HANDSHAKE_TIMEOUT;
+
+/// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
+const SASL_ANSWER_BYTES_MAX: usize = 512 * 1024;
+/// The part of a SASL session's lifetime in which a connection is used, as in Kafka's clients.
+const USABLE_LIFETIME: f64 = 0.85;
+
+/// How connections are secured. The default is PLAINTEXT.
+#[derive(Debug, Clone, Default)]
+pub struct Connector {
+    /// For SSL and SASL_SSL.
+    pub tls: Option<Arc<Tls>>,
+    /// For SASL_PLAINTEXT and SASL_SSL.
+    pub sasl: Option<SaslClient>,
+}
+
+/// As whom, and how, a connection authenticates.
+#[derive(Debug, Clone)]
+pub struct SaslClient {
+    /// The mechanism and the credentials.
+    pub login: Login,
+    /// The `client.id` of the requests.
+    pub client_id: String,
+    /// The first request.
+    pub opening: Opening,
+}
+
+impl Connector {
+    /// Whether a connection is ready as soon as it is accepted.
+    pub fn is_plain(&self) -> bool {
+        self.tls.is_none() && self.sasl.is_none()
+    }
+
+    /// Opens a connection that is ready for requests. The server must accept it within `accept_timeout`, and then has ten
+    /// seconds for TLS and SASL.
+    ///
+    /// # Errors
+    /// As [`PeerStream::connect`]. [`io::ErrorKind::PermissionDenied`] with a [`TlsFailure`](crate::TlsFailure) or a
+    /// [`milena_sasl::ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
+    pub async fn connect(&self, host: &str, port: u16, accept_timeout: Duration) -> io::Result<PeerStream> {
+        let mut stream = PeerStream::connect(host, port, accept_timeout).await?;
+        if !self.is_plain() {
+            timeout(HANDSHAKE_TIMEOUT, Box::pin(self.secure(&mut stream, host))).await??;
+        }
+        Ok(stream)
+    }
+
+    async fn secure(&self, stream: &mut PeerStream, host: &str) -> io::Result<()> {
+        if let Some(tls) = &self.tls {
+            stream.start_tls(tls, host).await?;
+        }
+        let Some(SaslClient { login, client_id, opening }) = &self.sasl else { return Ok(()) };
+        let (began, now) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        let (mut exchange, mut frame) = ClientExchange::start(login, client_id, *opening, now.as_millis() as i64);
+        loop {
+            stream.send(&frame).await?;
+            let answer = stream.receive(SASL_ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            match exchange.receive(answer).map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))? {
+                ClientStep::Send(next) => frame = next,
+                ClientStep::Done { lifetime } => {
+                    stream.usable_until = lifetime.and_then(|time| began.checked_add(time.mul_f64(USABLE_LIFETIME)));
+                    return Ok(());
+                }
+            }
+        }
+    }
+}

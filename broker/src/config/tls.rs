@@ -1,0 +1,129 @@
+//! The TLS of each listener that uses it, and the rules for changing it while the broker runs.
+//!
+//! Source: Kafka's `ChannelBuilders` and `SslFactory`. No store is read before the start: `storage format` needs none.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use milena_tls::{Configs, Error, PrincipalRules, Settings, Tls};
+
+use super::{ConfigError, SecurityProtocol, ServerConfig, broker_keys::base_name, of_listener};
+
+type Keys = BTreeMap<String, String>;
+
+/// By the name of the listener. Clones share their stores.
+#[derive(Debug, Clone, Default)]
+pub struct TlsListeners(BTreeMap<String, TlsListener>);
+
+/// The TLS of one listener, also for connections to the listener of this name on other nodes.
+#[derive(Debug, Clone)]
+pub struct TlsListener {
+    /// Its stores and settings.
+    pub tls: Arc<Tls>,
+    /// `ssl.principal.mapping.rules`
+    pub rules: Arc<PrincipalRules>,
+    /// SSL or SASL_SSL.
+    pub protocol: SecurityProtocol,
+}
+
+impl TlsListeners {
+    /// Reads the keys of all listeners that this node serves or connects to.
+    ///
+    /// # Errors
+    /// Keys are malformed, or a listener that is served has no keystore.
+    pub fn read(config: &ServerConfig) -> Result<Self, ConfigError> {
+        let served = config.listeners.iter().chain(&config.controller_listeners);
+        let served: BTreeMap<_, _> = served.map(|listener| (listener.name.as_str(), listener.protocol)).collect();
+        let read = |name: &str, protocol| -> Result<TlsListener, Error> {
+            let settings = settings(&config.static_config, name, protocol)?;
+            if served.contains_key(name) && !settings.has_keystore() {
+                return Err("it has no certificate: set ssl.keystore.location or ssl.keystore.key".into());
+            }
+            let keys = of_listener(&config.static_config, name);
+            let rules =
+                PrincipalRules::parse(keys.get("ssl.principal.mapping.rules").map_or("DEFAULT", |rules| rules))?;
+            Ok(TlsListener { tls: Arc::new(Tls::new(settings)), rules: Arc::new(rules), protocol })
+        };
+        let all = served.clone().into_iter().chain(config.listener_of_controllers());
+        let secured = all.filter(|(_, protocol)| protocol.uses_tls()).map(|(name, protocol)| {
+            Ok((name.to_owned(), read(name, protocol).map_err(|error| refused(name, &error))?))
+        });
+        secured.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// `None` for a listener without TLS.
+    pub fn get(&self, listener: &str) -> Option<&TlsListener> {
+        self.0.get(listener)
+    }
+
+    /// The warning for a configuration that has stores and no listener for them.
+    pub(super) fn unused(&self, set: &Keys) -> Option<String> {
+        let keys: Vec<_> = set.keys().map(String::as_str).filter(|key| base_name(key).starts_with("ssl.")).collect();
+        (self.0.is_empty() && !keys.is_empty())
+            .then(|| format!("accepted without effect, since no listener uses TLS: {}", keys.join(", ")))
+    }
+
+    /// Reads all stores.
+    ///
+    /// # Errors
+    /// The first one that cannot be used.
+    pub fn load(&self) -> Result<(), ConfigError> {
+        self.0.iter().try_for_each(|(name, it)| it.tls.configs().map(drop).map_err(|error| refused(name, &error)))
+    }
+
+    /// Checks that brokers with the same stores accept each other on this listener.
+    ///
+    /// # Errors
+    /// Why they would not.
+    pub fn check_trusts_itself(&self, listener: &str) -> Result<(), ConfigError> {
+        let Some(TlsListener { tls, .. }) = self.get(listener) else { return Ok(()) };
+        let checked = tls.configs().and_then(|configs| configs.check_trusts(&configs));
+        checked.map_err(|error| refused(listener, &format!("brokers could not connect to each other: {error}").into()))
+    }
+
+    /// Takes over the keys in force.
+    pub(super) fn reconfigure(&self, set: &Keys) {
+        for (name, listener) in &self.0 {
+            match settings(set, name, listener.protocol) {
+                Ok(settings) => listener.tls.reconfigure(settings),
+                Err(error) => tracing::error!("the TLS of listener {name} stays as it was: {error}"),
+            }
+        }
+    }
+
+    /// Checks the keys that would be in force after a change. Brokers change one after the other, so on their listener the
+    /// old and the new stores must accept each other. An old certificate that has expired does not block its renewal.
+    pub(super) fn validate(&self, set: &Keys, inter_broker_listener: &str) -> Result<(), Error> {
+        for (name, TlsListener { tls, protocol, .. }) in &self.0 {
+            let (before, after) = (tls.settings(), settings(set, name, *protocol)?);
+            if before == after {
+                continue;
+            }
+            let (old, new) = (tls.configs()?, Configs::load(&after)?);
+            old.check_names_are_kept(&new)?;
+            if name == inter_broker_listener && old.check_trusts(&old).is_ok() {
+                old.check_trusts(&new)?;
+                new.check_trusts(&old)?;
+                new.check_trusts(&new)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The `ssl.*` key that `listener.name.<listener>.ssl.*` sets for one listener.
+pub(super) fn of_single_listener(key: &str) -> Option<&str> {
+    Some(base_name(key)).filter(|base| *base != key && base.starts_with("ssl."))
+}
+
+fn settings(set: &Keys, listener: &str, protocol: SecurityProtocol) -> Result<Settings, Error> {
+    let mut set = set.clone();
+    if protocol.uses_sasl() {
+        // Only the listener's own key asks for a certificate in addition to SASL (KIP-684).
+        set.remove("ssl.client.auth");
+    }
+    Settings::read(&of_listener(&set, listener))
+}
+
+fn refused(listener: &str, error: &Error) -> ConfigError {
+    ConfigError::Invalid(format!("The listener {listener} cannot use TLS: {error}"))
+}

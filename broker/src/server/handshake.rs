@@ -1,0 +1,37 @@
+//! The TLS handshake of a connection that was let in, and the principal that its certificate gives it.
+
+use milena_net::{Accepted, TlsFailure};
+use tokio::sync::watch;
+
+use super::connection::End;
+use super::log;
+use crate::config::TlsListener;
+use crate::handlers::context::ConnectionInfo;
+
+/// Whether the connection may go on. With SASL, the certificate gives no principal.
+pub(super) async fn succeeds(
+    listener: &TlsListener,
+    accepted: &mut Accepted,
+    info: &mut ConnectionInfo,
+    stop: &mut watch::Receiver<bool>,
+) -> bool {
+    let certificate = tokio::select! {
+        certificate = accepted.handshake() => certificate,
+        _ = stop.wait_for(|stop| *stop) => return false,
+    };
+    let refusal = match certificate {
+        Ok(_) if listener.protocol.uses_sasl() => return true,
+        Ok(certificate) => match listener.rules.principal(certificate.as_deref()) {
+            Ok(principal) => {
+                info.principal = principal;
+                return true;
+            }
+            Err(error) => error.to_string(),
+        },
+        Err(error) if TlsFailure::behind(&error).is_some() => error.to_string(),
+        // Health checks connect and leave.
+        Err(_) => return false,
+    };
+    log::closed(info.peer, &End::Unauthenticated(refusal));
+    false
+}

@@ -1,0 +1,79 @@
+//! The security of the cluster's own traffic: how this node connects to others, and whom its controller lets in.
+
+use std::sync::Arc;
+
+use milena_controller::{Access, ControllerConfig, ListenAddress};
+use milena_net::{Connector, SaslClient};
+use milena_sasl::Opening;
+use tokio::sync::mpsc;
+
+use super::{StartError, hosts};
+use crate::config::{Listener, SecurityProtocol, ServerConfig};
+use crate::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, Sasl};
+use crate::server::BoundListener;
+
+/// Connections to a controller's listener that may wait until this node serves them.
+const WAITING_CLIENTS_MAX: usize = 64;
+
+/// How this broker connects to other brokers.
+pub(super) fn to_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<Connector, StartError> {
+    match config.listeners.iter().find(|listener| listener.name == config.inter_broker_listener_name) {
+        Some(listener) => connector(config, sasl, (&listener.name, listener.protocol), INTER_BROKER_MECHANISM),
+        None => Ok(Connector::default()),
+    }
+}
+
+/// Gives the controller its listeners and its way to the others. Returns where Kafka's clients of these listeners arrive.
+pub(super) fn of_controller(
+    controller: &mut ControllerConfig,
+    config: &ServerConfig,
+    sasl: &Sasl,
+) -> Result<Vec<BoundListener>, StartError> {
+    if let Some(listener) = config.listener_of_controllers() {
+        listener.0.clone_into(&mut controller.listener_name);
+        controller.connector = connector(config, sasl, listener, CONTROLLER_MECHANISM)?;
+    }
+    let mut entrances = Vec::new();
+    for Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
+        let (clients, arriving) = mpsc::channel(WAITING_CLIENTS_MAX);
+        let access = Access {
+            tls: config.tls.get(name).map(|it| (Arc::clone(&it.tls), Arc::clone(&it.rules))),
+            sasl: sasl.server(name).cloned(),
+            authorizer: config.authorizer.clone(),
+            clients: Some(clients),
+        };
+        let secured_by = (access.tls.is_some(), access.sasl.is_some());
+        assert_eq!(secured_by, (protocol.uses_tls(), protocol.uses_sasl()), "{name} must be served as {protocol}");
+        let is_anonymous = access.tls.as_ref().is_some_and(|(tls, _)| !tls.settings().requires_client_certificate());
+        if is_anonymous && access.sasl.is_none() && access.authorizer.is_none() {
+            tracing::warn!("The listener {name} lets anybody speak as a node: set ssl.client.auth=required");
+        }
+        controller.listeners.push(ListenAddress { hosts: hosts(bind), port: *port, access });
+        entrances.push(BoundListener::of_controller(name, arriving));
+    }
+    Ok(entrances)
+}
+
+fn connector(
+    config: &ServerConfig,
+    sasl: &Sasl,
+    (listener, protocol): (&str, SecurityProtocol),
+    mechanism_key: &str,
+) -> Result<Connector, StartError> {
+    let login = match protocol.uses_sasl().then(|| sasl.login(config, listener, mechanism_key)).transpose() {
+        // The JAAS configuration of a lone node often names only its clients.
+        Err(error) if !config.is_one_of_several() => {
+            tracing::warn!("This node could not connect to the listener {listener} of another one: {error}");
+            None
+        }
+        login => login?,
+    };
+    Ok(Connector {
+        tls: config.tls.get(listener).map(|it| Arc::clone(&it.tls)),
+        sasl: login.map(|login| SaslClient {
+            login,
+            client_id: config.node_id.to_string(),
+            opening: Opening::Handshake,
+        }),
+    })
+}

@@ -1,0 +1,93 @@
+//! The configurations of rustls that settings and the content of their stores make.
+
+use std::sync::Arc;
+
+use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
+use rustls::{ClientConfig, ServerConfig};
+
+use crate::identity::Identity;
+use crate::settings::{Secret, Settings};
+use crate::trust::Side;
+use crate::verifier::Verifier;
+use crate::{Error, names, stores};
+
+/// Both ends: a broker connects to the listeners of others with the stores of its own listener.
+#[derive(Debug)]
+pub struct Configs {
+    /// For connections that are accepted.
+    pub server: Arc<ServerConfig>,
+    /// For connections that are opened.
+    pub client: Arc<ClientConfig>,
+    settings: Settings,
+    identity: Arc<Identity>,
+    verifier: Arc<Verifier>,
+}
+
+impl Configs {
+    /// Reads the stores.
+    ///
+    /// # Errors
+    /// A store cannot be read, or its key cannot be used.
+    pub fn load(settings: &Settings) -> Result<Self, Error> {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/decisions/0004-libraries.md")]
+        let ring = rustls::crypto::ring::default_provider();
+        let provider = Arc::new(CryptoProvider { cipher_suites: settings.cipher_suites.clone(), ..ring });
+        let identity = Arc::new(match &settings.keystore {
+            Some(source) => Identity::new(stores::keys(source, settings.key_password.as_ref().map(Secret::expose))?)?,
+            None => Identity::default(),
+        });
+        let verifier = Arc::new(Verifier::load(settings, provider.signature_verification_algorithms)?);
+
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&settings.versions)
+            .map_err(|error| error.to_string())?
+            .with_client_cert_verifier(Arc::<Verifier>::clone(&verifier))
+            .with_cert_resolver(Arc::<Identity>::clone(&identity));
+        server.ignore_client_order = true;
+        // No session is resumed, so every connection shows a certificate that is valid now.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+
+        let mut client = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&settings.versions)
+            .map_err(|error| error.to_string())?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::<Verifier>::clone(&verifier))
+            .with_client_cert_resolver(Arc::<Identity>::clone(&identity));
+        client.resumption = Resumption::disabled();
+        Ok(Self { server: Arc::new(server), client: Arc::new(client), settings: settings.clone(), identity, verifier })
+    }
+
+    /// Checks that a node with these stores accepts the certificate of a node with the `other` ones, whatever its host.
+    ///
+    /// # Errors
+    /// Why it does not.
+    pub fn check_trusts(&self, other: &Self) -> Result<(), Error> {
+        let Some((certificate, issuers)) = other.identity.chain() else { return Ok(()) };
+        let check = |side| self.verifier.trust().check(certificate, issuers, side, UnixTime::now());
+        check(Side::Server)?;
+        if self.settings.requires_client_certificate() { check(Side::Client) } else { Ok(()) }
+    }
+
+    /// Checks that `next` keeps the names that clients and ACLs know, as Kafka's `SslFactory` does.
+    ///
+    /// # Errors
+    /// The subject changes or an alternative name is lost, and the settings do not allow that.
+    pub fn check_names_are_kept(&self, next: &Self) -> Result<(), Error> {
+        let (Some((old, _)), Some((new, _))) = (self.identity.chain(), next.identity.chain()) else { return Ok(()) };
+        let (old, new) = (names::parse(old)?, names::parse(new)?);
+        let (before, after) = (names::subject(&old), names::subject(&new));
+        if !self.settings.allows_dn_changes && !before.eq_ignore_ascii_case(&after) {
+            return Err(format!("Keystore DistinguishedName does not match: existing={before}, new={after}").into());
+        }
+        match names::alternative_names(&old).iter().find(|name| !names::alternative_names(&new).contains(name)) {
+            Some(lost) if !self.settings.allows_san_changes => {
+                Err(format!("Keystore SubjectAltNames do not match: the new certificate lacks {lost}").into())
+            }
+            _ => Ok(()),
+        }
+    }
+}

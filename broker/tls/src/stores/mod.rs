@@ -1,0 +1,104 @@
+//! Keystores and truststores: one module for each format, and what they all contain.
+
+pub(crate) mod der;
+mod jks;
+mod pem;
+mod pkcs12;
+
+use std::fs;
+use std::path::Path;
+
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::Error;
+use crate::settings::{Secret, Settings, Source};
+
+/// Fifty times the size of Java's own truststore.
+const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// Where Linux distributions keep the authorities that they trust.
+const SYSTEM_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+
+pub(crate) type Certificates = Vec<CertificateDer<'static>>;
+
+/// A private key with its certificate and those of its issuers, in this order.
+pub(crate) struct KeyEntry {
+    pub(crate) key: PrivateKeyDer<'static>,
+    pub(crate) chain: Certificates,
+}
+
+/// The content of a store, by its format.
+enum Content<'a> {
+    Pem(&'a str),
+    Jks(&'a [u8], Option<&'a str>),
+    Pkcs12(&'a [u8], Option<&'a str>),
+}
+
+/// The keys of a keystore; at least one.
+pub(crate) fn keys(source: &Source, key_password: Option<&str>) -> Result<Vec<KeyEntry>, Error> {
+    open(source, |content| {
+        let keys = match content {
+            Content::Pem(text) => pem::keys(text, key_password),
+            Content::Jks(bytes, password) => jks::keys(bytes, password, key_password),
+            Content::Pkcs12(bytes, password) => pkcs12::keys(bytes, password.unwrap_or_default()),
+        }?;
+        if keys.is_empty() { Err("it has no private key".into()) } else { Ok(keys) }
+    })
+}
+
+/// The certificates that a truststore trusts. As in Java, the certificate of a private key is among them.
+pub(crate) fn trusted(source: &Source) -> Result<Certificates, Error> {
+    open(source, |content| match content {
+        Content::Pem(text) => pem::certificates(text),
+        Content::Jks(bytes, password) => jks::trusted(bytes, password),
+        Content::Pkcs12(bytes, Some(password)) => pkcs12::trusted(bytes, password),
+        // Without the password, Java finds no certificates and goes on.
+        Content::Pkcs12(bytes, None) => Ok(pkcs12::trusted(bytes, "").unwrap_or_default()),
+    })
+}
+
+impl Settings {
+    /// The certificates of the truststore in DER, or those of the operating system if there is none.
+    ///
+    /// # Errors
+    /// The truststore cannot be read.
+    pub fn trusted_certificates(&self) -> Result<Vec<Vec<u8>>, Error> {
+        let certificates = self.truststore.as_ref().map_or_else(|| Ok(trusted_by_system()), trusted)?;
+        Ok(certificates.iter().map(|certificate| certificate.to_vec()).collect())
+    }
+}
+
+/// The authorities that the operating system trusts, in the place of Java's `cacerts`.
+pub(crate) fn trusted_by_system() -> Certificates {
+    SYSTEM_BUNDLES.iter().find_map(|path| trusted(&Source::PemFile(path.into())).ok()).unwrap_or_default()
+}
+
+fn open<T>(source: &Source, parse: impl FnOnce(Content<'_>) -> Result<T, Error>) -> Result<T, Error> {
+    let (parsed, what) = match source {
+        Source::PemText(text) => (parse(Content::Pem(text.expose())), "Invalid PEM keystore configs".to_owned()),
+        Source::PemFile(path) => (
+            read(path).and_then(|bytes| parse(Content::Pem(&String::from_utf8_lossy(&bytes)))),
+            format!("Failed to load PEM SSL keystore {}", path.display()),
+        ),
+        Source::File { path, kind, password } => {
+            let password = password.as_ref().map(Secret::expose);
+            let parsed = read(path).and_then(|bytes| match bytes.first() {
+                _ if bytes.starts_with(&jks::MAGIC) => parse(Content::Jks(&bytes, password)),
+                Some(&der::SEQUENCE) => parse(Content::Pkcs12(&bytes, password)),
+                _ => Err("it is neither JKS nor PKCS12; a PEM file needs the type PEM".into()),
+            });
+            (parsed, format!("Failed to load SSL keystore {} of type {kind}", path.display()))
+        }
+    };
+    parsed.map_err(|error| format!("{what}: {error}").into())
+}
+
+/// An administrator can name any path at run time: a device or a pipe would never end.
+fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
+    if !metadata.is_file() || !(1..=FILE_BYTES_MAX).contains(&metadata.len()) {
+        return Err(format!("it is not a regular file of 1 to {FILE_BYTES_MAX} bytes").into());
+    }
+    Ok(fs::read(path).map_err(|error| error.to_string())?)
+}

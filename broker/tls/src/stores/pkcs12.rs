@@ -1,0 +1,60 @@
+//! PKCS12 (RFC 7292): what `keytool` writes since Java 9, also into files named `.jks`.
+
+use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy, PrivateKey};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::der::{self, EXPLICIT_0, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
+use super::{Certificates, KeyEntry};
+use crate::Error;
+
+/// 1.2.840.113549.1.7.1
+const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
+/// 1.2.840.113549.1.12.10.1.2
+const SHROUDED_KEY_BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
+
+pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error> {
+    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(unreadable)?;
+    let keys = store.entries().filter_map(|(_, entry)| match entry {
+        KeyStoreEntry::PrivateKeyChain(entry) => {
+            Some(KeyEntry { key: key(entry.key()), chain: entry.certs().iter().map(certificate).collect() })
+        }
+        KeyStoreEntry::Certificate(_) | KeyStoreEntry::Secret(_) => None,
+    });
+    Ok(keys.collect())
+}
+
+/// The issuers in the chain of a key are not trusted. OpenSSL marks nothing as trusted, so a store without keys trusts all.
+pub(super) fn trusted(bytes: &[u8], password: &str) -> Result<Certificates, Error> {
+    let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(unreadable)?;
+    let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some() || store.keys.is_empty());
+    Ok(bags.map(|bag| certificate(&bag.cert)).collect())
+}
+
+/// Decrypts a PKCS#8 key. Keys for Kafka often use PBE-SHA1-3DES, which only the PKCS12 library knows, so the key is
+/// given to it as a store with one entry.
+pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Error> {
+    let typed = |id: &[u8], content: &[u8]| {
+        der::value(SEQUENCE, &[&der::value(OBJECT_ID, &[id]), &der::value(EXPLICIT_0, &[content])])
+    };
+    let list_of = |item: &[u8]| typed(DATA, &der::value(OCTET_STRING, &[&der::value(SEQUENCE, &[item])]));
+    let safes = list_of(&list_of(&typed(SHROUDED_KEY_BAG, encrypted)));
+    let store = der::value(SEQUENCE, &[&der::value(INTEGER, &[&[3]]), &safes]);
+    let store = Pkcs12Archive::from_pkcs12(&store, password)
+        .map_err(|error| format!("ssl.key.password does not decrypt the private key ({error})"))?;
+    store.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "the private key is damaged".into())
+}
+
+fn key(key: &PrivateKey) -> PrivateKeyDer<'static> {
+    PrivateKeyDer::Pkcs8(key.as_der().to_vec().into())
+}
+
+fn certificate(certificate: &Certificate) -> CertificateDer<'static> {
+    certificate.as_der().to_vec().into()
+}
+
+fn unreadable(error: p12_keystore::error::Error) -> Error {
+    match error {
+        p12_keystore::error::Error::MacError(_) => "keystore password was incorrect".into(),
+        other => other.to_string().into(),
+    }
+}

@@ -1,0 +1,216 @@
+//! Handshakes in memory, with the stores that `testdata/make.sh` made by OpenSSL and keytool.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CipherSuite, ClientConnection, Connection, ServerConnection, SignatureScheme};
+
+use super::*;
+
+const PROTOCOLS: [&str; 2] = ["enabled.protocols=TLSv1.3", "enabled.protocols=TLSv1.2"];
+
+/// `keys` lack `ssl.` and are separated by `|`.
+fn settings(keys: &str) -> Result<Settings, Error> {
+    let pairs = keys.split('|').filter_map(|pair| pair.trim().split_once('='));
+    Settings::read(&pairs.map(|(key, value)| (format!("ssl.{key}"), value.to_owned())).collect())
+}
+
+fn path(file: &str) -> String {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(file).display().to_string()
+}
+
+fn store(kind: &str, file: &str) -> String {
+    let form = if file.contains(".pem") { "type=PEM" } else { "password=store-secret" };
+    format!("{kind}store.location={} | {kind}store.{form}", path(file))
+}
+
+fn load(keys: &str) -> Result<Configs, Error> {
+    Configs::load(&settings(keys)?)
+}
+
+/// Trusts the authority and shows this keystore.
+fn showing(file: &str, more: &str) -> Configs {
+    load(&format!("{} | {} | key.password=key-secret | {more}", store("key", file), store("trust", "ca.pem"))).unwrap()
+}
+
+/// The server's end.
+fn handshake(server: &Configs, client: &Configs, host: &'static str) -> Result<Connection, String> {
+    let mut server = Connection::from(ServerConnection::new(Arc::clone(&server.server)).unwrap());
+    let client = ClientConnection::new(Arc::clone(&client.client), host.try_into().unwrap());
+    let mut client = Connection::from(client.unwrap());
+    let pass = |from: &mut Connection, to: &mut Connection| {
+        let mut bytes = Vec::new();
+        from.write_tls(&mut bytes).unwrap();
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            to.read_tls(&mut rest).unwrap();
+            to.process_new_packets().map_err(|error| error.to_string())?;
+        }
+        Ok::<_, String>(())
+    };
+    while server.is_handshaking() || client.is_handshaking() {
+        pass(&mut client, &mut server)?;
+        pass(&mut server, &mut client)?;
+    }
+    Ok(server)
+}
+
+fn principal(server: &Configs, client: &Configs) -> Result<String, String> {
+    let end = handshake(server, client, "localhost")?;
+    let certificate = end.peer_certificates().map(|chain| &*chain[0]);
+    Ok(PrincipalRules::parse("DEFAULT").unwrap().principal(certificate).unwrap().name().to_owned())
+}
+
+#[track_caller]
+fn fails<T>(outcome: Result<T, impl ToString>, reason: &str) {
+    let error = outcome.err().expect("it fails").to_string();
+    assert!(error.contains(reason) && !error.contains("-secret"), "{error}");
+}
+
+#[test]
+fn stores_of_every_format_are_read() {
+    let client = showing("alice.pem", "");
+    for file in ["broker-aes.pem", "broker-3des.pem", "v1.pem", "v1.p12", "v1-legacy.p12", "v1.jks"] {
+        assert_eq!(principal(&showing(file, ""), &client).as_deref(), Ok("ANONYMOUS"), "{file}");
+    }
+    let line = |file| fs::read_to_string(path(file)).unwrap().replace('\n', " ");
+    let text = line("broker.pem");
+    let (key, chain) = text.split_at(text.find("-----BEGIN CERT").unwrap());
+    let server = load(&format!("keystore.type=PEM | keystore.key={key} | keystore.certificate.chain={chain}")).unwrap();
+    for trust in [
+        store("trust", "ca.p12"),
+        store("trust", "ca.jks"),
+        format!("truststore.location={}", path("ca.jks")),
+        format!("truststore.type=PEM | truststore.certificates={}", line("ca.pem")),
+    ] {
+        principal(&server, &load(&trust).unwrap()).unwrap();
+    }
+    fails(principal(&server, &load(&store("trust", "v1.p12")).unwrap()), "no authority");
+}
+
+#[test]
+fn a_self_signed_keystore_of_keytool_is_its_own_truststore() {
+    let file = "self-signed.p12";
+    let both = load(&format!("{} | {} | client.auth=required", store("key", file), store("trust", file))).unwrap();
+    assert_eq!(principal(&both, &both).unwrap(), "CN=localhost");
+    fails(principal(&both, &showing("alice.pem", "")), "no authority");
+}
+
+#[test]
+fn a_client_needs_a_valid_certificate_of_a_trusted_authority() {
+    for protocol in PROTOCOLS {
+        let server = showing("broker.pem", &format!("client.auth=required | {protocol}"));
+        let of = |name| principal(&server, &showing(&format!("{name}.pem"), ""));
+        assert_eq!(of("alice").unwrap(), "CN=alice,O=shop");
+        assert_eq!(of("v1").unwrap(), "CN=localhost");
+        assert_eq!(of("intermediate").unwrap(), "CN=intermediate");
+        // As Java's `X500Principal.getName` prints it.
+        let bob = r"1.2.840.113549.1.9.1=#1603624078,CN=bob,OU=a\=b,O=Müller\, Söhne,C=DE,DC=org";
+        assert_eq!(of("chained-v1").unwrap(), bob);
+        fails(of("expired"), "has expired");
+        fails(of("expired-v1"), "has expired");
+        fails(of("constrained-v1"), "extensions");
+        for name in ["foreign", "foreign-v1", "too-deep-v1", "signed-by-leaf-v1"] {
+            fails(of(name), "no authority");
+        }
+        let without = load(&store("trust", "ca.pem")).unwrap();
+        fails(principal(&server, &without), "no certificates");
+        let lenient = showing("broker.pem", &format!("client.auth=requested | {protocol}"));
+        assert_eq!(principal(&lenient, &without).unwrap(), "ANONYMOUS");
+        fails(principal(&lenient, &showing("expired.pem", "")), "has expired");
+    }
+}
+
+#[test]
+fn a_certificate_without_its_key_is_refused() {
+    let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
+    let entry = |file| showing(file, "").client.client_auth_cert_resolver.resolve(&[], &schemes).unwrap();
+    let copied = CertifiedKey::new(entry("broker.pem").cert.clone(), Arc::clone(&entry("foreign.pem").key));
+    let mut thief = showing("foreign.pem", "");
+    Arc::make_mut(&mut thief.client).client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(copied.clone()));
+    Arc::make_mut(&mut thief.server).cert_resolver = Arc::new(SingleCertAndKey::from(copied));
+    for protocol in PROTOCOLS {
+        let honest = showing("broker.pem", &format!("client.auth=required | {protocol}"));
+        fails(principal(&honest, &thief), "BadSignature");
+        fails(principal(&thief, &honest), "BadSignature");
+    }
+}
+
+#[test]
+fn the_host_is_verified_unless_that_is_turned_off() {
+    let (strict, lax) = (showing("alice.pem", ""), showing("alice.pem", "endpoint.identification.algorithm="));
+    handshake(&showing("broker.pem", ""), &strict, "127.0.0.1").unwrap();
+    for (file, host) in [("broker.pem", "broker"), ("broker.pem", "::1"), ("v1.pem", "other"), ("v1.pem", "127.0.0.1")]
+    {
+        fails(handshake(&showing(file, ""), &strict, host), "No name matching");
+        handshake(&showing(file, ""), &lax, host).unwrap();
+    }
+    fails(principal(&showing("foreign.pem", ""), &lax), "no authority");
+    fails(principal(&showing("alice.pem", ""), &lax), "extensions");
+}
+
+#[test]
+fn protocols_and_cipher_suites_have_javas_names() {
+    let suites = "cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384";
+    let server = showing("v1.pem", &format!("enabled.protocols=TLSv1.3,TLSv1.2,TLSv1.1 | {suites}"));
+    let end = handshake(&server, &showing("alice.pem", ""), "localhost").unwrap();
+    assert_eq!(end.negotiated_cipher_suite().unwrap().suite(), CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384);
+    fails(principal(&showing("v1.pem", PROTOCOLS[0]), &showing("alice.pem", PROTOCOLS[1])), "incompatible");
+}
+
+#[test]
+fn mistakes_are_named_and_secrets_are_not() {
+    for key in ["client.auth=yes", "keystore.type=BKS", "enabled.protocols=TLSv1", "cipher.suites=AES"] {
+        fails(settings(key), "Invalid value");
+    }
+    let with = |file, more| load(&format!("{} | {more}", store("key", file)));
+    fails(with("v1.jks", "keystore.password=other-secret"), "password was incorrect");
+    fails(with("v1.p12", "keystore.password=other-secret"), "password was incorrect");
+    fails(with("v1.jks", ""), "Cannot recover key");
+    fails(with("broker-3des.pem", "key.password=other-secret"), "does not decrypt");
+    fails(with("broker.pem", "keystore.password=store-secret"), "cannot be specified with PEM");
+    fails(with("ca.jks", ""), "no private key");
+    fails(with(".", ""), "not a regular file");
+    assert!(!format!("{:?}", showing("v1.jks", "")).contains("-secret"));
+}
+
+#[test]
+fn a_damaged_store_never_panics() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let whole = fs::read(path("ca.jks")).unwrap();
+    let keys = format!("truststore.location={}", file.path().display());
+    for position in 0..100 {
+        fs::write(&file, &whole[..position]).unwrap();
+        fails(load(&keys), "Failed to load");
+        fs::write(&file, [&whole[..position], &[0xff], &whole[position + 1..]].concat()).unwrap();
+        drop(load(&keys));
+    }
+}
+
+#[test]
+fn a_replaced_file_counts_once_it_is_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("keystore.pem");
+    let tls = Tls::new(settings(&store("key", file.to_str().unwrap())).unwrap());
+    fails(tls.configs(), "No such file");
+    fs::copy(path("broker.pem"), &file).unwrap();
+    let first = tls.configs().unwrap();
+    assert!(Arc::ptr_eq(&first, &tls.configs().unwrap()));
+    let renewed = fs::read(path("renewed.pem")).unwrap();
+    fs::write(&file, &renewed[..renewed.len() / 2]).unwrap();
+    assert!(Arc::ptr_eq(&first, &tls.configs().unwrap()));
+    fs::write(&file, renewed).unwrap();
+    handshake(&tls.configs().unwrap(), &showing("alice.pem", ""), "renewed").unwrap();
+}
+
+#[test]
+fn a_new_certificate_keeps_the_names_unless_changes_are_allowed() {
+    let kept = |old, keys, new| showing(old, keys).check_names_are_kept(&showing(new, ""));
+    kept("broker.pem", "", "renewed.pem").unwrap();
+    fails(kept("renewed.pem", "", "broker.pem"), "SubjectAltNames");
+    kept("renewed.pem", "allow.san.changes=true", "broker.pem").unwrap();
+    fails(kept("v1.pem", "", "broker.pem"), "DistinguishedName");
+    kept("v1.pem", "allow.dn.changes=true", "broker.pem").unwrap();
+}

@@ -1,0 +1,121 @@
+//! Who may speak as a node on the controller's listener. This is decided before any message of the peer has an effect.
+//!
+//! After TLS, the first request tells nodes from Kafka's clients. A node begins with its greeting, or with SaslHandshake on
+//! a listener with SASL. Kafka's clients begin with ApiVersions: the server takes them over and authenticates them.
+
+use std::{fmt, io, net::IpAddr, sync::Arc};
+
+use kafka_protocol::messages::ApiKey;
+use milena_metadata::{MetadataImage, authorizer::Authorizer};
+use milena_net::{
+    PeerStream,
+    listener::{HandedOver, Incoming},
+};
+use milena_protocol::principal::Principal;
+use milena_sasl::{Server, ServerExchange, ServerStep};
+use milena_storage::env::Clock;
+use milena_tls::{PrincipalRules, Tls};
+use tokio::sync::mpsc;
+
+use super::{Peers, greeting::KEY};
+
+/// The security of one listener, and where its clients go. The default is PLAINTEXT without an authorizer.
+#[derive(Debug, Clone, Default)]
+pub struct Access {
+    /// For SSL and SASL_SSL.
+    pub tls: Option<(Arc<Tls>, Arc<PrincipalRules>)>,
+    /// For SASL_PLAINTEXT and SASL_SSL.
+    pub sasl: Option<Arc<Server>>,
+    /// With one, a node needs CLUSTER_ACTION.
+    pub authorizer: Option<Arc<Authorizer>>,
+    /// Takes the connections of Kafka's clients. They are closed without it, or while it is full.
+    pub clients: Option<mpsc::Sender<HandedOver>>,
+}
+
+/// A peer that wants to speak as a node.
+pub(super) struct Caller<'a> {
+    access: &'a Access,
+    /// `None` if it has left out SASL.
+    principal: Option<Principal>,
+    host: IpAddr,
+}
+
+impl Access {
+    /// Runs TLS and SASL with a node, or passes a client on.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::PermissionDenied`] if the peer fails to authenticate.
+    pub(super) async fn receive(
+        &self,
+        mut incoming: Incoming,
+        peers: &Peers,
+        clock: &dyn Clock,
+    ) -> io::Result<Option<(PeerStream, Caller<'_>)>> {
+        if let Some((tls, _)) = &self.tls {
+            incoming.expect_tls(tls)?;
+        }
+        let certificate = incoming.handshake().await?;
+        let key = incoming.first_api_key().await?;
+        let is_node = key == KEY || key == ApiKey::SaslHandshake as i16 && self.sasl.is_some();
+        if !is_node {
+            let clients = self.clients.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+            clients.try_send(incoming.hand_over()?).map_err(|_| io::ErrorKind::WouldBlock)?;
+            return Ok(None);
+        }
+        let host = incoming.peer.ip();
+        let mut stream = PeerStream::from(incoming);
+        let principal = match (&self.sasl, &self.tls) {
+            (Some(_), _) if key == KEY => None,
+            (Some(server), _) => Some(authenticate(server, &mut stream, &peers.published.image(), clock).await?),
+            (None, Some((_, rules))) => Some(rules.principal(certificate.as_deref()).map_err(denied)?),
+            (None, None) => Some(Principal::anonymous()),
+        };
+        Ok(Some((stream, Caller { access: self, principal, host })))
+    }
+}
+
+impl Caller<'_> {
+    /// Why the messages of this peer do not count at the moment.
+    pub(super) fn refusal(&self, peers: &Peers) -> Option<String> {
+        let Some(principal) = &self.principal else {
+            return Some("the controller's listener requires SASL. Compare listener.security.protocol.map".to_owned());
+        };
+        let authorizer = self.access.authorizer.as_ref()?;
+        let image = peers.published.image();
+        // Without metadata the ACLs are unknown, so `allow.everyone.if.no.acl.found` must not count.
+        let is_allowed = authorizer.is_super_user(principal)
+            || image.cluster.is_some() && authorizer.allows_cluster_action(&image, principal, self.host);
+        (!is_allowed).then(|| {
+            format!("{} lacks CLUSTER_ACTION. Add the nodes to super.users", principal.as_str().escape_debug())
+        })
+    }
+}
+
+async fn authenticate(
+    server: &Arc<Server>,
+    stream: &mut PeerStream,
+    image: &MetadataImage,
+    clock: &dyn Clock,
+) -> io::Result<Principal> {
+    let mut exchange = ServerExchange::new(Arc::clone(server));
+    loop {
+        let frame = stream.receive(server.receive_bytes_max()).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        match exchange.receive(frame, image, clock.now()) {
+            ServerStep::Send(answer) => stream.send(&answer).await?,
+            ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
+            ServerStep::Done { answer, session } => return stream.send(&answer).await.map(|()| session.principal),
+            ServerStep::Failed { answer, reason } => {
+                tokio::time::sleep(server.failure_delay()).await;
+                if let Some(answer) = answer {
+                    // The failure is logged also if the peer has left.
+                    let _ = stream.send(&answer).await;
+                }
+                return Err(denied(reason));
+            }
+        }
+    }
+}
+
+fn denied(reason: impl fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, reason.to_string())
+}
