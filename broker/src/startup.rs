@@ -5,6 +5,7 @@
 
 mod error;
 mod log_dirs;
+mod meeting;
 mod quorum;
 mod registration;
 mod security;
@@ -57,23 +58,36 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of sealed segments' indexes that stay in memory.
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
-pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     let sasl = Sasl::load(&config)?;
     config.tls.load()?;
     let to_brokers = security::to_brokers(&config, &sasl)?;
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
-    let found = log_dirs::open(&config, &disk, &descriptors)?;
+    let found = log_dirs::open(&config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env.clock)?);
     let usable = directories.iter().filter(|directory| !directory.health.is_offline());
     let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
+    let own_disk = directories.get(metadata_log_dir(&config)).id;
+    let presence = match found.meeting {
+        Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
+        None => None,
+    };
     let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, &disk, &descriptors)?;
     let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
     of_quorum.has_lost_log = found.has_lost_metadata;
+    if let Some(presence) = &presence {
+        presence.describe(&mut of_quorum);
+    }
     let controller = Controller::start(of_quorum, Arc::clone(&disk), env.clone()).await?;
+    let (stop, stopped) = watch::channel(false);
+    let mut duties = JoinSet::new();
+    if let Some(presence) = &presence {
+        duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
+    }
     let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
     directories.learn_cluster_id(&cluster_id)?;
     let previous_epoch = directories.previous_broker_epoch();
@@ -83,6 +97,9 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
         let registering = register(&config, &controller, &cluster_id, &directory_ids, previous_epoch, &listeners);
         broker_epoch = unless_refused(&controller, registering).await??;
         lifecycle::registered(config.node_id, broker_epoch);
+    }
+    if let Some(presence) = &presence {
+        presence.conclude(&controller, own_disk).await?;
     }
     let mut changes = controller.changes();
     // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
@@ -142,8 +159,6 @@ pub(crate) async fn start(config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -
     });
     let (stop_following, following_stopped) = watch::channel(false);
     let follower = tokio::spawn(metadata_updates::apply_all(Arc::clone(&node), changes, following_stopped));
-    let (stop, stopped) = watch::channel(false);
-    let mut duties = JoinSet::new();
     if is_broker {
         node.coordinators.run(&node.controller, &stopped);
         duties.spawn(replication::run(Arc::clone(&node), brokers, stopped.clone()));
@@ -194,6 +209,11 @@ fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     bound.collect()
 }
 
+/// The number of the log dir whose id the controller takes: the one with the metadata log, or else the first.
+fn metadata_log_dir(config: &ServerConfig) -> usize {
+    config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(0)
+}
+
 /// What the controller must know.
 fn describe_quorum(
     config: &ServerConfig,
@@ -202,7 +222,7 @@ fn describe_quorum(
     disk: &Arc<dyn Disk>,
     descriptors: &Arc<Descriptors>,
 ) -> Result<ControllerConfig, StartError> {
-    let log_dir = config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(0);
+    let log_dir = metadata_log_dir(config);
     let directory_id = directories.get(log_dir).id;
     let mut controller =
         ControllerConfig::new(config.node_id, directory_id, cluster_id, config.metadata_log_dir.clone());

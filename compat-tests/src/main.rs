@@ -15,6 +15,7 @@ mod debug_json;
 mod deviations;
 mod failover;
 mod faults;
+mod guides;
 mod java;
 mod load;
 mod planted;
@@ -24,6 +25,8 @@ mod readable;
 mod recording;
 mod runner;
 mod scenarios;
+mod side_by_side;
+mod zookeeper;
 
 use std::{error::Error, path::Path, process::ExitCode};
 
@@ -130,6 +133,18 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
+    /// Nodes with files of the ZooKeeper era form one cluster through a real Apache ZooKeeper.
+    Zookeeper {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
+    /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
+    Guides {
+        /// Only the pages with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// The client of `cargo xtask bench` for transactions.
     Transactions(bench::transactions::Plan),
     /// The client of `cargo xtask bench` for rebalances.
@@ -210,6 +225,8 @@ fn run(task: Task) -> Outcome<bool> {
             Ok(faults::run(&faults::Plan { only, seed, rounds, log }, &tools))
         }
         Task::Planted { only } => planted::run(&tools, only.as_deref()),
+        Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
+        Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),
         Task::Rebalances(plan) => bench::rebalances::run(&plan).map(|()| true),
         Task::List => {

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::{
     admission,
     changes::{Changes, Published},
-    config::{ControllerConfig, QuorumBeginning},
+    config::{ControllerConfig, QuorumBeginning, VoterAddress},
     leader_requests::Leader,
     leaderless,
     log::segments::MetadataLogError,
@@ -274,6 +274,17 @@ impl Controller {
         self.inner.peers.kraft_version()
     }
 
+    /// Whether no change of the voters is under way, as far as this node knows.
+    pub fn has_settled_voters(&self) -> bool {
+        !self.inner.node.members().1
+    }
+
+    /// Tells where other controllers listen now. Until the next call this counts more than the metadata log, which controllers that have all moved
+    /// cannot change.
+    pub fn announce(&self, controllers: Vec<VoterAddress>) {
+        self.inner.peers.announce(controllers);
+    }
+
     /// Whether others take part in the quorum.
     pub fn has_company(&self) -> bool {
         self.inner.node.has_company()
@@ -374,6 +385,7 @@ impl Parts {
             () = writer.run() => {}
             () = node.tick_in_company() => {}
             () = succession::succeed(&node, &peers) => {}
+            () = node.complete_voter_changes() => {}
             () = node.make_snapshots(limits) => {}
             () = joining => {}
             // It does not heal: whoever waits is told at once.

@@ -35,6 +35,7 @@ mod raft;
 mod raft_answers;
 #[cfg(test)]
 mod raft_crash_test;
+mod raft_joint;
 mod raft_log;
 mod raft_members;
 mod raft_network;

@@ -12,6 +12,7 @@ pub mod frames;
 pub mod listener;
 pub mod memory;
 pub mod peer;
+pub mod route;
 pub mod send;
 pub mod socket;
 mod tls;

@@ -61,7 +61,7 @@ fn emptiness(key: &ConfigDef, set: &BTreeMap<String, String>, origins: &Origins)
     }
 }
 
-/// The keys that Kafka 4 demands. A file that names ZooKeeper has its own warning.
+/// The keys that Kafka 4 demands. A file that names ZooKeeper needs none of them.
 fn missing_keys(set: &BTreeMap<String, String>, file: &str) -> Option<String> {
     let is_set = |key: &&str| set.get(*key).is_some_and(|value| !value.trim().is_empty());
     let lacks = |keys: &[&str]| !keys.iter().any(is_set);

@@ -133,7 +133,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 8] = [
+const SPOKEN_FOR: [&str; 11] = [
     "super.users",
     "allow.everyone.if.no.acl.found",
     "host.name",
@@ -142,6 +142,9 @@ const SPOKEN_FOR: [&str; 8] = [
     "advertised.port",
     "delegation.token.master.key",
     "zookeeper.connect",
+    "zookeeper.connection.timeout.ms",
+    "zookeeper.session.timeout.ms",
+    "zookeeper.ssl.client.enable",
 ];
 
 /// Keys that are honoured though a prefix above covers them.

@@ -1,6 +1,6 @@
 //! Keys of the ZooKeeper era and keys that Kafka removed: translated where a file of that time still can be honoured.
 //!
-//! A file without `process.roles` starts as one combined node, whatever it says about ZooKeeper.
+//! A file without `process.roles` starts as broker and controller. `zookeeper` reads the keys about the ensemble.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,6 @@ use super::{ConfigError, shipped::Unset};
 /// Rewrites the set into today's keys; returns one warning for each thing that a person should know.
 pub(super) fn translate(set: &mut BTreeMap<String, String>, unset: Unset) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
-    if set.contains_key("zookeeper.connect") {
-        let how = if set.contains_key("process.roles") {
-            "this node keeps the metadata itself"
-        } else {
-            "without process.roles this node starts as broker and controller and keeps the metadata itself"
-        };
-        warnings.push(format!(
-            "zookeeper.connect belongs to Kafka before 4.0 and is ignored: {how}; nothing is read from ZooKeeper"
-        ));
-    }
     node_id(set, &mut warnings)?;
     listeners(set, unset, &mut warnings);
     if let Some(secret) = set.get("delegation.token.master.key").cloned() {

@@ -9,6 +9,7 @@ use super::{
     rules,
     shipped::{self, Unset},
     values::Values,
+    zookeeper::ZooKeeperConfig,
 };
 
 /// Shorter than Kafka's 2 s and 9 s: what a dead broker led is offline for as long.
@@ -132,6 +133,7 @@ fn check_set(
     shipped: &BTreeMap<String, String>,
 ) -> Result<Loaded, ConfigError> {
     let mut warnings = legacy::translate(&mut set, unset)?;
+    let zookeeper = ZooKeeperConfig::read(&set, &mut warnings);
     set.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
     if !set.contains_key("node.id") {
         set.insert("node.id".to_owned(), "1".to_owned());
@@ -178,6 +180,7 @@ fn check_set(
                 .iter()
                 .map(|entry| listeners::parse_bootstrap_server(entry))
                 .collect::<Result<_, _>>()?,
+            zookeeper,
             joins_by_itself: values.boolean("controller.quorum.auto.join.enable"),
             heartbeat_interval: if_set("broker.heartbeat.interval.ms", HEARTBEAT_INTERVAL),
             session_timeout: if_set("broker.session.timeout.ms", SESSION_TIMEOUT),

@@ -36,6 +36,7 @@ mod settings;
 mod shipped;
 mod tls;
 mod values;
+mod zookeeper;
 
 pub use describe::{ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
 pub use dynamic::{
@@ -53,3 +54,4 @@ pub use log_config::log_config;
 pub use server_config::{ProcessRoles, QuorumConfig, ServerConfig, Voter};
 pub use settings::{BrokerSettings, ListenerLimits};
 pub use tls::{TlsListener, TlsListeners};
+pub use zookeeper::ZooKeeperConfig;

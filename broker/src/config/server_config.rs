@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use milena_metadata::authorizer::Authorizer;
 
-use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners};
+use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners, ZooKeeperConfig};
 
 /// `process.roles`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +33,8 @@ pub struct QuorumConfig {
     pub voters: Vec<Voter>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Endpoint>,
+    /// Where new nodes meet if the file names ZooKeeper and no controllers.
+    pub zookeeper: Option<ZooKeeperConfig>,
     /// `controller.quorum.auto.join.enable`.
     pub joins_by_itself: bool,
     /// `broker.heartbeat.interval.ms`; 500 ms if that is not set.

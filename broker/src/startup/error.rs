@@ -112,6 +112,35 @@ pub enum StartError {
         /// What is wrong.
         reason: String,
     },
+    /// ZooKeeper shows that this node must not start.
+    #[error(transparent)]
+    Meeting(#[from] milena_zookeeper::Error),
+    /// A new node of several cannot find the others. Each would begin a cluster of its own.
+    #[error(
+        "{source}. This new node needs it to find the other nodes. Start ZooKeeper, or do without it and add these lines to the file of each node: {lines}"
+    )]
+    NoMeetingPoint {
+        /// Why ZooKeeper is of no use.
+        source: milena_zookeeper::Error,
+        /// For this node's file.
+        lines: String,
+    },
+    /// The roster may list this node, so it must not begin a cluster of its own.
+    #[error("this node has begun to meet the others in ZooKeeper and cannot finish: {0}")]
+    UnfinishedMeeting(milena_zookeeper::Error),
+    /// The controllers would be less protected than the brokers.
+    #[error(
+        "the inter-broker listener is secured, and this node does not open an unprotected port for the controllers. Add these lines to the file of each node: {0}"
+    )]
+    SecuredMeeting(String),
+    /// The file with the result of the meeting cannot be read or written.
+    #[error("cannot use {}: {source}", path.display())]
+    MeetingNote {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        source: std::io::Error,
+    },
     /// The controller did not start.
     #[error("the controller cannot start: {0}")]
     Controller(#[from] milena_controller::StartError),

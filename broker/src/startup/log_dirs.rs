@@ -16,6 +16,7 @@ use milena_storage::{Descriptors, LogDir, LogDirError};
 use uuid::Uuid;
 
 use super::StartError;
+use super::meeting::Meeting;
 use crate::config::ServerConfig;
 use crate::replica::directories::FoundDir;
 
@@ -27,11 +28,13 @@ pub(super) struct Opened {
     pub(super) cluster_id: Option<String>,
     /// Whether there are partitions and no metadata log: only the other nodes know what they are.
     pub(super) has_lost_metadata: bool,
+    /// Set if the node finds the others through ZooKeeper.
+    pub(super) meeting: Option<Meeting>,
 }
 
 /// Opens the log dirs, and formats the new ones. One of several that cannot be used is left out, as in Kafka,
 /// unless the metadata log is to be in it.
-pub(super) fn open(
+pub(super) async fn open(
     config: &ServerConfig,
     disk: &Arc<dyn Disk>,
     descriptors: &Arc<Descriptors>,
@@ -58,7 +61,11 @@ pub(super) fn open(
         });
     let (has_lost_metadata, known) = checked?;
     check_quorum(config, &dirs)?;
-    let cluster_id = known.or_else(|| (!config.is_one_of_several()).then(|| kafka_uuid::encode(random_uuid())));
+    // Version 0 was left by a Kafka with ZooKeeper.
+    let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
+    let meeting = Meeting::find(config, disk, is_formatted).await?;
+    let is_alone = !config.is_one_of_several() && meeting.is_none();
+    let cluster_id = known.or_else(|| is_alone.then(|| kafka_uuid::encode(random_uuid())));
     let mut found = Vec::with_capacity(config.log_dirs.len());
     let mut usable = dirs.into_iter().peekable();
     for path in &config.log_dirs {
@@ -84,7 +91,7 @@ pub(super) fn open(
             "Failed to create or validate data directory {}: it is offline until the next start: {error}", path.display()
         );
     }
-    Ok(Opened { dirs: found, cluster_id, has_lost_metadata })
+    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting })
 }
 
 /// Three new nodes that find each other by `controller.quorum.bootstrap.servers` would each begin a cluster of its own.

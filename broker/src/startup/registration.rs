@@ -43,14 +43,11 @@ pub(super) async fn register(
 ) -> Result<i64, StartError> {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let listeners = config.listeners.iter().zip(bound).map(|(listener, bound)| {
-        let (host, port) = match &listener.advertised {
-            Advertised::AsReached => (host_name(), 0),
-            Advertised::Endpoint(endpoint) => (endpoint.host.clone(), endpoint.port),
-        };
+        let (host, port) = advertised(listener, bound);
         Listener::default()
             .with_name(text(&listener.name))
             .with_host(text(&host))
-            .with_port(if port == 0 { bound.port() } else { port })
+            .with_port(port)
             .with_security_protocol(listener.protocol.id())
     });
     let feature = |name: &str, min, max| {
@@ -123,6 +120,15 @@ pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
             Err(error) => return Err(StartError::Registration(error.to_string())),
         }
     }
+}
+
+/// The host and the port of a listener as other nodes are told them.
+pub(super) fn advertised(listener: &crate::config::Listener, bound: &BoundListener) -> (String, u16) {
+    let (host, port) = match &listener.advertised {
+        Advertised::AsReached => (host_name(), 0),
+        Advertised::Endpoint(endpoint) => (endpoint.host.clone(), endpoint.port),
+    };
+    (host, if port == 0 { bound.port() } else { port })
 }
 
 /// The name of this machine.

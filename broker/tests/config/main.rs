@@ -493,14 +493,12 @@ fn a_file_of_the_zookeeper_era_starts_combined_with_warnings() {
         listeners(&config),
         [("PLAINTEXT", Bind::Host("127.0.0.1".to_owned()), 19092, endpoint("kafka.example.com", 19092))]
     );
-    for key in [
-        "zookeeper.connect",
-        "zookeeper.connection.timeout.ms",
-        "port",
-        "advertised.host.name",
-        "log.message.format.version",
-        "my.own.key",
-    ] {
+    let zookeeper = config.quorum.zookeeper.unwrap();
+    assert_eq!((&*zookeeper.connect, zookeeper.connection_timeout.as_millis()), ("zk:2181", 6000));
+    let with_roles = with_file(&format!("{text}process.roles=broker,controller"), "").unwrap();
+    assert_eq!(with_roles.config.quorum.zookeeper, None);
+    assert!(with_roles.warnings.iter().any(|warning| warning.starts_with("zookeeper.connect")));
+    for key in ["port", "advertised.host.name", "log.message.format.version", "my.own.key"] {
         let names = |warning: &&String| warning.split([' ', ',', ':', ';']).any(|word| word == key);
         assert_eq!(warnings.iter().filter(names).count(), 1, "{key} in {warnings:#?}");
     }

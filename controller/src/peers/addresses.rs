@@ -43,6 +43,8 @@ pub(super) struct Addresses {
     /// The listener whose protocol this node speaks to others.
     listener_name: String,
     found: Mutex<BTreeMap<i32, VoterAddress>>,
+    /// What [`Controller::announce`](crate::Controller::announce) said last.
+    announced: Mutex<Vec<VoterAddress>>,
     changed: Notify,
 }
 
@@ -54,6 +56,7 @@ impl Addresses {
             bootstrap: config.bootstrap_servers.clone(),
             listener_name: config.listener_name.clone(),
             found: Mutex::default(),
+            announced: Mutex::default(),
             changed: Notify::new(),
         };
         addresses.learn(config.beginning.voters().map(|(node, endpoints)| (node.id, endpoints)));
@@ -62,7 +65,8 @@ impl Addresses {
 
     pub(super) fn of(&self, node_id: i32) -> Option<VoterAddress> {
         let configured = self.configured.get(&node_id).cloned();
-        let found = self.found.lock().get(&node_id).cloned();
+        let announced = self.announced.lock().iter().find(|address| address.node_id == node_id).cloned();
+        let found = announced.or_else(|| self.found.lock().get(&node_id).cloned());
         if self.are_configured() { configured.or(found) } else { found.or(configured) }
     }
 
@@ -100,6 +104,13 @@ impl Addresses {
         self.changed.notify_waiters();
     }
 
+    fn announce(&self, controllers: Vec<VoterAddress>) {
+        let before = std::mem::replace(&mut *self.announced.lock(), controllers.clone());
+        let news = controllers.into_iter().filter(|address| !before.contains(address));
+        self.found.lock().extend(news.map(|address| (address.node_id, address)));
+        self.changed.notify_waiters();
+    }
+
     /// Waits until more may be known. Only one that was created before that is sure to end.
     pub(super) fn changed(&self) -> impl Future<Output = ()> {
         self.changed.notified()
@@ -120,6 +131,10 @@ impl Peers {
     /// From now on the metadata log names the voters, and not the configuration.
     pub(crate) fn trust_log(&self) {
         self.addresses.are_outdated.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn announce(&self, controllers: Vec<VoterAddress>) {
+        self.addresses.announce(controllers);
     }
 
     /// A controller with its address, for a log.

@@ -1,0 +1,162 @@
+//! The start of a node whose file names ZooKeeper and no controllers (docs/zookeeper.md).
+//!
+//! A new node takes four durable steps: it writes its [`Note`], formats its log dirs, enters the roster in ZooKeeper, and copies the roster
+//! into the note. Only then does its controller start. A node that is killed in between repeats the steps with the same directory id,
+//! and a node with a note never starts as a cluster of its own.
+
+mod address;
+mod note;
+mod presence;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_controller::METADATA_DIRECTORY;
+use milena_protocol::kafka_uuid;
+use milena_storage::disk::Disk;
+use milena_zookeeper::{Address, Error, MeetingPoint, Member, Newcomer, Roster};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::StartError;
+use super::log_dirs::random_uuid;
+use super::registration::advertised;
+use crate::config::{SecurityProtocol, ServerConfig, ZooKeeperConfig};
+use crate::server::BoundListener;
+use note::{Note, NoteFile};
+use presence::Presence;
+
+const LOG: &str = "kafka.zookeeper.ZooKeeperClient";
+/// ZooKeeper ends a session up to one `tickTime` after its timeout. That is 2 or 3 seconds.
+const EXPIRY_DELAY: Duration = Duration::from_secs(4);
+const TRY_AGAIN: Duration = Duration::from_millis(200);
+
+/// A node that meets the others in ZooKeeper, or did so at an earlier start.
+pub(super) struct Meeting {
+    file: NoteFile,
+    note: Note,
+}
+
+impl Meeting {
+    /// Finds out whether this node takes part in a meeting. Its log dirs are locked, and new ones are still untouched.
+    pub(super) async fn find(
+        config: &ServerConfig,
+        disk: &Arc<dyn Disk>,
+        is_formatted: bool,
+    ) -> Result<Option<Self>, StartError> {
+        if !(config.quorum.voters.is_empty() && config.process_roles.broker && config.process_roles.controller) {
+            return Ok(None);
+        }
+        let file = NoteFile::new(Arc::clone(disk), &config.metadata_log_dir);
+        let has_log = disk.metadata(&config.metadata_log_dir.join(METADATA_DIRECTORY)).is_ok();
+        let zookeeper = config.quorum.zookeeper.as_ref();
+        if is_formatted || has_log {
+            // A node may have left a meeting unfinished and begun with another configuration.
+            let note = file.read()?.filter(|note| note.roster.is_some() || (zookeeper.is_some() && !has_log));
+            if note.is_none() && zookeeper.is_some() {
+                tracing::warn!(
+                    target: LOG,
+                    "zookeeper.connect is ignored, since the log dirs were formatted without ZooKeeper. Only nodes with empty log \
+                     dirs meet there and form a cluster"
+                );
+            }
+            return Ok(note.map(|note| Self { file, note }));
+        }
+        let Some(zookeeper) = zookeeper else { return Ok(None) };
+        tracing::info!(target: LOG, "This new node looks for the others in ZooKeeper at {}", zookeeper.connect);
+        let point = match reach(zookeeper).await {
+            Ok(point) => point,
+            Err(error @ Error::KafkaRuns { .. }) => return Err(error.into()),
+            Err(source) if zookeeper.names_several() => {
+                return Err(StartError::NoMeetingPoint { source, lines: address::lines_to_add(config) });
+            }
+            Err(error) => {
+                tracing::warn!(
+                    target: LOG,
+                    "{error}. This node starts as a cluster of its own and stays one. If it is one of several, start ZooKeeper, \
+                     and then the node with empty log dirs"
+                );
+                return Ok(None);
+            }
+        };
+        let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
+        point.close().await;
+        let note = Note { own_ip, port: None, roster: None, has_had_log: false };
+        file.write(&note)?;
+        Ok(Some(Self { file, note }))
+    }
+
+    /// Gives `config` a controller listener, and enters the roster unless an earlier start has.
+    pub(super) async fn attend(
+        self,
+        config: &mut ServerConfig,
+        bound: &[BoundListener],
+        directory_id: Uuid,
+        cluster_id: Option<String>,
+    ) -> Result<Arc<Presence>, StartError> {
+        let Self { file, note: kept } = self;
+        let mut note = kept.clone();
+        let (controller, _reserved_port) = crate::env::blocking(|| address::place_controller(config, &mut note))?;
+        let me = Member {
+            node_id: config.node_id,
+            directory_id: kafka_uuid::encode(directory_id),
+            controller,
+            listeners: client_addresses(config, bound),
+        };
+        let mut point = None;
+        if let (None, Some(zookeeper)) = (&note.roster, &config.quorum.zookeeper) {
+            // The others may hear of the port before this node hears that it is entered.
+            file.write(&note)?;
+            let newcomer =
+                Newcomer { member: me.clone(), cluster_id, random_cluster_id: kafka_uuid::encode(random_uuid()) };
+            let (entered_at, roster) = enter(zookeeper, &newcomer).await?;
+            let verb = if roster.founder == me.directory_id { "founds" } else { "joins" };
+            tracing::info!(target: LOG, "Node {} {verb} the cluster {}; its controller is at {}", me.node_id, roster.cluster_id, me.controller);
+            (point, note.roster) = (Some(entered_at), Some(roster));
+        }
+        if note != kept {
+            file.write(&note)?;
+        }
+        Ok(Arc::new(Presence::new(me, file, note, config.quorum.zookeeper.clone(), point)))
+    }
+}
+
+/// Opens a session and prepares the znodes, within `zookeeper.connection.timeout.ms`.
+async fn reach(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
+    let deadline = Instant::now() + zookeeper.connection_timeout;
+    loop {
+        let mut point = open(zookeeper, deadline).await?;
+        match point.prepare(zookeeper.session_timeout + EXPIRY_DELAY).await {
+            Err(Error::Broken(_)) if Instant::now() < deadline => sleep(TRY_AGAIN).await,
+            prepared => return prepared.map(|()| point),
+        }
+    }
+}
+
+async fn open(zookeeper: &ZooKeeperConfig, deadline: Instant) -> Result<MeetingPoint, Error> {
+    if zookeeper.needs_tls {
+        return Err(Error::NeedsTls);
+    }
+    MeetingPoint::open(&zookeeper.connect.parse()?, deadline).await
+}
+
+async fn enter(zookeeper: &ZooKeeperConfig, newcomer: &Newcomer) -> Result<(MeetingPoint, Roster), StartError> {
+    loop {
+        let mut point = reach(zookeeper).await.map_err(StartError::UnfinishedMeeting)?;
+        match point.enter(newcomer).await {
+            Err(Error::Broken(_)) => sleep(TRY_AGAIN).await,
+            entered => return Ok((point, entered?)),
+        }
+    }
+}
+
+/// For tools with `--zookeeper`, which mostly have no credentials.
+fn client_addresses(config: &ServerConfig, bound: &[BoundListener]) -> Vec<Address> {
+    let mut listeners: Vec<_> = config.listeners.iter().zip(bound).collect();
+    listeners.sort_by_key(|(listener, _)| listener.protocol != SecurityProtocol::Plaintext);
+    listeners
+        .into_iter()
+        .map(|(listener, bound)| advertised(listener, bound))
+        .map(|(host, port)| Address { host, port })
+        .collect()
+}

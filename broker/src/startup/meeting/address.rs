@@ -1,0 +1,156 @@
+//! The controller listener of a node whose file has none, and the address that the other nodes are told.
+//!
+//! The listener is a twin of the inter-broker listener on another port. It has the same interfaces, protocol and name, and by the name
+//! the same certificates and users.
+
+use std::io;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use milena_net::listener::{Listener as Socket, ListenerError, SocketOptions, addresses_of};
+use milena_net::route::source_address;
+use milena_zookeeper::Address;
+
+use super::LOG;
+use super::note::Note;
+use crate::config::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
+use crate::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
+use crate::startup::registration::host_name;
+use crate::startup::{StartError, hosts};
+
+/// Above the ports that Linux gives to outgoing connections, so that the port is still free at the next start.
+const PORTS: RangeInclusive<u16> = 61_000..=65_535;
+const BIND_ATTEMPTS: usize = 100;
+
+/// This machine's address on the way to `host`. IPv4 comes first: a listener on `0.0.0.0` has no other.
+pub(super) fn own_ip_towards(host: &str) -> io::Result<IpAddr> {
+    let sources = addresses_of(host)?.into_iter().filter_map(|ip| source_address(ip).ok());
+    sources.min_by_key(IpAddr::is_ipv6).ok_or_else(|| io::Error::other(format!("there is no route to {host}")))
+}
+
+/// Completes the first controller listener in `config`, or adds one. Returns its address, and sockets that reserve a free port until the
+/// controller binds it.
+pub(super) fn place_controller(
+    config: &mut ServerConfig,
+    note: &mut Note,
+) -> Result<(Address, Vec<Socket>), StartError> {
+    // A recreated container has another address in the network of its old one.
+    note.own_ip = source_address(note.own_ip).unwrap_or(note.own_ip);
+    let name = broker_host(config);
+    if config.controller_listeners.is_empty() {
+        add_twin(config)?;
+    }
+    let listener = &mut config.controller_listeners[0];
+    let mut reserved = Vec::new();
+    if listener.port == 0 {
+        reserved = reserve_port(&listener.bind, note.port)?;
+        listener.port = reserved.first().map_or(0, |socket| socket.address().port());
+        if let Some(old) = note.port.replace(listener.port).filter(|old| *old != listener.port) {
+            tracing::warn!(
+                target: LOG,
+                "The controller's port {old} is taken, so it listens on {}. The other nodes need ZooKeeper to find it", listener.port
+            );
+        }
+    }
+    let (host, port) = match listener.advertised.clone() {
+        Advertised::Endpoint(Endpoint { host, port }) => (host, if port == 0 { listener.port } else { port }),
+        Advertised::AsReached => {
+            let resolve = |name: &str| addresses_of(name).unwrap_or_default();
+            (published_host(listener, name, note.own_ip, resolve), listener.port)
+        }
+    };
+    listener.advertised = Advertised::Endpoint(Endpoint { host: host.clone(), port });
+    Ok((Address { host, port }, reserved))
+}
+
+/// The lines that make the file of this node one of a cluster without ZooKeeper.
+pub(super) fn lines_to_add(config: &ServerConfig) -> String {
+    let (listener, host) = (inter_broker_listener(config), broker_host(config));
+    // Brokers on one host differ in their ports, and so must their controllers.
+    let port = listener.port.checked_add(10_000).unwrap_or(9093);
+    let listeners = config.static_config.get("listeners").map_or("PLAINTEXT://:9092", |listeners| listeners.trim());
+    let bound = Address { host: hosts(&listener.bind).swap_remove(0), port };
+    let lines = format!(
+        r#""controller.quorum.voters={}@{},<id@host:port of each other node>" and "listeners={listeners},CONTROLLER://{bound}""#,
+        config.node_id,
+        Address { host, port }
+    );
+    let is_plain = config.listeners.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext);
+    if is_plain && !config.static_config.contains_key("listener.security.protocol.map") {
+        return lines;
+    }
+    let protocols: Vec<String> = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol)).collect();
+    format!(r#"{lines} and "listener.security.protocol.map={},CONTROLLER:{}""#, protocols.join(","), listener.protocol)
+}
+
+fn inter_broker_listener(config: &ServerConfig) -> &Listener {
+    let found = config.listeners.iter().find(|listener| listener.name == config.inter_broker_listener_name);
+    found.expect("a broker's configuration is refused without it")
+}
+
+/// The host by which other brokers know this one.
+fn broker_host(config: &ServerConfig) -> String {
+    match &inter_broker_listener(config).advertised {
+        Advertised::Endpoint(endpoint) => endpoint.host.clone(),
+        Advertised::AsReached => host_name(),
+    }
+}
+
+fn add_twin(config: &mut ServerConfig) -> Result<(), StartError> {
+    let model = inter_broker_listener(config).clone();
+    if model.protocol != SecurityProtocol::Plaintext {
+        return Err(StartError::SecuredMeeting(lines_to_add(config)));
+    }
+    let keys = Arc::make_mut(&mut config.static_config);
+    if let Some(mechanism) = keys.get(INTER_BROKER_MECHANISM).cloned() {
+        keys.entry(CONTROLLER_MECHANISM.to_owned()).or_insert(mechanism);
+    }
+    config.controller_listeners.push(Listener { port: 0, advertised: Advertised::AsReached, ..model });
+    Ok(())
+}
+
+/// Binds the port of the last start, or else a random one.
+fn reserve_port(bind: &Bind, kept: Option<u16>) -> Result<Vec<Socket>, ListenerError> {
+    let hosts = hosts(bind);
+    let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
+    let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 50 };
+    let bind = |port: Option<u16>| Socket::bind(&hosts, port.unwrap_or_else(|| rand::random_range(PORTS)), options);
+    (1..BIND_ATTEMPTS).fold(bind(kept), |bound, _| bound.or_else(|_| bind(None)))
+}
+
+/// The broker's `name` outlasts a change of address. But it may lead to the host of a container, which publishes only the broker's port.
+fn published_host(listener: &Listener, name: String, own_ip: IpAddr, resolve: impl Fn(&str) -> Vec<IpAddr>) -> String {
+    match &listener.bind {
+        // The certificate is made out to the name.
+        _ if listener.protocol.uses_tls() => name,
+        Bind::Loopback => "localhost".to_owned(),
+        Bind::Host(host) if !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => host.clone(),
+        // A ZooKeeper on this machine says nothing about the network.
+        _ if own_ip.is_loopback() || resolve(&name).contains(&own_ip) => name,
+        _ => own_ip.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn others_are_told_a_host_at_which_the_free_port_is_open() {
+        for (bound, own_ip, name_means, told) in [
+            ("", "10.0.0.2", "10.0.0.2", "kafka"),
+            ("", "127.0.0.1", "10.0.0.2", "kafka"),
+            ("", "10.0.0.2", "192.168.0.9", "10.0.0.2"),
+            ("0.0.0.0", "10.0.0.2", "127.0.0.1", "10.0.0.2"),
+            ("10.1.0.2", "10.0.0.2", "10.0.0.2", "10.1.0.2"),
+        ] {
+            let config = ServerConfig::from_properties([("listeners", format!("PLAINTEXT://{bound}:9092"))]).unwrap();
+            let resolve = |_: &str| vec![name_means.parse().unwrap()];
+            assert_eq!(
+                published_host(&config.listeners[0], "kafka".to_owned(), own_ip.parse().unwrap(), resolve),
+                told
+            );
+        }
+    }
+}

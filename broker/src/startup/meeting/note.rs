@@ -1,0 +1,63 @@
+//! `milena-meeting.json` in the metadata log dir: what a node needs to start again without ZooKeeper.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_storage::disk::Disk;
+use milena_zookeeper::Roster;
+use serde::{Deserialize, Serialize};
+
+use crate::startup::StartError;
+
+const FILE: &str = "milena-meeting.json";
+
+/// What a node keeps of its meeting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Note {
+    /// This machine's address in the network of the ensemble.
+    pub(super) own_ip: IpAddr,
+    /// The free port that the controller took.
+    pub(super) port: Option<u16>,
+    /// The roster as last seen; `None` until the node knows that it is entered.
+    pub(super) roster: Option<Roster>,
+    /// Whether the node has had a metadata log. A founder that loses it must not found the cluster again.
+    pub(super) has_had_log: bool,
+}
+
+/// Where the note lies.
+pub(super) struct NoteFile {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+}
+
+impl NoteFile {
+    pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
+        Self { disk, dir: dir.to_owned() }
+    }
+
+    pub(super) fn read(&self) -> Result<Option<Note>, StartError> {
+        match self.disk.read(&self.dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.and_then(|json| Ok(Some(serde_json::from_slice(&json)?))).map_err(|error| self.failed(error)),
+        }
+    }
+
+    /// Returns when the note is on stable storage.
+    pub(super) fn write(&self, note: &Note) -> Result<(), StartError> {
+        let write = || {
+            // `metadata.log.dir` may be none of the log dirs.
+            if self.disk.metadata(&self.dir).is_err() {
+                self.disk.create_dir_all(&self.dir)?;
+                self.disk.sync_dir(&self.dir.join(".."))?;
+            }
+            self.disk.replace(&self.dir.join(FILE), &serde_json::to_vec_pretty(note)?)
+        };
+        crate::env::blocking(write).map_err(|error| self.failed(error))
+    }
+
+    fn failed(&self, source: io::Error) -> StartError {
+        StartError::MeetingNote { path: self.dir.join(FILE), source }
+    }
+}

@@ -1,0 +1,161 @@
+//! A node that is in the roster. It publishes its address there and tells its controller where the others are, while ZooKeeper answers.
+//!
+//! The node does not depend on that: the metadata log has the addresses of the voters, too.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_controller::{Controller, ControllerConfig, QuorumBeginning, VoterAddress};
+use milena_zookeeper::{Error, MeetingPoint, Member, Roster};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::note::{Note, NoteFile};
+use super::{LOG, open};
+use crate::config::ZooKeeperConfig;
+use crate::startup::StartError;
+
+/// How often the roster is read, and how often an ensemble that is away is tried.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long the first start waits for this node's vote. The controller goes on asking for it afterwards.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
+const VOTE_POLL: Duration = Duration::from_millis(20);
+
+/// This node as a member of the roster.
+pub(in crate::startup) struct Presence {
+    me: Member,
+    file: NoteFile,
+    note: Mutex<Note>,
+    /// `None` once `zookeeper.connect` is removed from the file.
+    zookeeper: Option<ZooKeeperConfig>,
+    /// The session in which the node was entered, until [`Self::keep`] takes it.
+    entered_at: Mutex<Option<MeetingPoint>>,
+}
+
+impl Presence {
+    pub(super) fn new(
+        me: Member,
+        file: NoteFile,
+        note: Note,
+        zookeeper: Option<ZooKeeperConfig>,
+        entered_at: Option<MeetingPoint>,
+    ) -> Self {
+        Self { me, file, note: Mutex::new(note), zookeeper, entered_at: Mutex::new(entered_at) }
+    }
+
+    /// Tells the controller how the quorum begins. The founder is a quorum of one, and the others join it (KIP-853).
+    pub(in crate::startup) fn describe(&self, controller: &mut ControllerConfig) {
+        let roster = self.roster();
+        controller.is_listener_optional = false;
+        controller.joins_by_itself |= roster.voters.contains(&self.me.node_id);
+        if roster.founder != self.me.directory_id || self.note.lock().has_had_log {
+            controller.beginning = QuorumBeginning::Joining;
+            let others = roster.others(self.me.node_id).map(|member| member.controller.clone());
+            controller.bootstrap_servers.extend(others.map(|address| (address.host, address.port)));
+        }
+        controller.cluster_id.get_or_insert(roster.cluster_id);
+    }
+
+    /// Ends the meeting of a node whose broker is registered. It waits for its vote: three nodes that have started can then lose one.
+    pub(in crate::startup) async fn conclude(
+        &self,
+        controller: &Controller,
+        directory_id: uuid::Uuid,
+    ) -> Result<(), StartError> {
+        if self.note.lock().has_had_log {
+            return Ok(());
+        }
+        self.change_note(|note| note.has_had_log = true)?;
+        let (roster, deadline) = (self.roster(), Instant::now() + VOTE_TIMEOUT);
+        let votes = || controller.quorum().voters.iter().any(|voter| voter.node.directory_id == directory_id);
+        while roster.voters.contains(&self.me.node_id)
+            && !(votes() && controller.has_settled_voters())
+            && Instant::now() < deadline
+        {
+            sleep(VOTE_POLL).await;
+        }
+        tracing::info!(
+            target: LOG,
+            "The cluster {} is formed and keeps its metadata itself. ZooKeeper can be switched off once all nodes have started; only \
+             a new node or a node with a new address needs it",
+            roster.cluster_id
+        );
+        Ok(())
+    }
+
+    /// Keeps a session with the ensemble until the node stops.
+    pub(in crate::startup) async fn keep(self: Arc<Self>, controller: Controller, mut stopped: watch::Receiver<bool>) {
+        let Some(zookeeper) = &self.zookeeper else { return };
+        let mut point = self.entered_at.lock().take();
+        let keeping = async {
+            let mut said = String::new();
+            loop {
+                let Err(error) = self.follow(zookeeper, &mut point, &controller).await;
+                controller.announce(Vec::new());
+                if let Some(point) = point.take() {
+                    point.close().await;
+                }
+                if matches!(error, Error::Unreachable(_) | Error::Broken(_)) {
+                    tracing::debug!(target: LOG, "{error}");
+                } else if said != error.to_string() {
+                    said = error.to_string();
+                    tracing::error!(target: LOG, "This node goes on without ZooKeeper: {said}");
+                }
+                sleep(LOOK_AGAIN).await;
+            }
+        };
+        tokio::select! {
+            () = keeping => {}
+            _ = stopped.wait_for(|stop| *stop) => {}
+        }
+        if let Some(point) = point {
+            // Otherwise the session expires.
+            let _ = timeout(CLOSE_TIMEOUT, point.close()).await;
+        }
+    }
+
+    /// Follows the roster for the length of one session.
+    async fn follow(
+        &self,
+        zookeeper: &ZooKeeperConfig,
+        point: &mut Option<MeetingPoint>,
+        controller: &Controller,
+    ) -> Result<Infallible, Error> {
+        let point = match point {
+            Some(point) => point,
+            None => point.insert(open(zookeeper, Instant::now()).await?),
+        };
+        point.prepare(Duration::ZERO).await?;
+        loop {
+            let copy = self.roster();
+            let roster = point.refresh(&copy, &self.me).await?;
+            // A node without a session may have moved and told only the quorum.
+            let running = point.running().await?;
+            let others = roster.others(self.me.node_id).filter(|member| running.contains(&member.node_id));
+            controller.announce(others.map(voter_address).collect());
+            if roster != copy
+                && let Err(error) = self.change_note(|note| note.roster = Some(roster))
+            {
+                tracing::error!(target: LOG, "{error}");
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    fn roster(&self) -> Roster {
+        self.note.lock().roster.clone().expect("the node was entered")
+    }
+
+    fn change_note(&self, change: impl FnOnce(&mut Note)) -> Result<(), StartError> {
+        let mut note = self.note.lock();
+        change(&mut note);
+        self.file.write(&note)
+    }
+}
+
+fn voter_address(member: &Member) -> VoterAddress {
+    VoterAddress { node_id: member.node_id, host: member.controller.host.clone(), port: member.controller.port }
+}

@@ -1,0 +1,63 @@
+//! `compat guides`: runs the commands of the pages in `docs/guides`, exactly as they stand there.
+//!
+//! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
+//! it. The guides that need a container engine are not run here.
+
+mod page;
+
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use crate::{
+    Outcome,
+    cluster::{Release, Tools},
+    print_line, side_by_side,
+};
+use page::Page;
+
+const GUIDES: [&str; 3] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader"];
+const TIMEOUT_SECONDS: &str = "300";
+
+/// True if every guide does what its page says.
+pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
+    if !apart("true").status().is_ok_and(|ended| ended.success()) {
+        print_line(&format!("not counted, for want of namespaces: the guides {}", GUIDES.join(", ")));
+        return std::env::var("CI").as_deref() != Ok("true");
+    }
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
+    let pages = GUIDES.map(|name| (name, folder.join(name).with_extension("md")));
+    side_by_side::run("guides", &pages, only, |_, path| follow(&Page::parse(&fs::read_to_string(path)?), tools))
+}
+
+fn follow(page: &Page, tools: &Tools) -> Outcome {
+    let (installed, folder, downloaded) = (tempfile::tempdir()?, tempfile::tempdir()?, tools.dir.canonicalize()?);
+    symlink(tools.milena.canonicalize()?, installed.path().join("milena"))?;
+    symlink(downloaded.join("telegraf/bin/telegraf"), installed.path().join("telegraf"))?;
+    let mut shell = apart(&page.script());
+    shell.current_dir(&folder).env_clear().env("HOME", folder.path());
+    shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
+    shell.env("KAFKA_HOME", downloaded.join(format!("kafka-{}", Release::V3_9_1.version())));
+    Ok(page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?)
+}
+
+/// A shell with a network and processes of its own.
+fn apart(script: &str) -> Command {
+    let mut command = Command::new("timeout");
+    command.args([
+        "--foreground",
+        "--signal=KILL",
+        TIMEOUT_SECONDS,
+        "unshare",
+        "--net",
+        "--pid",
+        "--mount-proc",
+        "--kill-child",
+    ]);
+    command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));
+    command.args(["bash", "-e", "-c", &format!("ip link set lo up\n{script}")]).stdin(Stdio::null());
+    command
+}

@@ -1,0 +1,215 @@
+//! `compat zookeeper`: nodes with files of the ZooKeeper era form one cluster through a real Apache ZooKeeper.
+
+mod setup;
+
+use std::fs;
+
+use crate::{
+    Outcome,
+    cluster::{Node, Program, Release, Tools, free_port},
+    side_by_side,
+};
+use setup::{Place, ZooKeeper, one_cluster, require, until, until_logged};
+
+type Case = fn(&Place<'_>) -> Outcome;
+
+/// The first three mostly wait for sessions to expire.
+const CASES: &[(&str, Case)] = &[
+    ("beside-apache-kafka", beside_apache_kafka),
+    ("id-twice", id_twice),
+    ("new-disks", new_disks),
+    ("three-or-five-vote", three_or_five_vote),
+    ("every-order", every_order),
+    ("killed-while-forming", killed_while_forming),
+    ("dead-founder", dead_founder),
+    ("new-addresses", new_addresses),
+    ("ensemble-comes-and-goes", ensemble_comes_and_goes),
+    ("no-ensemble", no_ensemble),
+];
+
+/// Runs the cases, each under a chroot of its own; true if all pass.
+pub(crate) fn run(tools: &Tools, only: Option<&str>) -> Outcome<bool> {
+    let port = free_port()?;
+    let _zookeeper = ZooKeeper::start(tools, port)?;
+    Ok(side_by_side::run("zookeeper", CASES, only, |name, case| {
+        case(&Place { tools, connect: format!("127.0.0.1:{port}/{name}") })
+    }))
+}
+
+fn three_or_five_vote(place: &Place<'_>) -> Outcome {
+    let first = place.start_all(&mut place.nodes(4)?, 3)?;
+    // Only the last of five servers answers.
+    let silent = format!("127.0.0.1:{},", free_port()?).repeat(4);
+    let of_five = Place { tools: place.tools, connect: silent + &place.below(5).connect };
+    require(of_five.start_all(&mut of_five.nodes(6)?, 5)? != first, "another chroot has another cluster")
+}
+
+fn every_order(place: &Place<'_>) -> Outcome {
+    for (round, order) in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]].into_iter().enumerate() {
+        let place = place.below(round);
+        let mut nodes = place.nodes(3)?;
+        order.into_iter().try_for_each(|index| place.start(&mut nodes[index]))?;
+        one_cluster(&mut nodes, 3)?;
+        // The other two go on without the founder.
+        nodes.remove(order[0]);
+        one_cluster(&mut nodes, 3)?;
+    }
+    Ok(())
+}
+
+/// The first node that reaches a step is killed there and started again.
+fn killed_while_forming(place: &Place<'_>) -> Outcome {
+    let steps: [fn(&Node) -> bool; 7] = [
+        |node| node.data_dir().join("milena-meeting.json").exists(),
+        |node| node.data_dir().join("meta.properties").exists(),
+        |node| node.log().contains("founds the cluster"),
+        |node| node.log().contains("joins the cluster"),
+        |node| node.log().contains("observes the metadata quorum"),
+        |node| node.log().contains("takes part in the metadata quorum"),
+        |node| node.log().contains("The voters of the metadata quorum are now"),
+    ];
+    for (round, has_reached) in steps.into_iter().enumerate() {
+        let place = place.below(round);
+        let mut nodes = place.nodes(3)?;
+        nodes.iter_mut().try_for_each(|node| place.launch(node))?;
+        let first = until(|| Ok(nodes.iter().position(has_reached).ok_or("no node reaches the step")?))?;
+        nodes[first].kill()?;
+        place.launch(&mut nodes[first])?;
+        one_cluster(&mut nodes, 3).map_err(|error| format!("step {round}: {error}"))?;
+    }
+    Ok(())
+}
+
+/// The founder may have acknowledged records, so the others wait for it.
+fn dead_founder(place: &Place<'_>) -> Outcome {
+    let mut nodes = place.nodes(3)?;
+    let founded = place.start_all(&mut nodes[..1], 1)?;
+    nodes[0].kill()?;
+    for node in &mut nodes[1..] {
+        place.launch(node)?;
+        until_logged(node, "Waiting for a node of the cluster")?;
+    }
+    // Losing ZooKeeper does not make a lone node of one that has begun to meet.
+    nodes[1].kill()?;
+    nodes[1].add_settings(&format!("zookeeper.connect=127.0.0.1:{}\n", free_port()?))?;
+    place.refuses(&mut nodes[1], "cannot finish")?;
+    nodes[1].add_settings(&format!("zookeeper.connect={}\n", place.connect))?;
+    nodes[..2].iter_mut().try_for_each(|node| place.launch(node))?;
+    require(one_cluster(&mut nodes, 3)? == founded, "the founder's cluster")
+}
+
+/// All nodes move at once, as containers do that are recreated on their volumes.
+fn new_addresses(place: &Place<'_>) -> Outcome {
+    let mut nodes = place.nodes(4)?;
+    let founded = place.start_all(&mut nodes, 3)?;
+    for (node, id) in nodes.iter_mut().zip(1..) {
+        node.kill()?;
+        let moved = place.node_on("127.0.0.2", id)?;
+        fs::rename(node.data_dir(), moved.data_dir())?;
+        *node = moved;
+    }
+    require(place.start_all(&mut nodes, 3)? == founded, "the same cluster")
+}
+
+fn new_disks(place: &Place<'_>) -> Outcome {
+    let mut nodes = place.nodes(3)?;
+    nodes.iter_mut().try_for_each(|node| place.start(node))?;
+    let founded = one_cluster(&mut nodes, 3)?;
+    nodes[0].stop()?;
+    nodes[0] = place.node(1)?;
+    place.start(&mut nodes[0])?;
+    require(one_cluster(&mut nodes, 3)? == founded, "the founder's successor joins")?;
+    // It has taken over the vote.
+    nodes.pop();
+    one_cluster(&mut nodes, 3)?;
+    drop(nodes);
+    require(place.start_all(&mut place.nodes(3)?, 3)? != founded, "a new cluster after all disks are gone")
+}
+
+fn id_twice(place: &Place<'_>) -> Outcome {
+    let mut nodes = place.nodes(2)?;
+    place.start(&mut nodes[0])?;
+    place.refuses(&mut place.node(1)?, "another node with broker.id=1 is running")?;
+    place.launch(&mut nodes[1])?;
+    one_cluster(&mut nodes, 2).map(drop)
+}
+
+fn ensemble_comes_and_goes(place: &Place<'_>) -> Outcome {
+    let port = free_port()?;
+    // This address leads to this machine, and is awaited because it is no loopback address.
+    let place = Place { tools: place.tools, connect: format!("0.0.0.0:{port}") };
+    let mut nodes = place.nodes(3)?;
+    for node in &mut nodes {
+        place.launch(node)?;
+        until_logged(node, "looks for the others in ZooKeeper")?;
+    }
+    let zookeeper = ZooKeeper::start(place.tools, port)?;
+    let founded = one_cluster(&mut nodes, 3)?;
+    until_logged(&nodes[0], "ZooKeeper can be switched off")?;
+    place.tool(&format!(
+        "topics --bootstrap-server {} --create --topic kept --replication-factor 3",
+        nodes[2].bootstrap()
+    ))?;
+
+    drop(zookeeper);
+    nodes.iter_mut().try_for_each(Node::kill)?;
+    nodes[0].add_settings("zookeeper.connect=\n")?;
+    require(place.start_all(&mut nodes, 3)? == founded, "the same cluster without ZooKeeper")?;
+
+    // The nodes restore their roster in an empty ZooKeeper, where tools and new nodes find it.
+    let _zookeeper = ZooKeeper::start(place.tools, port)?;
+    let topics = until(|| place.tool(&format!("topics --zookeeper {} --list", place.connect)))?;
+    require(topics == "kept\n", "the topic")?;
+    nodes.push(place.node(4)?);
+    place.launch(&mut nodes[3])?;
+    one_cluster(&mut nodes, 3).map(drop)
+}
+
+fn no_ensemble(place: &Place<'_>) -> Outcome {
+    let (tools, port) = (place.tools, free_port()?);
+    let several = Place { tools, connect: format!("127.0.0.1:{port},localhost:{port}/kafka") };
+    // The first address is not awaited, however long the timeout.
+    for (host, timeout_ms) in [("localhost", i32::MAX), ("0.0.0.0", 100)] {
+        let mut lone = Place { tools, connect: format!("{host}:{port}") }.node(1)?;
+        lone.add_settings(&format!("zookeeper.connection.timeout.ms={timeout_ms}\n"))?;
+        place.start(&mut lone)?;
+        until_logged(&lone, "starts as a cluster of its own")?;
+        // A formatted directory starts without asking.
+        lone.stop()?;
+        lone.add_settings(&format!("zookeeper.connect={}\n", several.connect))?;
+        place.start(&mut lone)?;
+    }
+
+    let (mut nodes, mut voters) = (several.nodes(3)?, Vec::new());
+    for node in &mut nodes {
+        place.refuses(node, "add these lines")?;
+        require(!node.data_dir().join("meta.properties").exists(), "log dirs that are still new")?;
+        // The printed lines work, here with a port that is known to be free.
+        let log = node.log();
+        let line = |key: &str| log.split('"').find_map(|line| line.strip_prefix(key)).ok_or("a line is missing");
+        let (voter, _) = line("controller.quorum.voters=")?.split_once(':').ok_or("no port")?;
+        let (listeners, _) = line("listeners=")?.rsplit_once(':').ok_or("no port")?;
+        let port = free_port()?;
+        voters.push(format!("{voter}:{port}"));
+        node.add_settings(&format!("listeners={listeners}:{port}\n"))?;
+    }
+    nodes.iter().try_for_each(|node| node.add_settings(&format!("controller.quorum.voters={}\n", voters.join(","))))?;
+    place.start_all(&mut nodes, 3).map(drop)
+}
+
+fn beside_apache_kafka(place: &Place<'_>) -> Outcome {
+    let mut kafka = place.node(7)?;
+    kafka.add_settings("zookeeper.session.timeout.ms=6000\nlog.cleaner.enable=false\n")?;
+    kafka.start(&mut Program::kafka(place.tools, Release::V3_9_1).broker_of(&kafka))?;
+    place.tool(&format!("topics --zookeeper {} --create --topic of-kafka", place.connect))?;
+
+    let mut refused = place.node(1)?;
+    refused.add_settings("zookeeper.session.timeout.ms=0\n")?;
+    place.refuses(&mut refused, &format!("zookeeper.connect={}/milena-cluster", place.connect))?;
+    let znodes = place.znodes()?;
+    require(znodes.contains("brokers") && !znodes.contains("milena"), &format!("only Kafka's znodes: {znodes}"))?;
+
+    // Its registration outlives it for some seconds, and its other znodes stay.
+    kafka.kill()?;
+    place.start_all(&mut place.nodes(3)?, 3).map(drop)
+}
