@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_controller::Changes;
+use milena_metadata::ConfigResourceType;
 use tokio::sync::watch;
 
+use crate::client_metrics::ClientMetrics;
 use crate::config::readvertised;
 use crate::logging::lifecycle;
 use crate::node::Node;
@@ -34,6 +36,12 @@ pub(crate) async fn apply_all(node: Arc<Node>, mut changes: Changes, mut stop: w
         let advertised = readvertised::all(&node.config, &change.image, node.id)
             .filter(|new| readvertised::all(&node.config, &node.image(), node.id) != Some(new))
             .map(str::to_owned);
+        if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::ClientMetrics) {
+            node.client_metrics.store(Arc::new(ClientMetrics::new(&change.image.configs)));
+        }
+        if change.delta.client_quotas {
+            node.quotas.configure(&change.image.client_quotas);
+        }
         let (now, offset) = (node.now(), change.image.offset);
         node.replicas.apply(&change.delta, change.image, now).await;
         node.controller.put_in_force(offset);

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use arc_swap::Guard;
+use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::ResponseError;
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Response};
 use milena_metadata::image::MetadataImage;
+use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
 use milena_protocol::Timestamp;
 use milena_storage::LogConfig;
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::authorizer_log::AuthorizerLog;
+use crate::client_metrics::ClientMetrics;
 use crate::config::{BrokerSettings, LiveConfig, ServerConfig};
 use crate::coordinators::Coordinators;
 use crate::departed::Departed;
@@ -25,6 +27,7 @@ use crate::fetch::followers::FollowerSessions;
 use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
 use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
+use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
 use crate::sasl::Sasl;
 
@@ -63,6 +66,10 @@ pub struct Node {
     pub(crate) authorizer_log: AuthorizerLog,
     /// Limits for single replicas.
     pub replication_quotas: ReplicationQuotas,
+    /// What users, client ids and addresses have used of their quotas.
+    pub(crate) quotas: ClientQuotas,
+    /// Subscriptions to the metrics of clients.
+    pub(crate) client_metrics: ArcSwap<ClientMetrics>,
     /// Conversions for consumers that know no batches.
     pub fetch_conversions: Conversions,
     /// What log compaction tells about itself.
@@ -151,11 +158,15 @@ impl Node {
         }
     }
 
-    /// Creates topics that somebody asked for; internal ones with their own configuration.
-    pub async fn create_topics_automatically(&self, names: Vec<String>) -> Vec<AutoCreatedTopic> {
+    /// Creates topics that somebody asked for; internal ones with their own configuration. They count against the quota of `payer`.
+    pub async fn create_topics_automatically(
+        &self,
+        names: Vec<String>,
+        payer: Option<QuotaClient>,
+    ) -> Vec<AutoCreatedTopic> {
         let names = names.into_iter().map(Arc::from).collect();
         let wanted = AutoCreateTopics::new(names, &self.config.static_config);
-        match self.submit(Operation::AutoCreateTopics(wanted), CONTROLLER_TIMEOUT).await {
+        match self.submit(Operation::AutoCreateTopics(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
             Ok(Response::AutoCreateTopics(topics)) => {
                 topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));
                 topics

@@ -29,6 +29,7 @@ use registration::{register, unfence, unless_refused};
 
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
+use crate::client_metrics::ClientMetrics;
 use crate::config::{Bind, LiveConfig, ServerConfig, Voter};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
@@ -41,6 +42,7 @@ use crate::logging::lifecycle;
 use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
 use crate::maintenance::reports;
 use crate::node::Node;
+use crate::quotas::{ClientQuotas, rate::Windows};
 use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::host::Host;
@@ -134,6 +136,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         Duration::from_secs(config.settings.replication_quota_window_size_seconds.max(1) as u64),
         &replicas.image(),
     );
+    let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
+    let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
     let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
     let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
     let coordinators = Coordinators::new(&replicas, &live, &env, producer_ids, Arc::clone(&brokers));
@@ -152,6 +156,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         departed: Departed::default(),
         authorizer_log: AuthorizerLog::default(),
         replication_quotas,
+        quotas,
+        client_metrics,
         fetch_conversions: Conversions::default(),
         log_cleaner_metrics: LogCleanerMetrics::default(),
         clock: env.clock,

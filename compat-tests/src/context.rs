@@ -44,6 +44,8 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// Kafka's tools, and the commands of Milena that take their place with `--own-tools`.
 const OWN_TOOLS: &[(&str, &str)] = &[
     ("kafka.admin.ConfigCommand", "configs"),
+    ("org.apache.kafka.tools.ClientMetricsCommand", "client-metrics"),
+    ("org.apache.kafka.tools.DelegationTokenCommand", "delegation-tokens"),
     ("org.apache.kafka.tools.TransactionsCommand", "transactions"),
     ("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "consumer-groups"),
     ("org.apache.kafka.tools.TopicCommand", "topics"),

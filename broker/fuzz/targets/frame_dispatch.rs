@@ -196,6 +196,7 @@ impl Running {
             local,
             by_token: false,
             seat: None,
+            state: milena::handlers::connection_state::ConnectionState::default(),
         };
         let is_fetch = frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());
         let patience = Duration::from_millis(if is_fetch { 2 } else { 2_000 });

@@ -42,7 +42,7 @@ const PLUG_INS: [(&str, &[&str]); 11] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -90,11 +90,10 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 16] = [
         "the metadata log is this broker's own",
         &["metadata.log.segment.", "metadata.max.", "internal.metadata.", "unstable."],
     ),
-    ("quotas are not served yet", &["controller.quota."]),
     ("the rate of moves between log dirs is kept without a window", &["alter.log.dirs.replication.quota."]),
     (
         "metrics are not reported through Java classes",
-        &["metric.reporters", "metrics.", "kafka.metrics.", "telemetry.", "controller.performance."],
+        &["metric.reporters", "metrics.", "kafka.metrics.", "controller.performance."],
     ),
     ("tiered storage is not served", &["remote.", "log.local.retention.", "follower.fetch.last.tiered.offset.enable"]),
     (

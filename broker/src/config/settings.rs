@@ -75,6 +75,7 @@ settings! {
     listener_limits: BTreeMap<String, ListenerLimits> = listener_limits(set)?,
     quota_window_num: i32 = values.int("quota.window.num"),
     quota_window_size_seconds: i32 = values.int("quota.window.size.seconds"),
+    telemetry_max_bytes: i32 = values.int("telemetry.max.bytes"),
     replication_quota_window_num: i32 = values.int("replication.quota.window.num"),
     replication_quota_window_size_seconds: i32 = values.int("replication.quota.window.size.seconds"),
     /// -1 is no limit if it was set, and a part of the memory if it was not.

@@ -30,6 +30,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
     let image = context.node.image();
     let mut response = ApiVersionsResponse::default().with_api_keys(served(context));
     if context.version >= 3 {
+        context.connection.state.set_software(&request.client_software_name, &request.client_software_version);
         response.supported_features = SUPPORTED_FEATURES
             .iter()
             .filter(|(_, min, _)| context.version >= 4 || *min > 0)
@@ -68,8 +69,11 @@ fn finalized(name: &str, level: i16) -> FinalizedFeatureKey {
     FinalizedFeatureKey::default().with_name(text(name)).with_min_version_level(level).with_max_version_level(level)
 }
 
+/// The APIs of client metrics are listed only while there is a subscription. Without one, clients have nothing to ask or send.
 fn served(context: &Context<'_>) -> Vec<ApiVersion> {
+    let telemetry = [ApiKey::GetTelemetrySubscriptions as i16, ApiKey::PushTelemetry as i16];
     served_on(context.connection.endpoint_type)
+        .filter(|api| !telemetry.contains(&api.key) || context.node.client_metrics.load().has_subscriptions())
         .map(|api| ApiVersion::default().with_api_key(api.key).with_min_version(api.min).with_max_version(api.max))
         .collect()
 }

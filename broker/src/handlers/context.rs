@@ -9,8 +9,11 @@ use milena_net::Seat;
 use milena_protocol::api;
 use milena_protocol::frame::put_response_header;
 use milena_protocol::principal::Principal;
+use uuid::Uuid;
 
 use super::APIS;
+use super::connection_state::ConnectionState;
+use crate::client_metrics::MetricsClient;
 use crate::node::Node;
 
 /// Whom a listener serves; the numbers are DescribeCluster's.
@@ -39,6 +42,8 @@ pub struct ConnectionInfo {
     pub by_token: bool,
     /// Its part of the memory that all connections share; a test may have none.
     pub seat: Option<Arc<Seat>>,
+    /// What its requests have left behind.
+    pub state: ConnectionState,
 }
 
 /// One request's surroundings.
@@ -66,6 +71,18 @@ impl Context<'_> {
             host: Arc::from(format!("/{}", self.connection.peer.ip().to_canonical())),
             version: self.version,
             requester: super::permission::requester(self),
+        }
+    }
+
+    /// The client as subscriptions to client metrics select it.
+    pub(super) fn metrics_client(&self, instance_id: Uuid) -> MetricsClient<'_> {
+        let [software_name, software_version] = self.connection.state.software();
+        MetricsClient {
+            instance_id,
+            client_id: self.client_id,
+            software_name,
+            software_version,
+            peer: self.connection.peer,
         }
     }
 

@@ -10,6 +10,7 @@ use milena_metadata::decide::{Operation, Response};
 use super::context::Context;
 use super::permission::OnTopic;
 use super::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::throttling::submit_mutation;
 use super::timeouts::timeout;
 use super::wire::text;
 
@@ -42,7 +43,7 @@ async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> Crea
     }
     let Some(timeout) = timeout(request.timeout_ms) else { return refused(ResponseError::RequestTimedOut) };
     let operation = Operation::CreatePartitions { version: context.version, request: request.clone() };
-    match context.node.submit(operation, timeout).await {
+    match submit_mutation(context, operation, timeout).await {
         Ok(Response::CreatePartitions(response)) => response,
         Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => refused(error),

@@ -11,6 +11,7 @@ use milena_metadata::decide::{Operation, Response};
 use super::context::Context;
 use super::permission::{OnCluster, OnTopic};
 use super::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::throttling::submit_mutation;
 use super::timeouts::timeout;
 use super::wire::text;
 
@@ -55,7 +56,7 @@ async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTo
     };
     let topics = request.topics.clone();
     let operation = Operation::CreateTopics { version: context.version, request };
-    match context.node.submit(operation, timeout).await {
+    match submit_mutation(context, operation, timeout).await {
         Ok(Response::CreateTopics(response)) => response,
         Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => refused(&topics, error),

@@ -13,6 +13,7 @@ use super::context::Context;
 use super::errors::{UNKNOWN_TOPIC, denial_message};
 use super::permission::{OnCluster, OnTopic};
 use super::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::throttling::submit_mutation;
 use super::timeouts::timeout;
 use super::wire::{text, topic_name};
 
@@ -88,7 +89,7 @@ async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTo
         return refused(ResponseError::RequestTimedOut);
     };
     let operation = Operation::DeleteTopics { version: context.version, request: request.clone() };
-    match context.node.submit(operation, timeout).await {
+    match submit_mutation(context, operation, timeout).await {
         Ok(Response::DeleteTopics(response)) => response,
         Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => refused(error),

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use milena_metadata::topic_config::{ConfigSource, EffectiveConfig};
-use milena_metadata::{group_config, topic_config};
+use milena_metadata::{client_metrics_config, group_config, topic_config};
 
 use super::config_resources::{BROKER, BROKER_LOGGER, GROUP, OnConfigs, TOPIC};
 use super::context::Context;
@@ -25,6 +25,7 @@ use super::wire::text;
 use crate::config::{self, ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
 use milena_metadata::decide::validate_topic_name;
 
+const CLIENT_METRICS: i8 = 16;
 /// First version that tells a key's type.
 const TYPES: i16 = 3;
 
@@ -81,6 +82,7 @@ fn documentation(resource_type: i8, name: &str) -> Option<String> {
     match resource_type {
         TOPIC => topic_config::definition(name).map(|definition| definition.documentation.to_owned()),
         BROKER => config::documentation(name),
+        CLIENT_METRICS => client_metrics_config::definition(name).map(|definition| definition.documentation.to_owned()),
         GROUP => group_config::documentation(name),
         _ => None,
     }
@@ -109,6 +111,7 @@ fn describe(
             own_id(context, name, false)?;
             Ok(crate::logging::describe_loggers())
         }
+        CLIENT_METRICS => describe_subscription(image, name),
         GROUP => describe_group(context, image, name),
         _ => Err((ResponseError::InvalidRequest, INVALID_REQUEST.to_owned())),
     }
@@ -131,6 +134,14 @@ fn describe_group(context: &Context<'_>, image: &MetadataImage, name: &str) -> R
     }
     let group = ConfigResource { resource_type: ConfigResourceType::Group, name: name.into() };
     Ok(entries(group_config::describe(image.configs.get(&group), &context.node.layers(image))))
+}
+
+fn describe_subscription(image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+    if name.is_empty() {
+        return Err((ResponseError::InvalidRequest, "Client metrics subscription name must not be empty".to_owned()));
+    }
+    let subscription = ConfigResource { resource_type: ConfigResourceType::ClientMetrics, name: name.into() };
+    Ok(entries(client_metrics_config::describe(image.configs.get(&subscription))))
 }
 
 fn entries(configs: Vec<EffectiveConfig>) -> Vec<ConfigEntry> {

@@ -13,6 +13,7 @@
 mod converted;
 mod follower;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use super::context::Context;
 use super::endpoints::{current_leader, endpoint};
 use super::errors::{code_of, code_of_refusal};
 use super::permission::{OnCluster, OnTopic};
+use super::throttling::ConsumerQuotas;
 use super::{Reply, decode};
 use crate::fetch::convert::ANSWER_BYTES_MAX;
 use crate::fetch::session::{Kind, Sent, SessionRequest, TopicKey, Wanted};
@@ -102,7 +104,7 @@ impl Row {
 }
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic, cluster_action: OnCluster) -> Reply {
-    let request: FetchRequest = match decode(context, body) {
+    let mut request: FetchRequest = match decode(context, body) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
@@ -132,13 +134,36 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         Ok(begun) => begun,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..empty_response() }),
     };
-    let (rows, _being_made) = if let Some(magic) = converted::magic(context.version) {
-        converted::read(context, &request, magic, &wanted, access).await
-    } else {
-        let rows = read_when_ready(context, &request, isolation, &wanted, deadline(&request), access).await;
-        (make_ready(rows).await, None)
+    let quotas = ConsumerQuotas::of(context).filter(|_| !is_replica);
+    if let Some(quotas) = &quotas {
+        request.max_bytes = request.max_bytes.min(quotas.bytes_max(context));
+    }
+    let reading = pin!(async {
+        if let Some(magic) = converted::magic(context.version) {
+            converted::read(context, &request, magic, &wanted, access).await
+        } else {
+            let rows = read_when_ready(context, &request, isolation, &wanted, deadline(&request), access).await;
+            (make_ready(rows).await, None)
+        }
+    });
+    let found = match quotas {
+        Some(quotas) => quotas.charge(context, reading, |(rows, _)| charged_bytes(rows)).await,
+        None => Ok(reading.await),
     };
-    finish(context, kind, rows)
+    match found {
+        Ok((rows, _being_made)) => finish(context, kind, rows),
+        Err(throttle_time_ms) => {
+            // The session stays, and does not remember the rows as sent.
+            let session_id = if let Kind::Incremental { session_id } = kind { session_id } else { 0 };
+            respond(context, FetchResponse { throttle_time_ms, session_id, ..empty_response() })
+        }
+    }
+}
+
+/// The bytes that count against `consumer_byte_rate`: the records, and the fields of the partitions that have some.
+fn charged_bytes(rows: &[Row]) -> usize {
+    const FIELD_BYTES: usize = 42;
+    rows.iter().filter_map(|row| row.records.as_ref()).map(|records| FIELD_BYTES + records.len()).sum()
 }
 
 fn isolation(level: i8) -> Option<Isolation> {

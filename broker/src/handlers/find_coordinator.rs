@@ -47,7 +47,7 @@ pub(super) async fn handle(
     if let Some(topic) = topic.filter(|topic| context.node.image().topics.by_name(topic).is_none())
         && allowed.iter().any(Result::is_ok)
     {
-        context.node.create_topics_automatically(vec![topic.to_owned()]).await;
+        context.node.create_topics_automatically(vec![topic.to_owned()], None).await;
     }
     let image = context.node.image();
     let found = |index: usize| allowed[index].and_then(|()| find(context, &image, request.key_type, &keys[index]));

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::context::Context;
 use super::endpoints::{alive_endpoints, endpoint, some_alive_broker};
 use super::permission::{OnCluster, OnTopic};
+use super::throttling::mutation_payer;
 use super::wire::{broker_ids, text, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
@@ -166,7 +167,7 @@ async fn create_missing(context: &Context<'_>, image: &MetadataImage, names: &[S
         .cloned()
         .collect();
     if !missing.is_empty() {
-        context.node.create_topics_automatically(missing).await;
+        context.node.create_topics_automatically(missing, mutation_payer(context)).await;
     }
 }
 

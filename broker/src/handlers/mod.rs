@@ -9,12 +9,15 @@ mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 mod api_versions;
 mod ask_coordinator;
 mod config_resources;
+pub mod connection_state;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 pub mod context;
@@ -27,6 +30,7 @@ mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_acls;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_delegation_token;
@@ -36,6 +40,7 @@ mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_transactions;
+mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
 mod endpoints;
@@ -43,6 +48,7 @@ mod errors;
 mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
+mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -61,6 +67,7 @@ mod offset_for_leader_epoch;
 mod partitions;
 mod permission;
 mod produce;
+mod push_telemetry;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod repeated_names;
@@ -68,6 +75,8 @@ mod sasl_authenticate;
 mod sasl_handshake;
 mod served_on;
 mod sync_group;
+mod throttle_time;
+mod throttling;
 mod timeouts;
 mod token_requests;
 mod txn_offset_commit;
@@ -80,7 +89,7 @@ mod write_txn_markers;
 
 use std::fmt::Write as _;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -226,6 +235,10 @@ apis! {
     AlterPartitionReassignments 0..=1 => alter_partition_reassignments (message async) [Alter OnCluster];
     ListPartitionReassignments 0..=0 => list_partition_reassignments (message async) [Describe OnCluster];
     OffsetDelete 0..=0 => offset_delete (message later) [Delete OnGroup, Read OnTopic];
+    DescribeClientQuotas 0..=1 => describe_client_quotas (message) [DescribeConfigs OnCluster];
+    AlterClientQuotas 0..=1 => alter_client_quotas (message async) [AlterConfigs OnCluster];
+    DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials (message) [Describe OnCluster];
+    AlterUserScramCredentials 0..=0 => alter_user_scram_credentials (message async) [Alter OnCluster];
     DescribeQuorum 0..=2 => describe_quorum (message async) [Describe OnCluster];
     UpdateFeatures 0..=2 => update_features (message async) [Alter OnCluster];
     DescribeCluster 0..=2 => describe_cluster (message) [Describe OnCluster, Alter OnCluster];
@@ -235,6 +248,8 @@ apis! {
     ListTransactions 0..=2 => list_transactions (message later) [Describe OnTransactionalId];
     ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat (message later) [Read OnGroup, Describe OnTopic];
     ConsumerGroupDescribe 0..=1 => consumer_group_describe (message later) [Describe OnGroup, Describe OnTopic];
+    GetTelemetrySubscriptions 0..=0 => get_telemetry_subscriptions (message) [];
+    PushTelemetry 0..=0 => push_telemetry (message) [];
     ListConfigResources 0..=1 => list_config_resources (message) [DescribeConfigs OnCluster];
     DescribeTopicPartitions 0..=0 => describe_topic_partitions (message) [Describe OnTopic];
     AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
@@ -256,6 +271,7 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         }
         return Reply::Close(format!("unsupported version {version} of {}", api.name));
     }
+    let request_bytes = frame.len();
     let head = match take_head(&mut frame) {
         Ok(head) => head,
         Err(error) => return Reply::Close(format!("invalid header of {} v{version}: {error}", api.name)),
@@ -264,7 +280,12 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         return Reply::Close(format!("invalid body of {} v{version}: {error}", api.name));
     }
     let context = Context { node, connection, key, version, correlation_id, client_id: &head.client_id };
-    route(&context, key, frame).await
+    let handler = pin!(route(&context, key, frame));
+    if node.quotas.limits_requests() {
+        throttling::charge(&context, request_bytes, handler).await
+    } else {
+        handler.await
+    }
 }
 
 /// API key, version and correlation id: what an answer needs even if nothing else can be read.

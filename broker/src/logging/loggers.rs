@@ -15,9 +15,10 @@ const ROOT: &str = "root";
 const VALID_LEVELS: &str = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN";
 
 /// Loggers that exist whether or not somebody has set their level.
-const KNOWN: [&str; 14] = [
+const KNOWN: [&str; 15] = [
     "kafka",
     "kafka.authorizer.logger",
+    "kafka.client.metrics.logger",
     "kafka.log.LogManager",
     "kafka.log.UnifiedLog",
     "kafka.network.Acceptor",

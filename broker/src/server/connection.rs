@@ -182,6 +182,11 @@ impl Connection {
             if let Err(end) = self.answers.add(reply).await {
                 return end;
             }
+            if let Some(time) = self.info.state.mute.take()
+                && let Err(end) = Box::pin(self.mute(time)).await
+            {
+                return end;
+            }
         }
     }
 
@@ -200,6 +205,11 @@ impl Connection {
         (info.principal, info.by_token) = (session.principal.clone(), session.by_token);
         *lease = Lease::new(session, lease.as_ref());
         Ok(())
+    }
+
+    /// Reads no request during a throttle time. Answers that become ready are still written.
+    async fn mute(&mut self, time: Duration) -> Result<(), End> {
+        self.answers.write_while(pin!(pause(time, self.stop.clone()))).await
     }
 
     async fn next_event(&mut self) -> Event {
@@ -297,6 +307,11 @@ impl Answers {
         }
         Ok(())
     }
+}
+
+/// Waits for `time`, or until the broker stops.
+pub(super) async fn pause(time: Duration, mut stop: watch::Receiver<bool>) {
+    let _ = tokio::time::timeout(time, stop.wait_for(|stop| *stop)).await;
 }
 
 /// Ends some time after the broker began to stop: a long poll must not hold it up.

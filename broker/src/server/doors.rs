@@ -17,11 +17,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::log::Limited;
-use super::quotas::{AddressFull, ConnectionQuotas, Limits, ListenerLimits, Windows};
+use super::quotas::{AddressFull, ConnectionQuotas, Limits, ListenerLimits};
 use super::{Entrance, connection, handshake};
 use crate::config::BrokerSettings;
+use crate::handlers::connection_state::ConnectionState;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
+use crate::quotas::rate::Windows;
 
 /// After `accept` failed: an immediate retry would only spin until somebody closes a descriptor.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);
@@ -60,11 +62,7 @@ impl Doors {
         descriptors_max: usize,
     ) -> Arc<Self> {
         let limits = limits(&node.settings(), listeners, descriptors_max, BTreeMap::new());
-        let settings = &node.config.settings;
-        let windows = Windows {
-            number: settings.quota_window_num.max(1) as usize,
-            size: Duration::from_secs(settings.quota_window_size_seconds.max(1) as u64),
-        };
+        let windows = Windows::of(&node.config.settings);
         // The controllers' listener does not make the broker's only one a listener for brokers.
         let is_apart = node.config.listeners.len() > 1;
         let inter_broker = if is_apart { node.config.inter_broker_listener_name.as_str() } else { "" };
@@ -167,6 +165,10 @@ impl Doors {
                     let (node, mut stop) = (Arc::clone(&self.node), stop.clone());
                     connections.spawn(async move {
                         let _slot = slot;
+                        if let Some(delay) = node.quotas.connected(info.peer.ip(), node.clock.monotonic()) {
+                            // The delay before the close slows down a client that reconnects at once.
+                            return connection::pause(delay, stop).await;
+                        }
                         if let Some(tls) = node.config.tls.get(&info.listener)
                             && !handshake::succeeds(tls, &mut accepted, &mut info, &mut stop).await
                         {
@@ -206,8 +208,16 @@ impl Doors {
                     let (listener, seat) = (Arc::clone(listener), Some(Arc::clone(&accepted.seat)));
                     let endpoint_type = entrance.endpoint_type();
                     let (local, principal) = (accepted.local, Principal::anonymous());
-                    let info =
-                        ConnectionInfo { listener, endpoint_type, peer, local, principal, by_token: false, seat };
+                    let info = ConnectionInfo {
+                        listener,
+                        endpoint_type,
+                        peer,
+                        local,
+                        principal,
+                        by_token: false,
+                        state: ConnectionState::default(),
+                        seat,
+                    };
                     return (accepted, info);
                 }
                 Err(error) if is_out_of_descriptors(&error) => {

@@ -7,7 +7,6 @@ mod handshake;
 mod log;
 mod memory_limit;
 mod quotas;
-mod rate;
 mod weight;
 
 use std::io;

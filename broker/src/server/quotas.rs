@@ -3,14 +3,14 @@
 //! A full broker or listener makes its acceptor wait; a full address has its connection closed at once; a rate that is
 //! exceeded delays. The listener of the brokers is protected where there are others: it may exceed the broker's limit,
 //! and then the least recently used connection of another listener is closed.
-//! Absent: rates of single addresses, which are a quota.
+//! The rates of single addresses are client quotas (`crate::quotas`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::rate::Rate;
+use crate::quotas::rate::{Rate, Windows};
 
 /// The limits in force.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,15 +32,6 @@ pub(super) struct Limits {
 pub(super) struct ListenerLimits {
     pub(super) connections: usize,
     pub(super) rate: u32,
-}
-
-/// The windows in which rates are measured.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Windows {
-    /// `quota.window.num`
-    pub(super) number: usize,
-    /// `quota.window.size.seconds`
-    pub(super) size: Duration,
 }
 
 /// An address has as many connections as it may have.
@@ -69,7 +60,7 @@ pub(super) struct ConnectionQuotas {
 impl ConnectionQuotas {
     /// Quotas of these listeners, of which `inter_broker` is protected if it is not the only one.
     pub(super) fn new(limits: Limits, listeners: &[Arc<str>], inter_broker: &str, windows: Windows) -> Self {
-        let rate = Rate::new(windows.number, windows.size);
+        let rate = Rate::new(windows);
         let protected = listeners.iter().find(|name| ***name == *inter_broker).filter(|_| listeners.len() > 1);
         Self {
             limits,

@@ -31,6 +31,7 @@ mod old_fetch;
 mod old_produce;
 pub(crate) mod produce;
 mod quorum;
+mod quotas;
 mod rdkafka_client;
 mod restart;
 mod retention;
@@ -150,6 +151,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         connect::SCENARIOS,
         cli::SCENARIOS,
         quorum::SCENARIOS,
+        quotas::SCENARIOS,
         groups::tools::SCENARIOS,
         groups::limits::SCENARIOS,
         transactions::tools::SCENARIOS,

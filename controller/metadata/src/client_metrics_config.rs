@@ -63,7 +63,7 @@ pub struct Subscription {
 impl Subscription {
     /// Reads the keys that are set on a subscription.
     pub fn parse(configs: &ConfigMap) -> Result<Self, InvalidSubscription> {
-        if let Some(unknown) = configs.keys().find(|name| KEYS.iter().all(|key| key.name != &***name)) {
+        if let Some(unknown) = configs.keys().find(|name| definition(name).is_none()) {
             return Err(InvalidSubscription::UnknownKey(unknown.to_string()));
         }
         let [interval, conditions, metrics] = KEYS.each_ref().map(|key| value(key, configs));
@@ -83,6 +83,11 @@ impl Subscription {
     pub fn matches(&self, client: &[&str; SELECTORS.len()]) -> bool {
         self.patterns.iter().all(|(selector, pattern)| pattern.is_match(client[*selector]).unwrap_or(false))
     }
+}
+
+/// The definition of a key of subscriptions.
+pub fn definition(name: &str) -> Option<&'static ConfigDef> {
+    KEYS.iter().find(|key| key.name == name)
 }
 
 /// The keys as DescribeConfigs answers them, sorted by name.

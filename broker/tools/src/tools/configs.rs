@@ -2,6 +2,7 @@
 
 mod entity;
 mod quotas;
+mod scram;
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::{
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
-use entity::{Entity, Kind};
+pub(super) use entity::{Entity, Kind};
 
 const OPTIONS: [Opt; 25] = [
     BOOTSTRAP_SERVER,
@@ -58,7 +59,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// New values, and `None` for what is removed.
-type Changes = BTreeMap<String, Option<String>>;
+pub(super) type Changes = BTreeMap<String, Option<String>>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, \
@@ -72,18 +73,30 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let changes = if action == "alter" { changes(&options, shell)? } else { Changes::new() };
     let mut client = shell.client_of_either(&options)?;
     let failed = |error: Error| {
-        let arguments = arguments.join(" ");
+        let arguments = arguments.iter().map(|argument| without_secret(argument)).collect::<Vec<_>>().join(" ");
         End::failed(format!("Error while executing config command with args '{arguments}'\n{}", error.with_class()))
     };
     let first = &entities[0];
     match (action, first.kind) {
         ("alter", Kind::Users | Kind::Clients | Kind::Ips) => {
             quotas::check_keys(&entities, &changes)?;
-            quotas::alter(&mut client, &entities, &changes).await.map_err(failed)?;
+            if changes.keys().any(|key| scram::is_mechanism(key)) {
+                let request = scram::request(first.name.as_deref().unwrap_or_default(), &changes)?;
+                scram::alter(&mut client, request).await.map_err(failed)?;
+            } else {
+                quotas::check_values(&quotas::of(&mut client, &entities).await.map_err(failed)?, &changes)?;
+                quotas::alter(&mut client, &entities, &changes).await.map_err(failed)?;
+            }
         }
         ("alter", _) => alter(&mut client, first, &changes).await.map_err(failed)?,
         (_, Kind::Users | Kind::Clients | Kind::Ips) => {
-            return quotas::describe(&mut client, &entities, shell).await.map_err(failed);
+            quotas::print(&quotas::of(&mut client, &entities).await.map_err(failed)?, shell);
+            if let [Entity { kind: Kind::Users, name }] = &entities[..]
+                && name.as_deref() != Some("")
+            {
+                scram::describe(&mut client, name.as_deref(), shell).await.map_err(failed)?;
+            }
+            return Ok(());
         }
         _ => return describe(&mut client, first, options.has("all"), shell).await.map_err(failed),
     }
@@ -96,13 +109,23 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Ok(())
 }
 
+/// Error messages repeat the arguments, and often end up in logs.
+fn without_secret(argument: &str) -> &str {
+    if ["password", "jaas.config", "keystore.key", "secret"].iter().any(|word| argument.contains(word)) {
+        "[hidden]"
+    } else {
+        argument
+    }
+}
+
 fn changes(options: &Options, shell: &Shell) -> Result<Changes, End> {
     let (added, file) = (options.value("add-config")?, options.value("add-config-file")?);
     if added.is_some() && file.is_some() {
         return Err(End::failed("Only one of --add-config or --add-config-file must be specified"));
     }
     if added.is_none() && file.is_none() && !options.has("delete-config") {
-        let message = "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter";
+        let message =
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter";
         return Err(End::failed(message));
     }
     let removed = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
@@ -156,7 +179,7 @@ fn node(client: &Client, entity: &Entity) -> To {
     }
 }
 
-async fn alter(client: &mut Client, entity: &Entity, changes: &Changes) -> Result<(), Error> {
+pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Changes) -> Result<(), Error> {
     let config = |(key, value): (&String, &Option<String>)| {
         let operation = if value.is_some() { SET } else { DELETE };
         let value = text(value.as_deref().unwrap_or_default());
@@ -182,10 +205,10 @@ async fn describe(client: &mut Client, entity: &Entity, all: bool, shell: &mut S
     let mut names = if let Some(name) = &entity.name {
         vec![name.clone()]
     } else {
-            present.sort();
-            // The defaults of all brokers come last.
-            present.extend([Kind::Brokers, Kind::BrokerLoggers].contains(&entity.kind).then(String::new));
-            present.clone()
+        present.sort();
+        // The defaults of all brokers come last.
+        present.extend([Kind::Brokers, Kind::BrokerLoggers].contains(&entity.kind).then(String::new));
+        present.clone()
     };
     let kind = entity.kind.singular();
     if let Some(name) = names.iter().find(|name| !all && !name.is_empty() && !present.contains(name)) {
@@ -207,7 +230,7 @@ async fn describe(client: &mut Client, entity: &Entity, all: bool, shell: &mut S
 }
 
 /// The names that exist.
-async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topics => {
             let topics = client.metadata(None).await?.topics;
@@ -220,7 +243,8 @@ async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
             let request = |version| if version == 0 { ListConfigResourcesRequest::default() } else { request };
             let answer = client.ask(To::Any, request).await?;
             check(answer.error_code, None)?;
-            let mut names: Vec<String> = answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
+            let mut names: Vec<String> =
+                answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
             if kind == Kind::Groups {
                 names.extend(groups::list(client, &[], &[]).await?.into_iter().map(|group| group.group_id.to_string()));
                 names.sort();
@@ -231,7 +255,7 @@ async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     })
 }
 
-async fn configs(client: &mut Client, entity: &Entity) -> Result<Vec<Config>, Error> {
+pub(super) async fn configs(client: &mut Client, entity: &Entity) -> Result<Vec<Config>, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(entity.kind.resource())
         .with_resource_name(text(entity.name.as_deref().unwrap_or_default()))
@@ -288,7 +312,10 @@ mod tests {
         let synonym = |source, value: &str| {
             DescribeConfigsSynonym::default().with_name(text("a")).with_source(source).with_value(Some(text(value)))
         };
-        let config = Config::default().with_name(text("a")).with_value(None).with_synonyms(vec![synonym(1, "1"), synonym(5, "2")]);
+        let config = Config::default()
+            .with_name(text("a"))
+            .with_value(None)
+            .with_synonyms(vec![synonym(1, "1"), synonym(5, "2")]);
         assert_eq!(line(&config), "  a=null sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:a=1, DEFAULT_CONFIG:a=2}");
     }
 }

@@ -26,6 +26,8 @@ tools! {
     "configs" => configs, "Describe and change configs of topics, brokers, groups and others";
     "console-producer" => console_producer, "Send the lines of standard input to a topic";
     "console-consumer" => console_consumer, "Print the records of topics as they arrive";
+    "client-metrics" => client_metrics, "List, describe, change and delete subscriptions to the metrics of clients";
+    "delegation-tokens" => delegation_tokens, "Create, renew, expire and describe delegation tokens";
     "get-offsets" => get_offsets, "Show the first, the last or other offsets of partitions";
     "consumer-groups" => consumer_groups, "List, describe and delete consumer groups, and reset their offsets";
     "groups" => groups, "List groups of all types";

@@ -110,15 +110,14 @@ fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
         .with_configs(configs.into_iter().map(config).collect())
 }
 
-pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics) -> Decision {
+pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowance: &mut Allowance) -> Decision {
     let context = &Context { static_config: request.settings.as_ref().unwrap_or(context.static_config), ..*context };
     let missing: BTreeSet<&str> =
         request.names.iter().map(|name| &**name).filter(|name| context.image.topics.by_name(name).is_none()).collect();
     let create = CreateTopicsRequest::default()
         .with_topics(missing.into_iter().map(|name| described(context, name)).collect())
         .with_timeout_ms(i32::MAX);
-    let Decision { records, response } =
-        create_topics::decide(context, CREATE_TOPICS_VERSION, &create, &mut Allowance::unlimited());
+    let Decision { records, response } = create_topics::decide(context, CREATE_TOPICS_VERSION, &create, allowance);
     let rows = match response {
         Response::CreateTopics(response) => response.topics,
         _ => Vec::new(),

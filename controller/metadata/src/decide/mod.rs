@@ -237,6 +237,17 @@ pub enum Operation {
     },
 }
 
+impl Operation {
+    /// The same operation, counted against the quota of `client` if there is one.
+    #[must_use]
+    pub fn charged_to(self, client: Option<QuotaClient>) -> Self {
+        match client {
+            Some(client) => Self::Charged { client, operation: Box::new(self) },
+            None => self,
+        }
+    }
+}
+
 /// The answer to an [`Operation`] of the same name.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(missing_docs, reason = "each variant is named after its response")]
@@ -277,7 +288,7 @@ pub fn decide(context: &Context<'_>, operation: Operation) -> Decision {
 fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Allowance) -> Decision {
     match operation {
         Operation::CreateTopics { version, request } => create_topics::decide(context, version, &request, allowance),
-        Operation::AutoCreateTopics(request) => auto_create_topics::decide(context, &request),
+        Operation::AutoCreateTopics(request) => auto_create_topics::decide(context, &request, allowance),
         Operation::DeleteTopics { version, request } => delete_topics::decide(context, version, &request, allowance),
         Operation::CreatePartitions { request, .. } => create_partitions::decide(context, &request, allowance),
         Operation::IncrementalAlterConfigs { request, .. } => alter_configs::decide(context, &request),

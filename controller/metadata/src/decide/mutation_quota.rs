@@ -53,11 +53,12 @@ impl MutationQuotas {
     }
 }
 
-/// Whether the version of the request has the error THROTTLING_QUOTA_EXCEEDED.
+/// Old versions of requests do not have the error THROTTLING_QUOTA_EXCEEDED.
 fn understands_refusal(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::CreateTopics { version: 6.., .. }
+            | Operation::AutoCreateTopics(_)
             | Operation::DeleteTopics { version: 5.., .. }
             | Operation::CreatePartitions { version: 3.., .. }
     )

@@ -16,7 +16,7 @@ public class RecordBytes {
   serde.write(r,c,new ByteBufferAccessor(b));
   System.out.println(n+" "+HexFormat.of().formatHex(b.array()));
  }
- public static void main(String[] a){
+ public static void main(String[] a) throws Exception {
   Uuid t=new Uuid(0x0102030405060708L,0x090a0b0c0d0e0f10L), d=new Uuid(0x1112131415161718L,0x191a1b1c1d1e1f20L);
   p("topic", new TopicRecord().setName("logs").setTopicId(t),0);
   p("remove_topic", new RemoveTopicRecord().setTopicId(t),0);
@@ -45,4 +45,15 @@ public class RecordBytes {
   p("change_shutdown", new BrokerRegistrationChangeRecord().setBrokerId(1).setBrokerEpoch(11).setInControlledShutdown((byte)1),1);
   p("change_log_dirs", new BrokerRegistrationChangeRecord().setBrokerId(1).setBrokerEpoch(11).setLogDirs(List.of(d)),2);
   p("change_cordoned", new BrokerRegistrationChangeRecord().setBrokerId(1).setBrokerEpoch(11).setCordonedLogDirs(List.of(d)),3);
+  p("acl", new AccessControlEntryRecord().setId(t).setResourceType((byte)2).setResourceName("logs").setPatternType((byte)4).setPrincipal("User:a").setHost("*").setOperation((byte)8).setPermissionType((byte)3),0);
+  p("remove_acl", new RemoveAccessControlEntryRecord().setId(t),0);
+  var scram=new org.apache.kafka.common.security.scram.internals.ScramFormatter(org.apache.kafka.common.security.scram.internals.ScramMechanism.SCRAM_SHA_512);
+  var c=scram.generateCredential("salt".getBytes(),scram.saltedPassword("secret","salt".getBytes(),4096),4096);
+  p("scram", new UserScramCredentialRecord().setName("a").setMechanism((byte)2).setSalt(c.salt()).setStoredKey(c.storedKey()).setServerKey(c.serverKey()).setIterations(4096),0);
+  p("remove_scram", new RemoveUserScramCredentialRecord().setName("a").setMechanism((byte)2),0);
+  p("token", new DelegationTokenRecord().setOwner("User:a").setRequester("User:b").setRenewers(List.of("User:c")).setIssueTimestamp(1).setMaxTimestamp(3).setExpirationTimestamp(2).setTokenId("id"),0);
+  p("remove_token", new RemoveDelegationTokenRecord().setTokenId("id"),0);
+  var e=List.of(new ClientQuotaRecord.EntityData().setEntityType("client-id").setEntityName(null),new ClientQuotaRecord.EntityData().setEntityType("user").setEntityName("a"));
+  p("quota", new ClientQuotaRecord().setEntity(e).setKey("request_percentage").setValue(1.5),0);
+  p("remove_quota", new ClientQuotaRecord().setEntity(e).setKey("request_percentage").setRemove(true),0);
  }}

@@ -21,6 +21,8 @@ mod records;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]
+mod security;
+#[cfg(test)]
 mod support;
 #[cfg(test)]
 mod topics;

@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::delegation_token::DelegationToken;
+use milena_metadata::quota::{EntityName, QuotaEntity, QuotaKind, QuotaValue};
 use milena_metadata::record::{
-    BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, ClearElrRecord, ClusterRecord, ConfigRecord,
-    FeatureLevelRecord, FenceBrokerRecord, NO_LEADER, PartitionChangeRecord, PartitionRecord, ProducerIdsRecord,
-    RegisterBrokerRecord, RemoveTopicRecord, TopicRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, decode_all,
-    encode_all,
+    AccessControlEntryRecord, BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, ClearElrRecord,
+    ClientQuotaRecord, ClusterRecord, ConfigRecord, FeatureLevelRecord, FenceBrokerRecord, NO_LEADER,
+    PartitionChangeRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    UnfenceBrokerRecord, UnregisterBrokerRecord, UserScramCredentialRecord, decode_all, encode_all,
 };
+use milena_metadata::scram::{ScramCredential, ScramMechanism};
 use milena_metadata::{MetadataImage, Record, RecordError, UNASSIGNED_DIRECTORY};
+use milena_protocol::principal::Principal;
 use milena_protocol::wire::WireError;
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -93,6 +98,42 @@ fn registration_change(set: impl FnOnce(&mut BrokerRegistrationChangeRecord)) ->
     Record::BrokerRegistrationChange(record)
 }
 
+fn acl() -> Record {
+    let acl = Acl {
+        resource_type: ResourceType::Topic,
+        resource_name: "logs".into(),
+        pattern_type: PatternType::Prefixed,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: AclOperation::Describe,
+        permission: Permission::Allow,
+    };
+    Record::AccessControlEntry(AccessControlEntryRecord { id: TOPIC, acl })
+}
+
+fn scram(mechanism: ScramMechanism) -> Record {
+    let credential =
+        ScramCredential::new(mechanism, b"salt", &mechanism.salted_password(b"secret", b"salt", 4096), 4096);
+    Record::UserScramCredential(UserScramCredentialRecord { name: "a".into(), mechanism, credential })
+}
+
+fn token() -> Record {
+    Record::DelegationToken(DelegationToken {
+        token_id: "id".into(),
+        owner: Principal::user("a"),
+        requester: Principal::user("b"),
+        renewers: vec![Principal::user("c")],
+        issue_timestamp: 1,
+        max_timestamp: 3,
+        expiry_timestamp: 2,
+    })
+}
+
+fn quota(value: Option<QuotaValue>) -> Record {
+    let entity = QuotaEntity { ip: None, user: Some(EntityName::new(Some("a"))), client_id: Some(EntityName::Default) };
+    Record::ClientQuota(ClientQuotaRecord { entity, kind: QuotaKind::Request, value })
+}
+
 fn examples() -> Vec<(&'static str, Record)> {
     let change = PartitionChangeRecord::new(TOPIC, 3);
     vec![
@@ -162,6 +203,14 @@ fn examples() -> Vec<(&'static str, Record)> {
         ("change_shutdown", registration_change(|record| record.in_controlled_shutdown = 1)),
         ("change_log_dirs", registration_change(|record| record.log_dirs = vec![DIRECTORY])),
         ("change_cordoned", registration_change(|record| record.cordoned_log_dirs = Some(vec![DIRECTORY]))),
+        ("acl", acl()),
+        ("remove_acl", Record::RemoveAccessControlEntry { id: TOPIC }),
+        ("scram", scram(ScramMechanism::Sha512)),
+        ("remove_scram", Record::RemoveUserScramCredential { name: "a".into(), mechanism: ScramMechanism::Sha512 }),
+        ("token", token()),
+        ("remove_token", Record::RemoveDelegationToken { token_id: "id".into() }),
+        ("quota", quota(Some(QuotaValue(1.5)))),
+        ("remove_quota", quota(None)),
     ]
 }
 

@@ -28,6 +28,7 @@ pub(crate) fn directory(broker_id: i32) -> Uuid {
 pub(crate) struct Cluster {
     pub(crate) image: MetadataImage,
     pub(crate) static_config: BTreeMap<String, String>,
+    pub(crate) now: i64,
     pub(crate) seed: u64,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<&'static str>,
@@ -39,7 +40,7 @@ impl Cluster {
         let static_config = BTreeMap::new();
         let records = bootstrap_records(&static_config);
         let image = MetadataImage::empty().apply(&records, records.len() as i64 - 1, 1).0;
-        Cluster { image, static_config, seed: 7, kraft_version: 1, kraft_refusal: None }
+        Cluster { image, static_config, now: 0, seed: 7, kraft_version: 1, kraft_refusal: None }
     }
 
     /// Brokers 1 to `count`, unfenced.
@@ -51,18 +52,21 @@ impl Cluster {
         cluster
     }
 
-    pub(crate) fn decide(&self, operation: Operation) -> Decision {
-        let context = Context {
+    pub(crate) fn context(&self) -> Context<'_> {
+        Context {
             image: &self.image,
-            now: 0,
+            now: self.now,
             next_offset: self.image.offset + 1,
             node_id: 1,
             static_config: &self.static_config,
             seed: self.seed,
             kraft_version: self.kraft_version,
             kraft_refusal: self.kraft_refusal,
-        };
-        decide(&context, operation)
+        }
+    }
+
+    pub(crate) fn decide(&self, operation: Operation) -> Decision {
+        decide(&self.context(), operation)
     }
 
     /// Decides and applies.

@@ -4,7 +4,7 @@ use crate::{options::Options, shell::End};
 
 /// A value of `--entity-type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Topics,
     Clients,
     Users,
@@ -84,10 +84,10 @@ impl Kind {
 
 /// One topic, broker and so on, or all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entity {
-    pub(super) kind: Kind,
+pub(crate) struct Entity {
+    pub(crate) kind: Kind,
     /// "" stands for the defaults.
-    pub(super) name: Option<String>,
+    pub(crate) name: Option<String>,
 }
 
 impl Entity {
@@ -118,7 +118,9 @@ pub(super) fn read(options: &Options, action: &str) -> Result<Vec<Entity>, End> 
     let types = options.values("entity-type");
     let mut names = options.in_order(&["entity-name", "entity-default"]).into_iter();
     if !entities.is_empty() && (!types.is_empty() || names.len() > 0) {
-        return refuse("--entity-{type,name,default} should not be used in conjunction with specific entity flags".into());
+        return refuse(
+            "--entity-{type,name,default} should not be used in conjunction with specific entity flags".into(),
+        );
     }
     for name in types {
         let Some(kind) = KINDS.into_iter().find(|kind| kind.name() == name) else {
@@ -132,8 +134,7 @@ pub(super) fn read(options: &Options, action: &str) -> Result<Vec<Entity>, End> 
     let kinds: Vec<Kind> = entities.iter().map(|entity| entity.kind).collect();
     match kinds[..] {
         [] => return refuse("At least one entity type must be specified".into()),
-        [_] | [Kind::Users, Kind::Clients] => {}
-        [Kind::Clients, Kind::Users] => entities.reverse(),
+        [_] | [Kind::Users, Kind::Clients] | [Kind::Clients, Kind::Users] => {}
         [one, other] if one == other => return refuse(format!("Duplicate entity type(s) specified: {}", one.name())),
         _ => return refuse("Only 'users' and 'clients' entity types may be specified together".into()),
     }
@@ -146,7 +147,8 @@ fn check(entities: &[Entity], action: &str) -> Result<(), End> {
         let (kind_name, is_alter) = (kind.name(), action == "alter");
         let message = match name.as_deref() {
             None if is_alter && kind.has_defaults() => {
-                "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips".into()
+                "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips"
+                    .into()
             }
             None if is_alter || *kind == Kind::BrokerLoggers => {
                 format!("An entity name must be specified with --{action} of {kind_name}")
@@ -154,7 +156,11 @@ fn check(entities: &[Entity], action: &str) -> Result<(), End> {
             Some("") if !kind.has_defaults() => {
                 format!("--entity-default must not be specified with --{action} of {kind_name}")
             }
-            Some(id) if [Kind::Brokers, Kind::BrokerLoggers].contains(kind) && id.parse::<i32>().is_err() && !id.is_empty() => {
+            Some(id)
+                if [Kind::Brokers, Kind::BrokerLoggers].contains(kind)
+                    && id.parse::<i32>().is_err()
+                    && !id.is_empty() =>
+            {
                 format!("The entity name for {kind_name} must be a valid integer broker id, but it is: {id}")
             }
             _ => continue,
@@ -184,7 +190,7 @@ mod tests {
         assert_eq!(entities("--entity-type topics", "describe").unwrap(), "topics=None");
         assert_eq!(
             entities("--entity-type clients --entity-name c --entity-type users --entity-default", "alter").unwrap(),
-            "users=Some(\"\") clients=Some(\"c\")"
+            "clients=Some(\"c\") users=Some(\"\")"
         );
     }
 
@@ -193,10 +199,7 @@ mod tests {
         for (line, message) in [
             ("--all", "At least one entity type must be specified"),
             ("--entity-type topics", "An entity name must be specified with --alter of topics"),
-            (
-                "--broker one",
-                "The entity name for brokers must be a valid integer broker id, but it is: one",
-            ),
+            ("--broker one", "The entity name for brokers must be a valid integer broker id, but it is: one"),
             ("--topic a --user b", "Only 'users' and 'clients' entity types may be specified together"),
         ] {
             assert_eq!(entities(line, "alter").unwrap_err(), message);

@@ -6,19 +6,17 @@ use kafka_protocol::messages::{
     describe_client_quotas_request::ComponentData,
     describe_client_quotas_response::EntryData as Quotas,
 };
+use milena_metadata::{config_def::Value, quota::QuotaKind};
 
 use super::{
     Changes,
     entity::{Entity, Kind},
+    scram,
 };
 use crate::{
     client::{Client, Error, To, check, text},
     shell::{End, Shell},
 };
-
-const OF_USERS_AND_CLIENTS: [&str; 4] =
-    ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
-const OF_IPS: [&str; 1] = ["connection_creation_rate"];
 
 /// The name of a kind in requests, and in what is printed.
 fn names(kind: Kind) -> (&'static str, &'static str) {
@@ -29,17 +27,39 @@ fn names(kind: Kind) -> (&'static str, &'static str) {
     }
 }
 
-/// Refuses what is no quota, and quotas that are no numbers.
+/// Refuses keys that the entity cannot have.
 pub(super) fn check_keys(entities: &[Entity], changes: &Changes) -> Result<(), End> {
-    let kind = entities[0].kind;
-    let known = if kind == Kind::Ips { &OF_IPS[..] } else { &OF_USERS_AND_CLIENTS };
-    if let Some(key) = changes.keys().find(|key| !known.contains(&&***key)) {
-        let message = if key.starts_with("SCRAM-") {
-            format!("{key}: this tool does not change SCRAM credentials yet")
-        } else {
-            format!("Only quota configs can be changed for '{}'. Unexpected config name: {key}", kind.name())
-        };
-        return Err(End::failed(message));
+    let kind = if let [only] = entities { only.kind } else { Kind::Clients };
+    let is_known = |key: &str| match QuotaKind::from_key(key) {
+        Some(quota) => (quota == QuotaKind::ConnectionRate) == (kind == Kind::Ips),
+        None => kind == Kind::Users && scram::is_mechanism(key),
+    };
+    let unknown: Vec<&str> = changes.keys().map(String::as_str).filter(|key| !is_known(key)).collect();
+    let added: Vec<&str> = unknown.iter().copied().filter(|key| changes[*key].is_some()).collect();
+    let (verb, keys) = match kind {
+        _ if unknown.is_empty() => return Ok(()),
+        Kind::Ips => ("added", unknown.join(",")),
+        _ if added.is_empty() => ("deleted", format!("ArrayBuffer({})", unknown.join(", "))),
+        _ => ("added", format!("Set({})", added.join(", "))),
+    };
+    let allowed = match kind {
+        Kind::Ips => "connection quota",
+        Kind::Users => "quota and SCRAM credential",
+        _ => "quota",
+    };
+    Err(End::failed(format!(
+        "Only {allowed} configs can be {verb} for '{}' using --bootstrap-server. Unexpected config names: {keys}",
+        kind.name()
+    )))
+}
+
+/// Refuses the removal of quotas that are not set, and values that are not numbers.
+pub(super) fn check_values(present: &[Quotas], changes: &Changes) -> Result<(), End> {
+    let is_set = |key: &str| present.iter().flat_map(|quotas| &quotas.values).any(|quota| *quota.key == *key);
+    let removed = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
+    let missing: Vec<&str> = removed.filter(|key| !is_set(key)).collect();
+    if !missing.is_empty() {
+        return Err(End::failed(format!("Invalid config(s): {}", missing.join(","))));
     }
     for (key, value) in changes {
         if let Some(value) = value.as_ref().filter(|value| value.parse::<f64>().is_err()) {
@@ -63,19 +83,27 @@ pub(super) async fn alter(client: &mut Client, entities: &[Entity], changes: &Ch
     client
         .operation("alterClientQuotas", async |client| {
             let answer = client.ask(To::Controller, |_| request.clone()).await?;
-            answer.entries.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(Error::at_once)
+            answer
+                .entries
+                .iter()
+                .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                .map_err(Error::at_once)
         })
         .await
 }
 
-pub(super) async fn describe(client: &mut Client, entities: &[Entity], shell: &mut Shell) -> Result<(), Error> {
+/// The quotas that are set on the entities.
+pub(super) async fn of(client: &mut Client, entities: &[Entity]) -> Result<Vec<Quotas>, Error> {
     let component = |entity: &Entity| {
         let (match_type, name) = match entity.name.as_deref() {
             Some("") => (1, None),
             Some(name) => (0, Some(text(name))),
             None => (2, None),
         };
-        ComponentData::default().with_entity_type(text(names(entity.kind).0)).with_match_type(match_type).with_match(name)
+        ComponentData::default()
+            .with_entity_type(text(names(entity.kind).0))
+            .with_match_type(match_type)
+            .with_match(name)
     };
     let request = DescribeClientQuotasRequest::default()
         .with_components(entities.iter().map(component).collect())
@@ -85,12 +113,15 @@ pub(super) async fn describe(client: &mut Client, entities: &[Entity], shell: &m
         check(answer.error_code, answer.error_message.as_ref())?;
         Ok(answer.entries.unwrap_or_default())
     });
-    let mut lines: Vec<String> = answer.await?.iter().map(line).collect();
+    answer.await
+}
+
+pub(super) fn print(quotas: &[Quotas], shell: &mut Shell) {
+    let mut lines: Vec<String> = quotas.iter().map(line).collect();
     lines.sort();
     for line in &lines {
         shell.say(line);
     }
-    Ok(())
 }
 
 fn line(quotas: &Quotas) -> String {
@@ -102,21 +133,9 @@ fn line(quotas: &Quotas) -> String {
             None => format!("the default {shown}"),
         })
     });
-    let values = quotas.values.iter().map(|quota| format!("{}={}", quota.key, as_java(quota.value)));
+    let values = quotas.values.iter().map(|quota| format!("{}={}", quota.key, Value::Double(quota.value)));
     let (entity, values) = (entity.collect::<Vec<_>>().join(", "), values.collect::<Vec<_>>().join(", "));
     format!("Quota configs for {entity} are {values}")
-}
-
-/// A number as `Double.toString` writes it: from ten millions on with an exponent.
-fn as_java(number: f64) -> String {
-    if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
-        return format!("{number:?}");
-    }
-    let text = format!("{number:E}");
-    match text.split_once('E') {
-        Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
-        _ => text,
-    }
 }
 
 #[cfg(test)]
@@ -138,6 +157,5 @@ mod tests {
             line(&quotas),
             "Quota configs for user-principal 'u', the default client-id are producer_byte_rate=1.048576E7"
         );
-        assert_eq!([1024.0, 1e7, 0.0].map(as_java), ["1024.0", "1.0E7", "0.0"]);
     }
 }

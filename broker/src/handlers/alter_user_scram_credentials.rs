@@ -1,0 +1,42 @@
+//! AlterUserScramCredentials (key 51): decided by the controller (`milena_metadata::decide::alter_user_scram_credentials`).
+//!
+//! Version 0 (KIP-554). The request contains salted passwords and must not be logged.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+use kafka_protocol::protocol::StrBytes;
+use milena_metadata::decide::{Operation, Response};
+
+use super::context::Context;
+use super::permission::OnCluster;
+use super::timeouts::ADMIN_TIMEOUT;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: AlterUserScramCredentialsRequest,
+    alter: OnCluster,
+) -> AlterUserScramCredentialsResponse {
+    if let Err((code, message)) = alter.require(context) {
+        return refused(&request, code, message);
+    }
+    let operation = Operation::AlterUserScramCredentials { version: context.version, request: request.clone() };
+    match context.node.submit(operation, ADMIN_TIMEOUT).await {
+        Ok(Response::AlterUserScramCredentials(response)) => response,
+        Ok(_) => unreachable!("the controller answers with the operation's own response"),
+        Err(error) => refused(&request, error.code(), None),
+    }
+}
+
+fn refused(
+    request: &AlterUserScramCredentialsRequest,
+    code: i16,
+    message: Option<StrBytes>,
+) -> AlterUserScramCredentialsResponse {
+    let deleted = request.deletions.iter().map(|deletion| &deletion.name);
+    let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+    let row = AlterUserScramCredentialsResult::default().with_error_code(code).with_error_message(message);
+    let rows = users.into_iter().map(|user| row.clone().with_user(user.clone()));
+    AlterUserScramCredentialsResponse::default().with_results(rows.collect())
+}

@@ -1,0 +1,47 @@
+//! What requests leave behind on their connection.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+
+/// Maximum bytes kept of the name and of the version of a client's software.
+const SOFTWARE_BYTES_MAX: usize = 256;
+
+/// The part of a connection that handlers change. One handler at a time runs on a connection.
+#[derive(Debug, Default)]
+pub struct ConnectionState {
+    pub(crate) mute: Mute,
+    software: OnceLock<[Box<str>; 2]>,
+}
+
+impl ConnectionState {
+    /// Name and version of the client's software (KIP-511).
+    pub(super) fn software(&self) -> [&str; 2] {
+        self.software.get().map_or(["unknown"; 2], |[name, version]| [name, version])
+    }
+
+    /// Only the first call has an effect.
+    pub(super) fn set_software(&self, name: &str, version: &str) {
+        let shortened = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].into();
+        self.software.get_or_init(|| [name, version].map(shortened));
+    }
+}
+
+/// How long the connection reads nothing after the current request.
+#[derive(Debug, Default)]
+pub(crate) struct Mute(AtomicI32);
+
+impl Mute {
+    pub(super) fn for_at_least(&self, time: Duration) {
+        self.0.fetch_max(time.as_millis().try_into().unwrap_or(i32::MAX), Ordering::Relaxed);
+    }
+
+    pub(super) fn time_ms(&self) -> i32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time if there is one, and resets it for the next request.
+    pub(crate) fn take(&self) -> Option<Duration> {
+        (self.time_ms() > 0).then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed) as u64))
+    }
+}

@@ -1,0 +1,132 @@
+//! Charges requests to the quotas of their clients (KIP-13, KIP-124, KIP-599).
+//!
+//! A request that exceeds a quota is served and answered at once. The answer carries the longest throttle time of all its
+//! quotas, and the connection reads no request for that long (KIP-219). Only Fetch differs: its answer is empty.
+//! Fetches of followers and transaction markers are exempt.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use milena_metadata::decide::{Operation, Response};
+use milena_metadata::quota::{Quota, QuotaClient, QuotaKind};
+use milena_storage::env::Clock;
+
+use super::Reply;
+use super::context::Context;
+use super::throttle_time::with_throttle_time;
+
+/// Runs the handler of a request of `request_bytes`, and throttles its client if need be.
+pub(super) async fn charge(context: &Context<'_>, request_bytes: usize, handler: impl Future<Output = Reply>) -> Reply {
+    let is = |key: ApiKey| context.key == key as i16;
+    // On a SASL listener, ApiVersions comes before the user is known.
+    let is_before_login = is(ApiKey::ApiVersions) && context.node.sasl.server(&context.connection.listener).is_some();
+    // The handler of Fetch charges consumers itself.
+    if is(ApiKey::Fetch) || is(ApiKey::WriteTxnMarkers) || is_before_login {
+        return handler.await;
+    }
+    let (quotas, clock, mute) = (&context.node.quotas, &*context.node.clock, &context.connection.state.mute);
+    let (reply, busy) = timed(clock, handler).await;
+    if is(ApiKey::Produce)
+        && let Some(quota) = quota(context, QuotaKind::Produce)
+    {
+        mute.for_at_least(quotas.produced(quota, request_bytes, clock.monotonic()));
+    }
+    // As in Kafka, the time of a Produce with `acks=0` does not count.
+    if !matches!(reply, Reply::Nothing)
+        && let Some(quota) = quota(context, QuotaKind::Request)
+    {
+        mute.for_at_least(quotas.worked(quota, busy, clock.monotonic()));
+    }
+    match mute.time_ms() {
+        0 => reply,
+        time_ms => with_throttle_time(reply, context.head(), time_ms),
+    }
+}
+
+/// The quotas of the consumer that sent a Fetch.
+pub(super) struct ConsumerQuotas {
+    bytes: Option<Quota>,
+    time: Option<Quota>,
+}
+
+impl ConsumerQuotas {
+    /// `None` if the consumer has no quota.
+    pub(super) fn of(context: &Context<'_>) -> Option<Self> {
+        let (bytes, time) = (quota(context, QuotaKind::Fetch), quota(context, QuotaKind::Request));
+        (bytes.is_some() || time.is_some()).then_some(Self { bytes, time })
+    }
+
+    /// An answer with more bytes would always be throttled.
+    pub(super) fn bytes_max(&self, context: &Context<'_>) -> i32 {
+        self.bytes.as_ref().map_or(i32::MAX, |quota| context.node.quotas.fetch_bytes_max(quota))
+    }
+
+    /// Runs `read` and charges its time and its `size`. Returns the throttle time in milliseconds if the records must not be sent.
+    pub(super) async fn charge<T>(
+        self,
+        context: &Context<'_>,
+        read: impl Future<Output = T>,
+        size: impl FnOnce(&T) -> usize,
+    ) -> Result<T, i32> {
+        let (quotas, clock, mute) = (&context.node.quotas, &*context.node.clock, &context.connection.state.mute);
+        let (found, busy) = timed(clock, read).await;
+        if let Some(quota) = self.time {
+            mute.for_at_least(quotas.worked(quota, busy, clock.monotonic()));
+        }
+        if let Some(quota) = self.bytes.filter(|_| mute.time_ms() == 0) {
+            mute.for_at_least(quotas.fetched(quota, size(&found), clock.monotonic()));
+        }
+        match mute.time_ms() {
+            0 => Ok(found),
+            time_ms => Err(time_ms),
+        }
+    }
+}
+
+/// Submits an operation that creates or deletes partitions. The active controller charges it to the client.
+pub(super) async fn submit_mutation(
+    context: &Context<'_>,
+    operation: Operation,
+    timeout: Duration,
+) -> Result<Response, ResponseError> {
+    let response = context.node.submit(operation.charged_to(mutation_payer(context)), timeout).await?;
+    let time_ms = match &response {
+        Response::CreateTopics(response) => response.throttle_time_ms,
+        Response::CreatePartitions(response) => response.throttle_time_ms,
+        Response::DeleteTopics(response) => response.throttle_time_ms,
+        _ => 0,
+    };
+    context.connection.state.mute.for_at_least(Duration::from_millis(time_ms.max(0) as u64));
+    Ok(response)
+}
+
+/// The client, if it has a `controller_mutation_rate`.
+pub(super) fn mutation_payer(context: &Context<'_>) -> Option<QuotaClient> {
+    quota(context, QuotaKind::ControllerMutation).map(|_| client(context))
+}
+
+fn quota(context: &Context<'_>, kind: QuotaKind) -> Option<Quota> {
+    if !context.node.quotas.limits_requests() {
+        return None;
+    }
+    context.node.image().client_quotas.quota_of(&client(context), kind)
+}
+
+fn client(context: &Context<'_>) -> QuotaClient {
+    QuotaClient { user: context.connection.principal.name().into(), client_id: context.client_id.into() }
+}
+
+/// Runs `work` and measures how long it occupies a thread. Time in which it waits does not count.
+async fn timed<T>(clock: &dyn Clock, work: impl Future<Output = T>) -> (T, Duration) {
+    let (mut work, mut busy) = (pin!(work), Duration::ZERO);
+    poll_fn(|task| {
+        let start = clock.monotonic();
+        let polled = work.as_mut().poll(task);
+        busy += clock.monotonic().saturating_sub(start);
+        polled.map(|output| (output, busy))
+    })
+    .await
+}

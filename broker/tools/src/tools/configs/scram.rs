@@ -1,0 +1,123 @@
+//! SCRAM credentials of users. The password stays in this process: the broker gets it salted and hashed.
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+        alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+        describe_user_scram_credentials_request::UserName,
+        describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as Credentials,
+    },
+};
+use milena_metadata::scram::{ITERATIONS, ScramMechanism};
+
+use super::Changes;
+use crate::{
+    client::{Client, Error, To, check, text},
+    shell::{End, Shell},
+};
+
+/// Whether a config key names a credential.
+pub(super) fn is_mechanism(key: &str) -> bool {
+    ScramMechanism::from_name(key).is_some()
+}
+
+/// The request for these changes of a user's credentials.
+pub(super) fn request(user: &str, changes: &Changes) -> Result<AlterUserScramCredentialsRequest, End> {
+    if user.is_empty() {
+        return Err(End::failed(
+            "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using \
+             --bootstrap-server.",
+        ));
+    }
+    let mut request = AlterUserScramCredentialsRequest::default();
+    for (key, value) in changes {
+        let Some(mechanism) = ScramMechanism::from_name(key) else {
+            return Err(End::failed(
+                "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using \
+                 --bootstrap-server.",
+            ));
+        };
+        if let Some(value) = value {
+            request.upsertions.push(upsertion(mechanism, value)?.with_name(text(user)));
+        } else {
+            let deletion = ScramCredentialDeletion::default().with_mechanism(mechanism.id());
+            request.deletions.push(deletion.with_name(text(user)));
+        }
+    }
+    Ok(request)
+}
+
+fn upsertion(mechanism: ScramMechanism, value: &str) -> Result<ScramCredentialUpsertion, End> {
+    let (name, minimum) = (mechanism.name(), *ITERATIONS.start());
+    let Some((iterations, password)) = iterations_and_password(value) else {
+        let form = "[password=...] or [iterations=...,password=...]";
+        return Err(End::failed(format!("Invalid credential property {name}: it must be {form}")));
+    };
+    if iterations < minimum {
+        let message = format!("Iterations {iterations} is less than the minimum {minimum} required for {name}");
+        return Err(End::failed(message));
+    }
+    // Text, as Kafka's salts are: some clients treat a salt as a C string.
+    let salt = format!("{:032x}", rand::random::<u128>());
+    Ok(ScramCredentialUpsertion::default()
+        .with_mechanism(mechanism.id())
+        .with_iterations(iterations)
+        .with_salted_password(mechanism.salted_password(password.as_bytes(), salt.as_bytes(), iterations).into())
+        .with_salt(salt.into()))
+}
+
+/// Reads `iterations=8192,password=secret`. The password is the whole rest, commas included.
+fn iterations_and_password(value: &str) -> Option<(i32, &str)> {
+    let (iterations, rest) = match value.strip_prefix("iterations=") {
+        Some(rest) => rest.split_once(',')?,
+        None => ("-1", value),
+    };
+    let iterations = if iterations == "-1" { *ITERATIONS.start() } else { iterations.parse().ok()? };
+    Some((iterations, rest.strip_prefix("password=")?))
+}
+
+pub(super) async fn alter(client: &mut Client, request: AlterUserScramCredentialsRequest) -> Result<(), Error> {
+    let answer = client.operation("alterUserScramCredentials", async |client| {
+        let rows = client.ask(To::Controller, |_| request.clone()).await?.results;
+        rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+    });
+    answer.await
+}
+
+/// Prints the credentials of one user, or of all.
+pub(super) async fn describe(client: &mut Client, user: Option<&str>, shell: &mut Shell) -> Result<(), Error> {
+    let users = user.iter().map(|name| UserName::default().with_name(text(name)));
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
+    let answer = client.operation("describeUserScramCredentials", async |client| {
+        let answer = client.ask(To::Any, |_| request.clone()).await?;
+        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.results)
+    });
+    for row in answer.await?.iter().filter(|row| row.error_code != ResponseError::ResourceNotFound.code()) {
+        check(row.error_code, row.error_message.as_ref())?;
+        shell.say(line(row));
+    }
+    Ok(())
+}
+
+fn line(row: &Credentials) -> String {
+    let credentials = row.credential_infos.iter().map(|info| {
+        let name = ScramMechanism::from_id(info.mechanism).map_or("UNKNOWN", ScramMechanism::name);
+        format!("{name}=iterations={}", info.iterations)
+    });
+    let credentials = credentials.collect::<Vec<_>>().join(", ");
+    format!("SCRAM credential configs for user-principal '{}' are {credentials}", row.user)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_password_is_the_rest_of_the_value() {
+        assert_eq!(iterations_and_password("password=a,iterations=5"), Some((4096, "a,iterations=5")));
+        assert_eq!(iterations_and_password("iterations=8192,password=a=b"), Some((8192, "a=b")));
+        assert_eq!(iterations_and_password("iterations=many,password=a"), None);
+        assert_eq!(iterations_and_password("secret"), None);
+    }
+}

@@ -1,0 +1,149 @@
+//! ACLs, credentials, tokens and quotas. The answers of their APIs are compared with Kafka's in `compat-tests`.
+
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, CreateDelegationTokenRequest,
+    CreateTopicsRequest, DeleteAclsRequest,
+};
+use milena_metadata::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::decide::MutationQuotas;
+use milena_metadata::image::{AclsImage, SECURITY_RECORDS};
+use milena_metadata::quota::QuotaClient;
+use milena_metadata::record::{decode_all, encode_all};
+use milena_metadata::{MetadataImage, Operation, Response};
+use milena_protocol::principal::Principal;
+use proptest::prelude::*;
+
+use crate::support::{Cluster, text, topic_name};
+
+fn cluster_with_tokens() -> Cluster {
+    let mut cluster = Cluster::with_brokers(1);
+    cluster.static_config.insert("delegation.token.secret.key".into(), "secret".into());
+    cluster
+}
+
+fn create_acl(name: &str, pattern_type: PatternType) -> Operation {
+    let creation = AclCreation::default()
+        .with_resource_type(ResourceType::Topic.id())
+        .with_resource_name(text(name))
+        .with_resource_pattern_type(pattern_type.id())
+        .with_principal(text("User:alice"))
+        .with_operation(AclOperation::Read.id())
+        .with_permission_type(Permission::Allow.id());
+    Operation::CreateAcls { version: 3, request: CreateAclsRequest::default().with_creations(vec![creation]) }
+}
+
+fn delete_acls_that_cover(name: Option<&str>) -> Operation {
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(ResourceType::Topic.id())
+        .with_resource_name_filter(name.map(text))
+        .with_pattern_type_filter(PatternType::Match.id())
+        .with_principal_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id());
+    Operation::DeleteAcls { version: 3, request: DeleteAclsRequest::default().with_filters(vec![filter; 2]) }
+}
+
+fn create_token(lifetime_ms: i64) -> Operation {
+    let request = CreateDelegationTokenRequest::default().with_max_lifetime_ms(lifetime_ms);
+    Operation::CreateDelegationToken { version: 3, request, requester: Principal::user("alice") }
+}
+
+fn one_mutation_a_second() -> Operation {
+    let entry = EntryData::default()
+        .with_entity(vec![EntityData::default().with_entity_type(text("user")).with_entity_name(None)])
+        .with_ops(vec![OpData::default().with_key(text("controller_mutation_rate")).with_value(1.0)]);
+    Operation::AlterClientQuotas { version: 1, request: AlterClientQuotasRequest::default().with_entries(vec![entry]) }
+}
+
+fn one_of_each() -> [Operation; 4] {
+    let upsertion = ScramCredentialUpsertion::default().with_name(text("alice")).with_mechanism(1);
+    let upsertion = upsertion.with_iterations(4096).with_salt("pepper".into()).with_salted_password("any".into());
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+    let credential = Operation::AlterUserScramCredentials { version: 0, request };
+    [create_acl("logs", PatternType::Literal), credential, create_token(-1), one_mutation_a_second()]
+}
+
+#[test]
+fn a_snapshot_keeps_everything_and_debug_output_hides_credentials() {
+    let mut cluster = cluster_with_tokens();
+    assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [1; 4]);
+    let snapshot = decode_all(&encode_all(&cluster.image.records())).unwrap();
+    assert_eq!(MetadataImage::from_records(&snapshot, cluster.image.offset, cluster.image.epoch), cluster.image);
+    assert!(!format!("{snapshot:?}").contains("pepper"));
+}
+
+#[test]
+fn nothing_is_written_until_the_last_broker_is_upgraded() {
+    let mut cluster = cluster_with_tokens();
+    let mut request = Cluster::registration(2, 2, -1);
+    request.features.retain(|feature| &*feature.name != SECURITY_RECORDS);
+    cluster.run(Operation::RegisterBroker { version: 4, request });
+    for decision in one_of_each().map(|operation| cluster.run(operation)) {
+        assert_eq!(decision.records, []);
+        assert!(format!("{:?}", decision.response).contains("error_code: 35"), "{decision:?}");
+    }
+    cluster.start_broker(2, 3, -1);
+    assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [1; 4]);
+}
+
+#[test]
+fn only_expired_tokens_are_removed() {
+    let mut cluster = cluster_with_tokens();
+    cluster.run(create_token(999));
+    cluster.run(create_token(1000));
+    cluster.now = 1000;
+    cluster.run(Operation::RemoveExpiredTokens);
+    let left: Vec<_> = cluster.image.delegation_tokens.iter().map(|token| token.expiry_timestamp).collect();
+    assert_eq!(left, [1000]);
+}
+
+#[test]
+fn a_client_creates_topics_again_when_its_debt_is_paid() {
+    let (mut cluster, mut quotas) = (Cluster::with_brokers(1), MutationQuotas::default());
+    cluster.run(one_mutation_a_second());
+    let mut create = |user: &str, now| {
+        let topic = CreatableTopic::default().with_name(topic_name("logs")).with_replication_factor(1);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic.with_num_partitions(15)]);
+        let client = QuotaClient { user: user.into(), client_id: "app".into() };
+        cluster.now = now;
+        let operation = Operation::CreateTopics { version: 7, request }.charged_to(Some(client));
+        let Response::CreateTopics(response) = quotas.decide(&cluster.context(), operation).response else { panic!() };
+        (response.topics[0].error_code, response.throttle_time_ms)
+    };
+    assert_eq!(create("alice", 0), (0, 0));
+    assert_eq!(create("alice", 1000), (89, 3000));
+    assert_eq!(create("bob", 1000), (0, 0));
+    assert_eq!(create("alice", 4000), (0, 0));
+    assert_eq!(create("alice", 1_000_000), (0, 0));
+    assert_eq!(create("alice", 1_000_000), (89, 4000), "a bucket holds eleven seconds of tokens");
+}
+
+proptest! {
+    /// The two umlauts share their first byte.
+    #[test]
+    fn the_index_finds_exactly_the_acls_that_cover_a_name(
+        patterns in prop::collection::vec(("[aäö*]{1,3}", any::<bool>()), 0..60),
+        name in "[aäö*]{0,4}",
+    ) {
+        let mut cluster = Cluster::empty();
+        for (name, is_prefix) in patterns {
+            cluster.run(create_acl(&name, if is_prefix { PatternType::Prefixed } else { PatternType::Literal }));
+        }
+        let acls = cluster.image.acls.clone();
+        let (mut covering, others): (Vec<_>, Vec<_>) = acls.iter().partition(|acl| acl.covers(&name));
+        let mut found: Vec<_> = acls.for_resource(ResourceType::Topic, &name).collect();
+        covering.sort();
+        found.sort();
+        prop_assert_eq!(found, covering);
+        prop_assert_eq!(acls.for_resource(ResourceType::Group, &name).count(), 0);
+        cluster.run(delete_acls_that_cover(Some(&name)));
+        prop_assert_eq!(cluster.image.acls.iter().collect::<Vec<_>>(), others);
+        cluster.run(delete_acls_that_cover(None));
+        prop_assert_eq!(cluster.image.acls, AclsImage::default());
+    }
+}
