@@ -6,6 +6,7 @@
 //! `acks=all` does not wait for it. It goes on following them. Kafka's broker would end.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -22,6 +23,9 @@ use crate::node::{Node, code_of};
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two questions whether this broker may go.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
+/// How long a broker still answers after it has handed everything over. An answer sends a client to the next leader at once;
+/// after a closed connection the client backs off first.
+const LINGER: Duration = Duration::from_millis(200);
 
 /// How long a disk counts as full after an append has found no room.
 const FULL_FOR: Duration = Duration::from_secs(10);
@@ -60,7 +64,14 @@ pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>)
         loop {
             node.controller.in_company().await;
             let is_full = fullness.look(node.replicas.directories().refused(), Instant::now());
-            let wish = if is_full && others_have_all(&node.image(), node.id) { Wish::Fenced } else { Wish::Serve };
+            let wish = if node.replicas.host().is_leaving.load(Ordering::Relaxed) {
+                // Any other wish would unfence the broker again.
+                Wish::Leave
+            } else if is_full && others_have_all(&node.image(), node.id) {
+                Wish::Fenced
+            } else {
+                Wish::Serve
+            };
             match heartbeat(&node, wish, patience).await {
                 Ok(_) => {}
                 // As Kafka's it goes on, and returns to the cluster when it is restarted.
@@ -84,12 +95,24 @@ pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>)
 
 /// Has the controller give this broker's partitions to others before it stops.
 pub(crate) async fn leave(node: &Node) {
+    if !node.controller.has_company() {
+        return;
+    }
+    let host = node.replicas.host();
+    host.is_leaving.store(true, Ordering::Relaxed);
+    let ask = || async {
+        // The controller answers when the next leaders act on the change.
+        let _handover = host.handovers.begin();
+        heartbeat(node, Wish::Leave, LEAVE_TIMEOUT).await
+    };
     let leaving = async {
-        while !matches!(heartbeat(node, Wish::Leave, LEAVE_TIMEOUT).await, Ok(true)) {
+        while ask().await != Ok(true) {
             sleep(ASK_AGAIN).await;
         }
     };
-    if node.controller.has_company() && timeout(LEAVE_TIMEOUT, leaving).await.is_err() {
+    if timeout(LEAVE_TIMEOUT, leaving).await.is_ok() {
+        sleep(LINGER).await;
+    } else {
         tracing::warn!(
             target: "kafka.server.BrokerLifecycleManager",
             "the controller did not answer in time; the others find out by themselves that this broker has gone"

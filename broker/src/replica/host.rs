@@ -1,6 +1,7 @@
 //! What all partitions of this broker have in common.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 use milena_metadata::image::MetadataImage;
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::directories::Directory;
 use super::following::Following;
+use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 
 /// This broker, as its partitions know it.
@@ -21,6 +23,10 @@ pub struct Host {
     pub directories: Arc<[Directory]>,
     /// What it follows, by leader.
     pub following: Following,
+    /// Changes of leadership that are under way.
+    pub handovers: Handovers,
+    /// Whether its controlled shutdown has begun.
+    pub is_leaving: AtomicBool,
     /// What its partitions ask the controller for.
     pub in_sync_changes: InSyncChanges,
     /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
@@ -46,6 +52,8 @@ impl Host {
             id,
             directories,
             following: Following::default(),
+            handovers: Handovers::default(),
+            is_leaving: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
             placed: Notify::new(),

@@ -9,6 +9,7 @@ mod deletions;
 pub mod directories;
 mod finding;
 pub mod following;
+pub mod handover;
 pub mod health;
 pub mod host;
 pub mod in_sync_changes;
@@ -207,6 +208,8 @@ impl Replicas {
 
     /// Acts on one change, then publishes it. The disk's part of it runs on threads of its own.
     pub async fn apply(&self, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
+        // Partitions give up their leadership before the image names the next leader.
+        let _handover = self.host.handovers.begin();
         let moved_away = crate::env::blocking(|| {
             for topic in delta.topics.deleted.values() {
                 self.delete(topic);
@@ -244,6 +247,9 @@ impl Replicas {
 
     /// Applies changed configuration to the topics it concerns: one, or all if the broker's own changed.
     async fn reconfigure(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        if delta.configs.is_empty() {
+            return;
+        }
         let of_broker = |kind: ConfigResourceType| kind == ConfigResourceType::Broker;
         let everything = delta.configs.iter().any(|resource| of_broker(resource.resource_type));
         let producer_id_expiration_ms = self.settings.producer_id_expiration_ms(image);

@@ -32,6 +32,7 @@ use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::directories::OpenedLog;
+use super::handover::Handovers;
 use super::host::Host;
 use crate::fetch::followers::WaitingFollowers;
 use crate::fetch::wait::FetchWaiters;
@@ -87,6 +88,7 @@ pub struct Appended {
 pub struct AckWait {
     published: watch::Receiver<Published>,
     wait: milena_partition::AckWait,
+    handovers: Handovers,
 }
 
 impl AckWait {
@@ -99,8 +101,19 @@ impl AckWait {
         };
         // Without its partition nobody leads it here.
         _ = self.published.wait_for(is_over).await;
-        Ok(outcome.unwrap_or(Err(Refusal::NotLeader))?)
+        match outcome.unwrap_or(Err(Refusal::NotLeader)) {
+            Ok(()) => Ok(()),
+            Err(refusal) => Err(after_handovers(refusal, &self.handovers).await.into()),
+        }
     }
+}
+
+/// Returns the refusal of an append as soon as its answer can name the next leader.
+async fn after_handovers(refusal: Refusal, handovers: &Handovers) -> Refusal {
+    if refusal == Refusal::NotLeader {
+        Box::pin(handovers.finished()).await;
+    }
+    refusal
 }
 
 /// A partition on this broker.
@@ -309,7 +322,14 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let leader_epoch = self.core.lock().check_append(term, acks)?;
+        let checked = self.core.lock().check_append(term, acks);
+        let leader_epoch = match checked {
+            Ok(leader_epoch) => leader_epoch,
+            Err(refusal) => {
+                drop(log);
+                return Err(after_handovers(refusal, &self.host.handovers).await.into());
+            }
+        };
         let info = self.append_prepared(&mut log, prepared, leader_epoch)?;
         self.last_append_ms.store(now, Ordering::Relaxed);
         if info.segment_rolled {
@@ -336,7 +356,7 @@ impl Partition {
     fn until(&self, wait: milena_partition::AckWait) -> Option<AckWait> {
         let published = self.published.subscribe();
         let has_come = wait.outcome(&published.borrow()) == Some(Ok(()));
-        (!has_come).then_some(AckWait { published, wait })
+        (!has_come).then(|| AckWait { published, wait, handovers: self.host.handovers.clone() })
     }
 
     fn append_prepared(
