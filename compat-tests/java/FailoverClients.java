@@ -18,7 +18,8 @@ import org.apache.kafka.common.errors.TopicExistsException;
 
 /**
  * Two clients that work while nodes of a cluster fail: one creates the topics {@code created-0}, {@code created-1} and so on, the
- * other produces to every partition of a topic. Arguments: the brokers, the topic, the number of its partitions.
+ * other produces to every partition of a topic. Arguments: the brokers, the topic, the number of its partitions, the
+ * milliseconds between two requests of a client, and perhaps the {@code request.timeout.ms} of the producer.
  *
  * <p>Each line of standard input is a question. {@code pauses} answers with the longest time in milliseconds without a created
  * topic, the same without an acknowledgement on any partition, and the number of records that failed, all since the question
@@ -27,6 +28,7 @@ import org.apache.kafka.common.errors.TopicExistsException;
  */
 public class FailoverClients {
     private static volatile boolean stop;
+    private static long intervalMs;
 
     public static void main(String[] arguments) throws Exception {
         Properties properties = new Properties();
@@ -34,6 +36,10 @@ public class FailoverClients {
         for (String of : new String[] {"key", "value"}) {
             properties.put(of + ".serializer", "org.apache.kafka.common.serialization.StringSerializer");
             properties.put(of + ".deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
+        }
+        intervalMs = Long.parseLong(arguments[3]);
+        if (arguments.length > 4) {
+            properties.put("request.timeout.ms", arguments[4]);
         }
         Pauses topics = new Pauses();
         AtomicInteger created = new AtomicInteger();
@@ -130,7 +136,7 @@ public class FailoverClients {
                 "reconnect.backoff.ms", "10", "reconnect.backoff.max.ms", "50");
         try (Admin admin = Admin.create(settings)) {
             while (!stop) {
-                Thread.sleep(10);
+                Thread.sleep(intervalMs);
                 NewTopic topic = new NewTopic("created-" + created, 1, (short) 1);
                 try {
                     admin.createTopics(List.of(topic)).all().get();
@@ -149,7 +155,7 @@ public class FailoverClients {
     private static void produce(Properties properties, List<Partition> partitions, AtomicInteger failed) throws Exception {
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(properties)) {
             while (!stop) {
-                Thread.sleep(5);
+                Thread.sleep(intervalMs);
                 for (Partition partition : partitions) {
                     int number = partition.sent++;
                     String value = Integer.toString(number);

@@ -1,4 +1,4 @@
-//! The two clients whose pauses are measured: one creates topics, the other one produces.
+//! The clients whose pauses are measured: one creates topics, two produce.
 
 use std::{
     thread,
@@ -7,20 +7,21 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{PARTITIONS, TOPIC};
+use super::{JAVA_TOPIC, PARTITIONS, librdkafka};
 use crate::{Outcome, cluster::Tools, daemon::Daemon, java};
 
 /// How often the clients are asked about their pauses.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Clients have settled once they have worked for so long without a pause of a second.
-const SETTLED_AFTER: Duration = Duration::from_secs(4);
+const SETTLED_AFTER: Duration = Duration::from_secs(2);
 const LONG_PAUSE_MS: u64 = 1_000;
 /// Far longer than any timeout of a client.
 const PATIENCE: Duration = Duration::from_mins(5);
 
-/// `compat-tests/java/FailoverClients.java`, running.
+/// `compat-tests/java/FailoverClients.java` and a librdkafka producer, running.
 pub(super) struct Clients {
     daemon: Daemon,
+    librdkafka: librdkafka::Producer,
     _classes: TempDir,
 }
 
@@ -29,9 +30,11 @@ pub(super) struct Clients {
 pub(super) struct Pauses {
     /// The longest time without a created topic.
     pub(super) topics_ms: u64,
-    /// The longest time without an acknowledgement on any partition.
+    /// The longest time without an acknowledgement on any partition of the Java producer.
     pub(super) records_ms: u64,
-    /// Records that the producer gave up.
+    /// The same for the librdkafka producer.
+    pub(super) librdkafka_ms: u64,
+    /// Records that a producer gave up.
     pub(super) failed: u64,
     /// How many topics there are by now, from `created-0` on.
     pub(super) created: u64,
@@ -46,14 +49,21 @@ pub(super) struct Done {
 }
 
 impl Clients {
-    pub(super) fn start(tools: &Tools, bootstrap: &str) -> Outcome<Self> {
-        let partitions = PARTITIONS.to_string();
-        let arguments = [bootstrap, TOPIC, &partitions].map(str::to_owned);
+    pub(super) fn start(
+        tools: &Tools,
+        bootstrap: &str,
+        interval: Duration,
+        request_timeout_ms: Option<u32>,
+    ) -> Outcome<Self> {
+        let mut arguments =
+            vec![bootstrap.to_owned(), JAVA_TOPIC.to_owned(), PARTITIONS.to_string(), interval.as_millis().to_string()];
+        arguments.extend(request_timeout_ms.map(|timeout_ms| timeout_ms.to_string()));
         let (daemon, classes) = java::start_beside(tools, "FailoverClients", &arguments)?;
-        Ok(Self { daemon, _classes: classes })
+        let librdkafka = librdkafka::Producer::start(bootstrap, interval, request_timeout_ms)?;
+        Ok(Self { daemon, librdkafka, _classes: classes })
     }
 
-    /// Waits until both clients work without long pauses. Answers the longest ones since the last call.
+    /// Waits until all clients work without long pauses. Answers the longest ones since the last call.
     pub(super) fn until_settled(&mut self) -> Outcome<Pauses> {
         let give_up = Instant::now() + PATIENCE;
         let mut longest = Pauses::default();
@@ -61,13 +71,15 @@ impl Clients {
         while last_long_pause.elapsed() < SETTLED_AFTER {
             thread::sleep(ASK_EVERY);
             let [topics_ms, records_ms, failed, created] = self.ask("pauses")?;
-            if topics_ms.max(records_ms) >= LONG_PAUSE_MS {
+            let (librdkafka_ms, librdkafka_failed) = self.librdkafka.pauses();
+            if topics_ms.max(records_ms).max(librdkafka_ms) >= LONG_PAUSE_MS {
                 last_long_pause = Instant::now();
             }
             longest = Pauses {
                 topics_ms: longest.topics_ms.max(topics_ms),
                 records_ms: longest.records_ms.max(records_ms),
-                failed: longest.failed + failed,
+                librdkafka_ms: longest.librdkafka_ms.max(librdkafka_ms),
+                failed: longest.failed + failed + librdkafka_failed,
                 created,
             };
             if Instant::now() > give_up {
@@ -77,7 +89,7 @@ impl Clients {
         Ok(longest)
     }
 
-    /// Stops both clients and reads all records back.
+    /// Stops all clients and reads all records back.
     pub(super) fn finish(mut self) -> Outcome<Done> {
         let [topics, records, lost_records] = self.ask("end")?;
         Ok(Done { topics, records, lost_records })

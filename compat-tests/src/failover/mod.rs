@@ -1,13 +1,14 @@
 //! How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
 //!
-//! Each round hits the node that is the active controller and leads a third of the partitions. Two clients work all the while
-//! (`compat-tests/java/FailoverClients.java`), and whatever succeeded must be there on every node.
+//! Each round hits the node that is the active controller and leads a third of the partitions. Three clients work all the while.
+//! Whatever succeeded for the two in `compat-tests/java/FailoverClients.java` must be there on every node.
 
 mod clients;
+mod librdkafka;
 mod report;
 mod topics;
 
-use std::{fmt, fs, ops::Range, path::Path};
+use std::{fmt, fs, ops::Range, path::Path, time::Duration};
 
 use clap::{Args, ValueEnum};
 use kafka_protocol::messages::{
@@ -29,8 +30,10 @@ use clients::{Clients, Pauses};
 use report::{Reading, Report};
 use topics::Topics;
 
-/// What the producer writes to.
-const TOPIC: &str = "records";
+/// What the producers write to.
+const JAVA_TOPIC: &str = "java";
+const LIBRDKAFKA_TOPIC: &str = "librdkafka";
+const TOPICS: [&str; 2] = [JAVA_TOPIC, LIBRDKAFKA_TOPIC];
 const PARTITIONS: i32 = 6;
 
 const UNKNOWN_TOPIC: i16 = 3;
@@ -50,6 +53,9 @@ pub(crate) struct Options {
     /// Only one of the two.
     #[arg(long)]
     only: Option<Contender>,
+    /// The producers give a request up after this time instead of after their default.
+    #[arg(long)]
+    request_timeout_ms: Option<u32>,
 }
 
 /// Whose nodes fail.
@@ -71,6 +77,17 @@ enum Signal {
     Stop,
 }
 
+impl Signal {
+    /// Time between two requests of a client: a twentieth of the pause that Milena aims at.
+    fn interval(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Kill => 50,
+            Self::Term => 5,
+            Self::Stop => 200,
+        })
+    }
+}
+
 impl fmt::Display for Signal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -86,8 +103,8 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome {
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/failover");
     fs::create_dir_all(&results)?;
     let mut report = Report::create(&results)?;
-    for &signal in &options.signal {
-        for contender in [Contender::Milena, Contender::Kafka] {
+    for contender in [Contender::Kafka, Contender::Milena] {
+        for &signal in &options.signal {
             let (program, rounds) = match contender {
                 Contender::Milena => (Program::milena(tools), options.rounds),
                 Contender::Kafka => {
@@ -98,7 +115,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome {
                 let network = Network::loopback(NODES)?;
                 let mut nodes = Nodes::start(&network, program, &[])?;
                 let mut note = |round, pauses| report.add(Reading { contender, signal, round, pauses });
-                series(&mut nodes, tools, signal, rounds, &mut note).map_err(|error| {
+                series(&mut nodes, tools, signal, rounds, options.request_timeout_ms, &mut note).map_err(|error| {
                     let kept = results.join(format!("{contender:?}-{signal}"));
                     let logs =
                         nodes.keep(&kept).map_or_else(|error| error.to_string(), |()| kept.display().to_string());
@@ -117,14 +134,15 @@ fn series(
     tools: &Tools,
     signal: Signal,
     rounds: u32,
+    request_timeout_ms: Option<u32>,
     note: &mut dyn FnMut(u32, Pauses) -> Outcome,
 ) -> Outcome {
-    nodes.create_topic(TOPIC, PARTITIONS)?;
-    let mut clients = Clients::start(tools, &nodes.bootstrap())?;
+    TOPICS.iter().try_for_each(|topic| nodes.create_topic(topic, PARTITIONS))?;
+    let mut clients = Clients::start(tools, &nodes.bootstrap(), signal.interval(), request_timeout_ms)?;
     let mut deleted = 0;
     for round in 1..=rounds {
-        nodes.until_whole(&[TOPIC])?;
-        spread_leaders(nodes)?;
+        nodes.until_whole(&TOPICS)?;
+        TOPICS.iter().try_for_each(|topic| spread_leaders(nodes, topic))?;
         let failed_before = clients.until_settled()?.failed;
         let node = nodes.active_controller()?;
         strike(signal, nodes, node)?;
@@ -136,7 +154,7 @@ fn series(
         deleted = pauses.created;
         note(round, Pauses { failed: failed_before + pauses.failed, ..pauses })?;
     }
-    nodes.until_whole(&[TOPIC])?;
+    nodes.until_whole(&TOPICS)?;
     let done = clients.finish()?;
     check_topics(nodes, deleted..done.topics)?;
     until("every node shows the same topics", || {
@@ -165,13 +183,13 @@ fn end(signal: Signal, nodes: &mut Nodes<'_>, node: NodeId) -> Outcome {
 }
 
 /// Gives each node the lead of as many partitions.
-fn spread_leaders(nodes: &Nodes<'_>) -> Outcome {
-    let rows = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions((0..PARTITIONS).collect());
+fn spread_leaders(nodes: &Nodes<'_>, topic: &str) -> Outcome {
+    let rows = TopicPartitions::default().with_topic(topic_name(topic)).with_partitions((0..PARTITIONS).collect());
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![rows])).with_timeout_ms(30_000);
     let is_led_as_preferred = |row: &MetadataResponsePartition| row.replica_nodes.first() == Some(&row.leader_id);
     until("the preferred replicas lead", || {
         nodes.ask(1, 2, &request)?;
-        if nodes.partitions(1, TOPIC)?.iter().all(is_led_as_preferred) { Ok(()) } else { Err("others lead".into()) }
+        if nodes.partitions(1, topic)?.iter().all(is_led_as_preferred) { Ok(()) } else { Err("others lead".into()) }
     })
 }
 

@@ -35,9 +35,11 @@ impl Report {
 
     /// Prints a reading and writes the file anew, so that a run that is stopped leaves its readings.
     pub(super) fn add(&mut self, reading: Reading) -> Outcome {
-        let Reading { contender, signal, round, pauses: Pauses { topics_ms, records_ms, failed, .. } } = reading;
+        let Reading { contender, signal, round, pauses: Pauses { topics_ms, records_ms, librdkafka_ms, failed, .. } } =
+            reading;
         print_line(&format!(
-            "{contender:?}, {signal}, round {round}: no topic for {topics_ms} ms, no record for {records_ms} ms, {failed} failed"
+            "{contender:?}, {signal}, round {round}: no topic for {topics_ms} ms, no record for {records_ms} ms (Java) \
+             and {librdkafka_ms} ms (librdkafka), {failed} failed"
         ));
         self.readings.push((reading, fs::read_to_string("/proc/loadavg")?));
         Ok(fs::write(&self.file, serde_json::to_vec_pretty(&self.json())?)?)
@@ -51,6 +53,7 @@ impl Report {
                 "round": reading.round,
                 "no_topic_ms": reading.pauses.topics_ms,
                 "no_record_ms": reading.pauses.records_ms,
+                "no_librdkafka_record_ms": reading.pauses.librdkafka_ms,
                 "failed_records": reading.pauses.failed,
                 "load_average": load.split(' ').next(),
             })
@@ -61,8 +64,9 @@ impl Report {
     /// The table, line by line.
     pub(super) fn table(&self) -> Vec<String> {
         let mut lines = vec![
-            "| signal | | rounds | no topic, s | no record, s | failed records |".to_owned(),
-            "|---|---|---|---|---|---|".to_owned(),
+            "| signal | | rounds | no topic, s | no record (Java), s | no record (librdkafka), s | failed records |"
+                .to_owned(),
+            "|---|---|---|---|---|---|---|".to_owned(),
         ];
         for &signal in Signal::value_variants() {
             for &contender in Contender::value_variants() {
@@ -75,7 +79,10 @@ impl Report {
                 let (rounds, failed) = (pauses.len(), pauses.iter().map(|pauses| pauses.failed).sum::<u64>());
                 let topics = median_and_longest(pauses.iter().map(|pauses| pauses.topics_ms).collect());
                 let records = median_and_longest(pauses.iter().map(|pauses| pauses.records_ms).collect());
-                lines.push(format!("| {signal} | {contender:?} | {rounds} | {topics} | {records} | {failed} |"));
+                let librdkafka = median_and_longest(pauses.iter().map(|pauses| pauses.librdkafka_ms).collect());
+                lines.push(format!(
+                    "| {signal} | {contender:?} | {rounds} | {topics} | {records} | {librdkafka} | {failed} |"
+                ));
             }
         }
         lines.push(format!("\nmedian [longest]; every reading: {}", self.file.display()));
