@@ -89,30 +89,51 @@ pub(crate) struct Broker {
     child: Child,
     dir: PathBuf,
     address: SocketAddr,
+    /// The addresses of all nodes of its cluster.
+    cluster: Vec<SocketAddr>,
 }
 
 impl Broker {
     /// Starts a broker on an empty directory.
     pub(crate) fn start(program: &Program, dir: &Path) -> Outcome<(Self, Started)> {
+        let (mut broker, format) = Self::launch(program, dir, &free_ports(1)?, 0)?;
+        let start = broker.await_first_answer(program.executable())?;
+        Ok((broker, Started { format, start }))
+    }
+
+    /// Starts the nodes of a new cluster in directories below `dir`. They share the broker's core.
+    pub(crate) fn start_cluster(program: &Program, dir: &Path, count: usize) -> Outcome<Vec<Self>> {
+        let ports = free_ports(count)?;
+        let launch = |index: usize| Ok(Self::launch(program, &dir.join(index.to_string()), &ports, index)?.0);
+        let mut nodes = (0..count).map(launch).collect::<Outcome<Vec<_>>>()?;
+        for node in &mut nodes {
+            node.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))?;
+        }
+        Ok(nodes)
+    }
+
+    /// Starts the process of one node, and returns it with the time that formatting took.
+    fn launch(program: &Program, dir: &Path, ports: &[Ports], index: usize) -> Outcome<(Self, Option<Duration>)> {
         if dir.exists() {
             fs::remove_dir_all(dir)?;
         }
         fs::create_dir_all(dir.join("data"))?;
-        let (port, controller_port) = free_ports()?;
         let properties = dir.join("server.properties");
-        fs::write(&properties, properties_text(port, controller_port, &dir.join("data")))?;
+        fs::write(&properties, properties_text(ports, index, &dir.join("data")))?;
         let format = match program {
             Program::Milena { .. } => None,
-            Program::Kafka { .. } => Some(format(program, &properties)?),
+            Program::Kafka { .. } => Some(format(program, &properties, ports.len())?),
         };
         let log = File::create(dir.join("broker.log"))?;
         let mut command = program.command("kafka.Kafka");
         command.arg(&properties).current_dir(dir).env("CLUSTER_ID", CLUSTER_ID);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut broker = Self { child, dir: dir.to_path_buf(), address };
-        let start = broker.await_first_answer(program.executable())?;
-        Ok((broker, Started { format, start }))
+        let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
+        Ok((Self { child, dir: dir.to_path_buf(), address: cluster[index], cluster }, format))
+    }
+
+    pub(crate) fn cluster(&self) -> &[SocketAddr] {
+        &self.cluster
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -150,6 +171,13 @@ impl Broker {
         Ok(())
     }
 
+    /// Kills the broker and removes its directory. The last nodes of a cluster would wait for a quorum to let them stop.
+    pub(crate) fn kill(self) -> Outcome {
+        let dir = self.dir.clone();
+        drop(self);
+        Ok(fs::remove_dir_all(dir)?)
+    }
+
     /// The programs that pin a process come before the broker in the same process: the clock starts when they are gone.
     fn await_first_answer(&mut self, executable: &Path) -> Outcome<Duration> {
         let exe = format!("/proc/{}/exe", self.pid());
@@ -161,7 +189,7 @@ impl Broker {
     }
 
     fn await_answer(&mut self, give_up: Instant, interval: Duration) -> Outcome {
-        while !wire::brokers_known(self.address).is_ok_and(|brokers| brokers > 0) {
+        while !wire::brokers_known(self.address).is_ok_and(|brokers| brokers as usize == self.cluster.len()) {
             if let Some(status) = self.child.try_wait()? {
                 return Err(format!("ended with {status}: see {}/broker.log", self.dir.display()).into());
             }
@@ -182,9 +210,9 @@ impl Drop for Broker {
     }
 }
 
-fn format(program: &Program, properties: &Path) -> Outcome<Duration> {
+fn format(program: &Program, properties: &Path, nodes: usize) -> Outcome<Duration> {
     let mut command = program.command("kafka.tools.StorageTool");
-    command.args(["format", "--standalone", "-t", CLUSTER_ID, "-c"]).arg(properties);
+    command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(properties).args((nodes == 1).then_some("--standalone"));
     let started = Instant::now();
     let output = command.output()?;
     if output.status.success() {
@@ -196,14 +224,22 @@ fn format(program: &Program, properties: &Path) -> Outcome<Duration> {
 
 /// What both brokers run with: the values of Kafka's shipped file, one replica of everything, files of deleted topics
 /// removed soon, groups that rebalance at once, and a session that survives being paused.
-fn properties_text(port: u16, controller_port: u16, data: &Path) -> String {
+fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
+    let (id, Ports { plain: port, controller: controller_port }) = (index + 1, ports[index]);
+    let quorum = if ports.len() == 1 {
+        format!("bootstrap.servers=127.0.0.1:{controller_port}")
+    } else {
+        let voters: Vec<_> =
+            (1..).zip(ports).map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports.controller)).collect();
+        format!("voters={}", voters.join(","))
+    };
     format!(
         "process.roles=broker,controller\n\
-         node.id=1\n\
+         node.id={id}\n\
          listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\n\
          advertised.listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\n\
          controller.listener.names=CONTROLLER\n\
-         controller.quorum.bootstrap.servers=127.0.0.1:{controller_port}\n\
+         controller.quorum.{quorum}\n\
          log.dirs={}\n\
          num.network.threads=3\n\
          num.io.threads=8\n\
@@ -224,9 +260,16 @@ fn properties_text(port: u16, controller_port: u16, data: &Path) -> String {
     )
 }
 
-/// Two ports next to each other that nobody listens on right now.
-fn free_ports() -> Outcome<(u16, u16)> {
-    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let mut pairs = PORTS.step_by(2).map(|port| (port, port + 1));
-    pairs.find(|&(first, second)| is_free(first) && is_free(second)).ok_or_else(|| "no free ports".into())
+/// The ports of one node.
+#[derive(Clone, Copy)]
+struct Ports {
+    plain: u16,
+    controller: u16,
+}
+
+/// Ports for this many nodes on which nothing listens right now.
+fn free_ports(nodes: usize) -> Outcome<Vec<Ports>> {
+    let mut free = PORTS.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
+    let mut next = || free.next().ok_or("no free ports");
+    (0..nodes).map(|_| Ok(Ports { plain: next()?, controller: next()? })).collect()
 }

@@ -12,6 +12,7 @@ mod coordinators;
 mod machine;
 mod measure;
 mod pinned;
+mod replication;
 mod report;
 mod runs;
 mod session;
@@ -65,7 +66,7 @@ pub(crate) struct Options {
 
 /// Runs the benchmark, prints the table and writes `target/bench/<time>.json`.
 pub(crate) fn run(options: &Options) -> Outcome<bool> {
-    let ids = || workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID]);
+    let ids = || workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID, workload::REPLICATED.id]);
     if let Some(unknown) = options.only.iter().find(|only| !ids().any(|id| id == *only)) {
         return Err(format!("no workload {unknown}; there are {}", ids().collect::<Vec<_>>().join(", ")).into());
     }

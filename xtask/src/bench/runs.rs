@@ -98,7 +98,7 @@ impl Runs {
         let topic = topic_of(workload);
         let partitions = if self.quick { workload.partitions.min(QUICK_PARTITIONS) } else { workload.partitions };
         if !matches!(workload.job, Job::ReadBack { .. }) {
-            wire::create_topic(broker.address(), &topic, partitions, workload.topic)?;
+            wire::create_topic(broker.cluster(), &topic, partitions, workload.topic)?;
         }
         self.client.run(broker, &topic, partitions, &workload.job, self.amount_of(&workload.job))
     }
@@ -144,7 +144,7 @@ impl Runs {
     }
 
     /// What a run appends, as far as it is worth a thought.
-    fn bytes_of(&self, job: &Job) -> u64 {
+    pub(crate) fn bytes_of(&self, job: &Job) -> u64 {
         match *job {
             Job::Produce { message_bytes, .. } => self.amount_of(job) * message_bytes,
             Job::ReadBack { .. } | Job::Coordinate { .. } => 0,

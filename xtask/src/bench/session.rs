@@ -6,6 +6,7 @@ use super::{
     IDLE_ID, Options, START_ID,
     brokers::{Broker, Program},
     machine::{self, Calibration},
+    replication,
     report::Contender,
     runs::{Runs, Turn},
     section,
@@ -42,7 +43,21 @@ impl Session<'_> {
         self.fresh()?;
         self.starts()?;
         self.idle()?;
-        self.rounds()
+        self.rounds()?;
+        self.replication()
+    }
+
+    /// W20. A smoke run saves the time that three JVMs take to start.
+    fn replication(&mut self) -> Outcome {
+        let Workload { id, title, .. } = workload::REPLICATED;
+        if !self.wants(id) {
+            return Ok(());
+        }
+        section(&format!("{id}: {title}"));
+        let mut programs = vec![(Contender::Milena, &self.milena)];
+        programs.extend(self.kafka.iter().filter(|_| !self.runs.quick).map(|kafka| (Contender::KafkaWarm, kafka)));
+        let rounds = if self.runs.quick { 1 } else { self.options.rounds };
+        replication::run(&mut self.runs, &programs, rounds)
     }
 
     fn wants(&self, id: &str) -> bool {

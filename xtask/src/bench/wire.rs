@@ -29,31 +29,31 @@ pub(crate) fn brokers_known(address: SocketAddr) -> Outcome<i32> {
     Answer(&call(address, METADATA, &no_topics)?).i32()
 }
 
-/// Creates a topic with one replica and waits until the broker serves all of it. It may be there already.
-pub(crate) fn create_topic(address: SocketAddr, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Outcome {
+/// Creates a topic with a replica on each node and waits until all of it is served. It may be there already.
+pub(crate) fn create_topic(nodes: &[SocketAddr], name: &str, partitions: i32, configs: &[(&str, &str)]) -> Outcome {
     let no_assignments = 0;
-    let mut body = Body::default().count(1).string(name).i32(partitions).i16(1).count(no_assignments);
+    let mut body = Body::default().count(1).string(name).i32(partitions).i16(nodes.len() as i16).count(no_assignments);
     body = body.count(configs.len());
     for (key, value) in configs {
         body = body.string(key).string(value);
     }
-    let answer = call(address, CREATE_TOPICS, &body.i32(OPERATION_TIMEOUT_MS).bool(false))?;
+    let answer = call(nodes[0], CREATE_TOPICS, &body.i32(OPERATION_TIMEOUT_MS).bool(false))?;
     match error_code(&answer)? {
-        0 | TOPIC_ALREADY_EXISTS => await_leaders(address, name, partitions),
+        0 | TOPIC_ALREADY_EXISTS => await_leaders(nodes, name, partitions),
         code => Err(format!("cannot create topic {name}: error code {code}").into()),
     }
 }
 
 /// Waits until every partition tells where it ends: Kafka's controller answers before the broker has made the logs, and
 /// before it has deleted those that went before.
-fn await_leaders(address: SocketAddr, topic: &str, partitions: i32) -> Outcome {
+fn await_leaders(nodes: &[SocketAddr], topic: &str, partitions: i32) -> Outcome {
     let (a_consumer, the_end) = (-1, -1);
     let mut body = Body::default().i32(a_consumer).count(1).string(topic).i32(partitions);
     for partition in 0..partitions {
         body = body.i32(partition).i64(the_end);
     }
     let give_up = Instant::now() + PATIENCE;
-    while !all_are_served(&call(address, LIST_OFFSETS, &body)?)? {
+    while nodes.iter().map(|node| served(&call(*node, LIST_OFFSETS, &body)?)).sum::<Outcome<i32>>()? < partitions {
         if Instant::now() > give_up {
             return Err(format!("topic {topic} is not served").into());
         }
@@ -62,16 +62,16 @@ fn await_leaders(address: SocketAddr, topic: &str, partitions: i32) -> Outcome {
     Ok(())
 }
 
-/// The answer to ListOffsets for one topic: rows of (partition, error code, timestamp, offset).
-fn all_are_served(answer: &[u8]) -> Outcome<bool> {
+/// Counts the partitions without an error in the answer to ListOffsets for one topic: rows of (partition, error code, timestamp, offset).
+fn served(answer: &[u8]) -> Outcome<i32> {
     let mut answer = Answer(answer);
     let _topics = answer.i32()?;
     answer.string()?;
     let partitions = answer.i32()?;
-    let mut served = partitions > 0;
+    let mut served = 0;
     for _ in 0..partitions {
         let _partition = answer.i32()?;
-        served &= answer.i16()? == 0;
+        served += i32::from(answer.i16()? == 0);
         let _timestamp_and_offset = answer.take(16)?;
     }
     Ok(served)
@@ -186,13 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_served_when_all_its_partitions_are() {
+    fn counts_the_partitions_that_are_served() {
         let answer_with = |codes: [i16; 2]| {
             let answer = Body::default().count(1).string("t").count(codes.len());
             (0..).zip(codes).fold(answer, |answer, (index, code)| answer.i32(index).i16(code).i64(-1).i64(0)).0
         };
-        assert!(all_are_served(&answer_with([0, 0])).unwrap());
-        assert!(!all_are_served(&answer_with([0, 6])).unwrap());
+        assert_eq!(served(&answer_with([0, 0])).unwrap(), 2);
+        assert_eq!(served(&answer_with([0, 6])).unwrap(), 1);
     }
 
     #[test]

@@ -166,6 +166,23 @@ pub(crate) const ALL: &[Workload] = &[
     },
 ];
 
+/// The workload of three nodes.
+pub(crate) const REPLICATED: Workload = Workload {
+    id: "W20",
+    title: "W1 on three nodes: 3 partitions, 3 replicas, acks=all",
+    partitions: 3,
+    topic: &[("min.insync.replicas", "2")],
+    job: Job::Produce {
+        message_bytes: 1000,
+        messages: 600_000,
+        quick_messages: 20_000,
+        rate: None,
+        acks: "-1",
+        settings: BULK,
+    },
+    figure: Figure::PerGigabyte,
+};
+
 const fn transactions(id: &'static str, title: &'static str, interval_ms: Option<u64>) -> Workload {
     let job = Job::Coordinate { load: Load::Transactions { interval_ms }, seconds: 10 };
     Workload { id, title, partitions: 1, topic: &[], job, figure: Figure::PerTransaction }

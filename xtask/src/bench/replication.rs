@@ -1,0 +1,53 @@
+//! W20: the CPU time of three nodes together for records with three replicas.
+
+use std::time::Duration;
+
+use super::{
+    brokers::{Broker, Program},
+    machine, measure,
+    report::{Contender, Metric},
+    runs::Runs,
+    workload::REPLICATED,
+};
+use crate::shell::{Outcome, say};
+
+const NODES: usize = 3;
+/// Unmeasured runs before the first round: each JVM compiles the code of a leader and of a follower.
+const WARM_UP_RUNS: usize = 3;
+
+/// Starts a cluster of each program, and measures them in turns. None is paused: its nodes would take each other for dead.
+pub(crate) fn run(runs: &mut Runs, programs: &[(Contender, &Program)], rounds: u32) -> Outcome {
+    let mut clusters = Vec::new();
+    for &(contender, program) in programs {
+        let nodes = Broker::start_cluster(program, &runs.dir.join(format!("{contender:?}")), NODES)?;
+        for _ in 0..if contender == Contender::KafkaWarm { WARM_UP_RUNS } else { 0 } {
+            runs.drive(&nodes[0], &REPLICATED)?;
+            runs.delete_topics(&nodes[0], &[&REPLICATED])?;
+        }
+        clusters.push((contender, nodes));
+    }
+    for _ in 0..rounds {
+        for (contender, nodes) in &clusters {
+            turn(runs, *contender, nodes)?;
+        }
+        clusters.reverse();
+    }
+    clusters.into_iter().flat_map(|(_, nodes)| nodes).try_for_each(Broker::kill)
+}
+
+fn turn(runs: &mut Runs, contender: Contender, nodes: &[Broker]) -> Outcome {
+    if !runs.quick {
+        machine::write_back(&runs.dir)?;
+        machine::prime_memory(&runs.dir, runs.bytes_of(&REPLICATED.job) * (NODES as u64 + 1))?;
+    }
+    let cpu = || nodes.iter().map(|node| measure::cpu_of(node.pid())).sum::<Outcome<Duration>>();
+    let before = cpu()?;
+    let run = runs.drive(&nodes[0], &REPLICATED)?;
+    let seconds_per_gigabyte = cpu()?.saturating_sub(before).as_secs_f64() / run.gigabytes;
+    let workload = REPLICATED.id;
+    say(&format!("{workload} {contender:?}: {seconds_per_gigabyte:.2} CPU seconds a GB"));
+    let mut add = |name, unit, value| runs.report.add(contender, None, Metric { workload, name, unit }, value);
+    add("CPU of all brokers", "s/GB", seconds_per_gigabyte);
+    add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
+    runs.delete_topics(&nodes[0], &[&REPLICATED])
+}
