@@ -43,7 +43,9 @@ fn a_smoke_run_reads_every_workload_on_both_brokers() {
         assert!(has("kafka_warm") || has("kafka_fresh"), "{workload} on Kafka");
         assert!(stdout.contains(&format!("| {workload} | ")), "{workload} in the table");
     }
-    assert!(rows.iter().any(|row| row["workload"] == "W20" && row["milena"]["median"].is_f64()), "W20 on Milena");
+    for workload in ["W20", "W-TLS", "W-TLS/fetch"] {
+        assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{PATIENCE, pinned, wire};
-use crate::shell::{Outcome, say};
+use crate::shell::{Outcome, say, workspace};
 
 /// The options that Apache Kafka's own start script gives the JVM.
 const JVM_AS_SHIPPED: [&str; 9] = [
@@ -89,6 +89,8 @@ pub(crate) struct Broker {
     child: Child,
     dir: PathBuf,
     address: SocketAddr,
+    /// The listener with TLS, which clients use if there is one.
+    tls_port: Option<u16>,
     /// The addresses of all nodes of its cluster.
     cluster: Vec<SocketAddr>,
 }
@@ -99,6 +101,14 @@ impl Broker {
         let (mut broker, format) = Self::launch(program, dir, &free_ports(1)?, 0)?;
         let start = broker.await_first_answer(program.executable())?;
         Ok((broker, Started { format, start }))
+    }
+
+    /// Starts a broker with a second listener, which has TLS.
+    pub(crate) fn start_with_tls(program: &Program, dir: &Path) -> Outcome<Self> {
+        let free = free_ports(2)?;
+        let (mut broker, _) = Self::launch(program, dir, &[Ports { tls: Some(free[1].plain), ..free[0] }], 0)?;
+        broker.await_first_answer(program.executable())?;
+        Ok(broker)
     }
 
     /// Starts the nodes of a new cluster in directories below `dir`. They share the broker's core.
@@ -129,7 +139,14 @@ impl Broker {
         command.arg(&properties).current_dir(dir).env("CLUSTER_ID", CLUSTER_ID);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
-        Ok((Self { child, dir: dir.to_path_buf(), address: cluster[index], cluster }, format))
+        Ok((
+            Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster },
+            format,
+        ))
+    }
+
+    pub(crate) fn tls_port(&self) -> Option<u16> {
+        self.tls_port
     }
 
     pub(crate) fn cluster(&self) -> &[SocketAddr] {
@@ -225,7 +242,9 @@ fn format(program: &Program, properties: &Path, nodes: usize) -> Outcome<Duratio
 /// What both brokers run with: the values of Kafka's shipped file, one replica of everything, files of deleted topics
 /// removed soon, groups that rebalance at once, and a session that survives being paused.
 fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
-    let (id, Ports { plain: port, controller: controller_port }) = (index + 1, ports[index]);
+    let (id, Ports { plain: port, controller: controller_port, tls }) = (index + 1, ports[index]);
+    let tls_listener = tls.map(|port| format!(",SSL://127.0.0.1:{port}")).unwrap_or_default();
+    let keystore = tls.map(|_| format!("ssl.keystore.type=PEM\nssl.keystore.location={}\n", pem_file("broker")));
     let quorum = if ports.len() == 1 {
         format!("bootstrap.servers=127.0.0.1:{controller_port}")
     } else {
@@ -236,8 +255,8 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
     format!(
         "process.roles=broker,controller\n\
          node.id={id}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\n\
+         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
+         advertised.listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
          controller.listener.names=CONTROLLER\n\
          controller.quorum.{quorum}\n\
          log.dirs={}\n\
@@ -257,7 +276,12 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
          group.consumer.assignment.interval.ms=0\n\
          broker.session.timeout.ms=3600000\n",
         data.display()
-    )
+    ) + &keystore.unwrap_or_default()
+}
+
+/// The path of a certificate that the tests use, too.
+pub(crate) fn pem_file(name: &str) -> String {
+    format!("{}/broker/tls/testdata/{name}.pem", workspace().display())
 }
 
 /// The ports of one node.
@@ -265,11 +289,12 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
 struct Ports {
     plain: u16,
     controller: u16,
+    tls: Option<u16>,
 }
 
 /// Ports for this many nodes on which nothing listens right now.
 fn free_ports(nodes: usize) -> Outcome<Vec<Ports>> {
     let mut free = PORTS.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
     let mut next = || free.next().ok_or("no free ports");
-    (0..nodes).map(|_| Ok(Ports { plain: next()?, controller: next()? })).collect()
+    (0..nodes).map(|_| Ok(Ports { plain: next()?, controller: next()?, tls: None })).collect()
 }

@@ -11,7 +11,11 @@ use std::{
 
 use serde_json::Value;
 
-use super::{brokers::Broker, coordinators, measure, pinned, workload::Job};
+use super::{
+    brokers::{Broker, pem_file},
+    coordinators, measure, pinned,
+    workload::Job,
+};
 use crate::{
     built::{Built, COMPAT},
     shell::{Outcome, run},
@@ -23,6 +27,8 @@ const STATISTICS_INTERVAL_MS: &str = "100";
 /// The compiled clients.
 pub(crate) struct Client {
     program: PathBuf,
+    /// The same with the system's librdkafka, which comes with kcat. The one that cargo builds has no TLS.
+    program_with_tls: PathBuf,
     /// That of the coordinators' workloads.
     compat: PathBuf,
     dir: PathBuf,
@@ -51,12 +57,27 @@ impl Client {
     pub(crate) fn build(dir: &Path) -> Outcome<Self> {
         let built = Built::build(&COMPAT)?;
         let (source, compat) = (built.made_by_build_script("rdkafka-sys")?, built.program("compat")?);
-        let program = dir.join("rdkafka_performance");
-        let mut compiler = Command::new("cc");
-        compiler.args(["-O2", "-I"]).arg(source.join("src")).arg("-o").arg(&program);
-        compiler.args([source.join("examples/rdkafka_performance.c"), source.join("src/librdkafka.a")]);
-        run(compiler.args(["-lm", "-lz", "-ldl", "-lpthread", "-lrt"]))?;
-        Ok(Self { program, compat, dir: dir.to_path_buf() })
+        let compile = |name: &str, library: &Path| {
+            let mut compiler = Command::new("cc");
+            compiler.args(["-O2", "-I"]).arg(source.join("src")).arg("-o").arg(dir.join(name));
+            compiler.arg(source.join("examples/rdkafka_performance.c")).arg(library);
+            run(compiler.args(["-lm", "-lz", "-ldl", "-lpthread", "-lrt"])).map(|()| dir.join(name))
+        };
+        let program = compile("rdkafka_performance", &source.join("src/librdkafka.a"))?;
+        let program_with_tls = compile("rdkafka_performance_tls", Path::new("-l:librdkafka.so.1"))?;
+        Ok(Self { program, program_with_tls, compat, dir: dir.to_path_buf() })
+    }
+
+    /// The client with the address of a broker.
+    fn command(&self, broker: &Broker) -> Command {
+        let program = if broker.tls_port().is_some() { &self.program_with_tls } else { &self.program };
+        let (mut command, mut address) = (pinned::command(pinned::CLIENT_CORE, program), broker.address());
+        if let Some(port) = broker.tls_port() {
+            address.set_port(port);
+            command.args(["-X", "security.protocol=ssl", "-X", &format!("ssl.ca.location={}", pem_file("ca"))]);
+        }
+        command.args(["-b", &address.to_string()]);
+        command
     }
 
     /// The version of librdkafka, as the client's usage text tells it.
@@ -70,8 +91,8 @@ impl Client {
     /// Does `job` on `topic`. `amount` is that of messages if it produces, and of seconds if it coordinates.
     pub(crate) fn run(&self, broker: &Broker, topic: &str, partitions: i32, job: &Job, amount: u64) -> Outcome<Run> {
         let latencies = self.dir.join("latencies");
-        let mut command = pinned::command(pinned::CLIENT_CORE, &self.program);
-        command.args(["-b", &broker.address().to_string(), "-t", topic, "-T", STATISTICS_INTERVAL_MS]);
+        let mut command = self.command(broker);
+        command.args(["-t", topic, "-T", STATISTICS_INTERVAL_MS]);
         match job {
             Job::Produce { message_bytes, rate, acks, settings, .. } => {
                 command.args(["-P", "-s", &message_bytes.to_string(), "-c", &amount.to_string(), "-a", acks]);

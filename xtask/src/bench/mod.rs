@@ -17,6 +17,7 @@ mod report;
 mod runs;
 mod session;
 mod still;
+mod tls;
 mod wire;
 mod workload;
 
@@ -66,7 +67,14 @@ pub(crate) struct Options {
 
 /// Runs the benchmark, prints the table and writes `target/bench/<time>.json`.
 pub(crate) fn run(options: &Options) -> Outcome<bool> {
-    let ids = || workload::ALL.iter().map(|workload| workload.id).chain([IDLE_ID, START_ID, workload::REPLICATED.id]);
+    let ids = || {
+        workload::ALL.iter().map(|workload| workload.id).chain([
+            IDLE_ID,
+            START_ID,
+            workload::REPLICATED.id,
+            workload::ENCRYPTED[0].id,
+        ])
+    };
     if let Some(unknown) = options.only.iter().find(|only| !ids().any(|id| id == *only)) {
         return Err(format!("no workload {unknown}; there are {}", ids().collect::<Vec<_>>().join(", ")).into());
     }

@@ -12,17 +12,14 @@ use super::{
 use crate::shell::{Outcome, say};
 
 const NODES: usize = 3;
-/// Unmeasured runs before the first round: each JVM compiles the code of a leader and of a follower.
-const WARM_UP_RUNS: usize = 3;
 
 /// Starts a cluster of each program, and measures them in turns. None is paused: its nodes would take each other for dead.
 pub(crate) fn run(runs: &mut Runs, programs: &[(Contender, &Program)], rounds: u32) -> Outcome {
     let mut clusters = Vec::new();
     for &(contender, program) in programs {
         let nodes = Broker::start_cluster(program, &runs.dir.join(format!("{contender:?}")), NODES)?;
-        for _ in 0..if contender == Contender::KafkaWarm { WARM_UP_RUNS } else { 0 } {
-            runs.drive(&nodes[0], &REPLICATED)?;
-            runs.delete_topics(&nodes[0], &[&REPLICATED])?;
+        if contender == Contender::KafkaWarm {
+            runs.warm_up_with(&nodes[0], &[&REPLICATED])?;
         }
         clusters.push((contender, nodes));
     }

@@ -18,6 +18,8 @@ const PRIMED_FROM_BYTES: u64 = 100_000_000;
 /// Most of the load goes through W1 (12 GB), and some through each other path.
 const WARM_UP: &[&str] =
     &["W1", "W1", "W1", "W1", "W6", "W3", "W4", "W14", "W22/10", "W22/100", "W22/848/10", "W22/848/100"];
+/// Unmeasured runs of a workload that has brokers of its own.
+const WARM_UP_RUNS: usize = 4;
 const QUICK_WARM_UP: &[&str] = &["W1"];
 /// The partitions that a topic has at most in a smoke run: a JVM that has just been started takes long for a thousand.
 const QUICK_PARTITIONS: i32 = 16;
@@ -116,6 +118,15 @@ impl Runs {
         }
         self.delete(broker, &topics)?;
         Ok(gigabytes)
+    }
+
+    /// Warms up a JVM that will see only these workloads.
+    pub(crate) fn warm_up_with(&self, broker: &Broker, workloads: &[&Workload]) -> Outcome {
+        for _ in 0..WARM_UP_RUNS {
+            workloads.iter().try_for_each(|workload| self.drive(broker, workload).map(drop))?;
+            self.delete_topics(broker, workloads)?;
+        }
+        Ok(())
     }
 
     /// Deletes what these workloads used, and waits until it is gone.

@@ -11,6 +11,7 @@ use super::{
     runs::{Runs, Turn},
     section,
     still::{self, Idle},
+    tls,
     workload::{self, Job, Workload},
 };
 use crate::shell::{Outcome, say};
@@ -44,12 +45,16 @@ impl Session<'_> {
         self.starts()?;
         self.idle()?;
         self.rounds()?;
-        self.replication()
+        self.apart(&workload::REPLICATED, replication::run)?;
+        self.apart(workload::ENCRYPTED[0], tls::run)
     }
 
-    /// W20. A smoke run saves the time that three JVMs take to start.
-    fn replication(&mut self) -> Outcome {
-        let Workload { id, title, .. } = workload::REPLICATED;
+    /// A workload that starts brokers of its own. A smoke run saves the time that their JVMs take to start.
+    fn apart(
+        &mut self,
+        Workload { id, title, .. }: &Workload,
+        run: impl FnOnce(&mut Runs, &[(Contender, &Program)], u32) -> Outcome,
+    ) -> Outcome {
         if !self.wants(id) {
             return Ok(());
         }
@@ -57,7 +62,7 @@ impl Session<'_> {
         let mut programs = vec![(Contender::Milena, &self.milena)];
         programs.extend(self.kafka.iter().filter(|_| !self.runs.quick).map(|kafka| (Contender::KafkaWarm, kafka)));
         let rounds = if self.runs.quick { 1 } else { self.options.rounds };
-        replication::run(&mut self.runs, &programs, rounds)
+        run(&mut self.runs, &programs, rounds)
     }
 
     fn wants(&self, id: &str) -> bool {

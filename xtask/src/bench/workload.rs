@@ -183,6 +183,33 @@ pub(crate) const REPLICATED: Workload = Workload {
     figure: Figure::PerGigabyte,
 };
 
+/// The workloads of a listener with TLS.
+pub(crate) const ENCRYPTED: &[&Workload] = &[
+    &Workload {
+        id: "W-TLS",
+        title: "W1 and W6 with TLS",
+        partitions: 1,
+        topic: &[],
+        job: Job::Produce {
+            message_bytes: 1000,
+            messages: 1_000_000,
+            quick_messages: 20_000,
+            rate: None,
+            acks: "1",
+            settings: BULK,
+        },
+        figure: Figure::PerGigabyte,
+    },
+    &Workload {
+        id: "W-TLS/fetch",
+        title: "read back what W-TLS wrote",
+        partitions: 1,
+        topic: &[],
+        job: Job::ReadBack { of: "W-TLS" },
+        figure: Figure::PerGigabyte,
+    },
+];
+
 const fn transactions(id: &'static str, title: &'static str, interval_ms: Option<u64>) -> Workload {
     let job = Job::Coordinate { load: Load::Transactions { interval_ms }, seconds: 10 };
     Workload { id, title, partitions: 1, topic: &[], job, figure: Figure::PerTransaction }
