@@ -82,6 +82,12 @@ fn replicate_internal_topics(setup: &mut Setup) {
             setup.set_default("transaction.state.log.min.isr", "2");
         }
     }
+    let may_have_others = setup.key("zookeeper.connect").is_some() || setup.list("process.roles") == ["broker"];
+    if may_have_others && setup.file.is_none() && setup.key("offsets.topic.replication.factor").is_none() {
+        let warning = "offsets and transactions get one replica by default: with several brokers, set \
+                       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR";
+        setup.extras.warnings.push(warning.to_owned());
+    }
 }
 
 fn as_file(sources: &Sources) -> Result<String, String> {

@@ -5,7 +5,10 @@ use super::setup::Setup;
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 pub(super) fn complete(setup: &mut Setup) {
-    if setup.key("listeners").is_none() {
+    // As in Apache's image, the variable also replaces the listeners of a file, unless the controller would lose its own.
+    let replaces_file = setup.variable("KAFKA_ADVERTISED_LISTENERS").is_some()
+        && setup.key_of_variables("listeners").or(setup.key("controller.listener.names")).is_none();
+    if replaces_file || setup.key("listeners").is_none() {
         let advertised = setup.list("advertised.listeners");
         if !advertised.is_empty() {
             let listeners: Vec<String> = advertised.into_iter().map(on_all_interfaces).collect();

@@ -1,5 +1,7 @@
 //! Where a container keeps its data. Each image has a place of its own, and the user's volume tells which one is meant.
 
+use std::path::Path;
+
 use super::setup::Setup;
 
 /// The volume that the image declares.
@@ -17,15 +19,17 @@ const VOLUMES: [(&str, &str); 5] = [
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
+/// Data is never left behind, and only a variable puts new data where it ends with the container.
 pub(super) fn choose(setup: &mut Setup) {
-    if setup.key_of_variables("log.dirs").is_some() {
+    let configured = configured(setup);
+    if setup.variable("KAFKA_LOG_DIRS").is_some() || configured.iter().any(|dir| is_formatted(setup, dir)) {
         return;
     }
-    let configured = configured(setup);
-    if is_formatted(setup, DEFAULT) && !configured.iter().any(|dir| dir.trim_end_matches('/') == DEFAULT) {
-        // Data that is there is never left behind.
+    let mounts = setup.mounts();
+    let is_kept = |dir: &&str| mounts.iter().any(|(_, point)| point != "/" && Path::new(dir).starts_with(point));
+    if is_formatted(setup, DEFAULT) {
         setup.set("log.dirs", DEFAULT);
-    } else if configured.is_empty() {
+    } else if setup.key_of_variables("log.dirs").is_none() && !configured.iter().any(is_kept) {
         let dir = on_a_volume(setup).unwrap_or_else(|| DEFAULT.to_owned());
         setup.set("log.dirs", &dir);
     }

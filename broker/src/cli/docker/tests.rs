@@ -36,6 +36,7 @@ fn a_container_serves_all_interfaces() {
     check("KAFKA_CFG_ZOOKEEPER_CONNECT=zk:2181", &[], &["listeners=PLAINTEXT://:9092", "advertised.listeners="]);
     check("KAFKA_ADVERTISED_LISTENERS=A://h:1,B://[::1]:2,", &[], &["listeners=A://0.0.0.0:1,B://0.0.0.0:2"]);
     check("KAFKA_ADVERTISED_LISTENERS=A://h:1 & KAFKA_CFG_LISTENERS=A://:2", &[], &["listeners=A://:2"]);
+    check("KAFKA_ADVERTISED_LISTENERS=A://h:1", &[(MOUNTED_FILE, "listeners=B://:2")], &["listeners=A://0.0.0.0:1"]);
 }
 
 #[test]
@@ -57,10 +58,12 @@ fn commands_give_values() {
 
 #[test]
 fn the_data_goes_to_the_volume_and_stays_where_it_is() {
-    let (volume, file) = ((MOUNTS, "1 2 8:1 /volume /bitnami rw"), (MOUNTED_FILE, "log.dirs=/file"));
+    let (volume, file) = ((MOUNTS, "1 2 8:1 /volume /bitnami rw"), (MOUNTED_FILE, "log.dirs=/bitnami/file"));
     check("KAFKA_CFG_NODE_ID=0", &[], &["log.dirs=/var/lib/kafka/data"]);
     check("", &[volume], &["log.dirs=/bitnami/kafka/data"]);
-    check("", &[volume, file], &["log.dirs=/file"]);
+    check("", &[volume, file], &["log.dirs=/bitnami/file"]);
+    check("", &[(MOUNTS, "1 2 0:1 / / rw"), file], &["log.dirs=/var/lib/kafka/data"]);
+    check("KAFKA_CFG_LOG_DIRS=/variable", &[FORMATTED], &["log.dirs=/var/lib/kafka/data"]);
     check("", &[volume, file, FORMATTED], &["log.dirs=/var/lib/kafka/data"]);
     check("KAFKA_LOG_DIRS=/variable", &[volume, file, FORMATTED], &["log.dirs=/variable"]);
     let volume = (MOUNTS, "1 2 8:1 /volume /kafka rw");
