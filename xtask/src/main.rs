@@ -4,6 +4,7 @@ mod bench;
 mod built;
 mod fuzz;
 mod gate;
+mod package;
 mod schema;
 mod shell;
 mod side_by_side;
@@ -12,7 +13,7 @@ mod test;
 mod times;
 mod tools;
 
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
@@ -38,6 +39,21 @@ enum Task {
     },
     /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf) and does nothing else.
     Tools,
+    /// Builds the Debian package in `target/package`.
+    Package {
+        /// Takes this binary instead of building one.
+        #[arg(long)]
+        binary: Option<PathBuf>,
+    },
+    /// Tests the image, the Debian package and their guides in containers. Needs root.
+    Containers {
+        /// Only the tests with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+        /// Tests the binary that `cargo install --git` builds from the last commit.
+        #[arg(long)]
+        from_git: bool,
+    },
     /// Makes `protocol/src/schema/table.txt` anew from the message JSON inside Kafka's jars.
     Schema,
     /// Records anew what Apache Kafka answers to the compatibility scenarios, and shows what has changed.
@@ -132,6 +148,9 @@ fn main() -> ExitCode {
         Task::Test { fast: true } => test::test_fast(),
         Task::Test { fast: false } => test::test(),
         Task::Tools => tools::Tools::install().map(|_| true),
+        Task::Package { binary } => test::package(binary),
+        Task::Containers { only, from_git: false } => test::containers(only.as_deref()),
+        Task::Containers { only, from_git: true } => test::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
         Task::Record { only, outdated } => test::record(only.as_deref(), outdated),
         Task::Faults { only, seed, rounds } => test::faults(only.as_deref(), seed, rounds),

@@ -9,6 +9,7 @@ use std::{
 use crate::{
     built::{Built, COMPAT, EVERYTHING},
     gate::{Entry, Gate},
+    package,
     shell::{Outcome, cargo, output_of, run, say, workspace},
     side_by_side::Job,
     tools::{Tools, install_debian_packages},
@@ -114,6 +115,7 @@ pub(crate) fn test() -> Outcome<bool> {
     gate.tests(&mut compat(&["run", "--own-tools"]))?;
     gate.section("compatibility tests on three nodes");
     gate.tests(&mut compat(&["run", "--three-nodes", "--skip", NOT_ON_THREE_NODES]))?;
+    container_tests(&mut gate, &built, &broker(), None)?;
     gate.section("crashes, disk trouble and planted bugs");
     let jobs = vec![
         job("disk trouble", compat(&["faults"])),
@@ -144,6 +146,42 @@ pub(crate) fn record(only: Option<&str>, outdated: bool) -> Outcome<bool> {
     let mut arguments = vec!["record"];
     arguments.extend(option("--only", only).chain(outdated.then_some("--outdated")));
     compat_alone(&arguments)
+}
+
+/// Builds the Debian package.
+pub(crate) fn package(binary: Option<PathBuf>) -> Outcome<bool> {
+    if binary.is_none() {
+        run(&mut cargo(BUILD_BROKER))?;
+    }
+    package::build(&binary.unwrap_or_else(broker)).map(|_| true)
+}
+
+/// The tests of the image and of the package, or some of them.
+pub(crate) fn containers(only: Option<&str>) -> Outcome<bool> {
+    run(&mut cargo(BUILD_BROKER))?;
+    containers_alone(&broker(), only)
+}
+
+/// The same with the binary of `cargo install --git`. Third-party crates are taken from the last release build.
+pub(crate) fn containers_from_git(only: Option<&str>) -> Outcome<bool> {
+    let (repository, root) = (format!("file://{}", workspace().display()), workspace().join("target/installed"));
+    let mut install = cargo(["install", "--locked", "--git", &repository, "milena", "--root"]);
+    run(install.arg(&root).arg("--target-dir").arg(workspace().join("target")))?;
+    containers_alone(&root.join("bin/milena"), only)
+}
+
+fn containers_alone(binary: &Path, only: Option<&str>) -> Outcome<bool> {
+    Tools::install()?;
+    let mut gate = Gate::default();
+    container_tests(&mut gate, &Built::build(&["build", "--workspace", "--bin", "containers"])?, binary, only)?;
+    Ok(gate.finish(true))
+}
+
+fn container_tests(gate: &mut Gate, built: &Built, binary: &Path, only: Option<&str>) -> Outcome {
+    gate.section("the image and the package");
+    let mut command = compat_command(&built.program("containers")?, &[]);
+    command.env("MILENA_BIN", binary).arg("--package").arg(package::build(binary)?);
+    gate.tests(command.args(option("--only", only)))
 }
 
 /// Any number of rounds of a crash test.

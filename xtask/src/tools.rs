@@ -4,6 +4,8 @@
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
+mod containers;
+
 use std::{
     fmt::Write as _,
     fs,
@@ -62,6 +64,10 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["perl-base"], present: || is_installed("perl") },
     DebianPackage { names: &["golang-go"], present: || is_installed("go") },
     DebianPackage { names: &["python3", "python3-venv"], present: || runs(PYTHON, &["-c", "import ensurepip, venv"]) },
+    DebianPackage { names: &["docker.io"], present: || is_installed("dockerd") },
+    DebianPackage { names: &["docker-compose"], present: || is_installed("docker-compose") },
+    DebianPackage { names: &["debootstrap"], present: || is_installed("debootstrap") },
+    DebianPackage { names: &["iproute2"], present: || is_installed("ip") },
     // librdkafka's build (the rdkafka crate) and the C parts of the compression crates.
     DebianPackage { names: &["build-essential"], present: || is_installed("g++") && is_installed("make") },
     DebianPackage { names: &["pkg-config"], present: || is_installed("pkg-config") },
@@ -108,9 +114,11 @@ impl Tools {
             tools.install_jars(&format!("kafka-clients-{version}"), &artifacts)?;
         }
         for version in KAFKA_PYTHON_VERSIONS {
-            tools.install_kafka_python(version)?;
+            let name = format!("kafka-python-{version}");
+            tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
         tools.install_telegraf()?;
+        tools.install_for_containers()?;
         Ok(tools)
     }
 
@@ -151,18 +159,18 @@ impl Tools {
         Ok(())
     }
 
-    /// A Python of its own for one release of kafka-python, in `kafka-python-<version>`.
-    fn install_kafka_python(&self, version: &str) -> Outcome {
-        let dir = self.dir.join(format!("kafka-python-{version}"));
+    /// A Python of its own for one package, in `<name>`.
+    fn install_python(&self, name: &str, package: &str, extras: &[&str]) -> Outcome {
+        let dir = self.dir.join(name);
         let complete = dir.join("complete");
         if complete.exists() {
             return Ok(());
         }
-        say(&format!("pip: kafka-python {version} into {}", dir.display()));
+        say(&format!("pip: {package} into {}", dir.display()));
         run(Command::new(PYTHON).args(["-m", "venv", "--clear"]).arg(&dir))?;
         let mut pip = Command::new(dir.join("bin/pip"));
-        pip.args(["install", "--quiet", "--disable-pip-version-check", &format!("kafka-python=={version}")]);
-        download(pip.args(PYTHON_CODECS))?;
+        pip.args(["install", "--quiet", "--disable-pip-version-check", package]);
+        download(pip.args(extras))?;
         fs::write(complete, "")?;
         Ok(())
     }

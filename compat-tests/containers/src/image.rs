@@ -1,0 +1,61 @@
+//! The image and the binary by themselves.
+
+use crate::{
+    Outcome, engine,
+    shell::{expect, read_back, round_trip, run, until},
+};
+
+const IMAGE_BYTES_MAX: u64 = 60_000_000;
+const BINARY_BYTES_MAX: u64 = 15_000_000;
+
+/// What compose files have as their health checks.
+const HEALTH_CHECKS: [&str; 8] = [
+    "/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:9092",
+    "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --list | grep -q greetings",
+    "/usr/bin/kafka-topics --bootstrap-server localhost:9092 --list",
+    "kafka-cluster.sh cluster-id --bootstrap-server localhost:9092",
+    "cub kafka-ready -b localhost:9092 1 60",
+    "nc -z localhost 9092",
+    "timeout 60 bash -c \"</dev/tcp/localhost/9092\"",
+    "netstat -ltn | grep 9092",
+];
+
+pub(crate) fn is_small() -> Outcome {
+    let image: u64 = run("docker image inspect -f '{{.Size}}' milena")?.parse()?;
+    let binary: u64 = run("dpkg-deb -x \"$PACKAGE\" package; stat -c %s package/usr/bin/milena")?.parse()?;
+    println!("the image has {image} bytes, the binary of the package {binary}");
+    if image <= IMAGE_BYTES_MAX && binary <= BINARY_BYTES_MAX { Ok(()) } else { Err("that is too large".into()) }
+}
+
+pub(crate) fn keeps_its_data_on_a_volume() -> Outcome {
+    let start = "docker run -d --name kafka --read-only --cap-drop ALL --health-interval 0.5s -p 9092:9092 \
+                 -v kept:/var/lib/kafka/data milena";
+    run(start)?;
+    engine::all_healthy()?;
+    expect("docker exec kafka stat -c %U /proc/1", "appuser")?;
+    round_trip("localhost:9092")?;
+    run(&format!("docker exec kafka sh -exc '{}'", HEALTH_CHECKS.join("\n")))?;
+    expect("docker exec kafka cub kafka-ready -b localhost:9092 2 1 || echo $?", "1")?;
+    expect("docker run --rm milena milena health || echo $?", "1")?;
+
+    engine::stop_containers()?;
+    run("docker rm kafka")?;
+    run(start)?;
+    engine::all_healthy()?;
+    read_back("localhost:9092")
+}
+
+/// In a container, `kafka-server-stop.sh` finds no brokers of other tests.
+pub(crate) fn server_scripts() -> Outcome {
+    expect("docker run -i milena bash -e <\"$FILES\"/server-scripts.sh", "2 ended with 143\n1 serves\n1 ended with 143")
+}
+
+/// Its data lies on the container's overlayfs.
+pub(crate) fn binary_needs_no_other_file() -> Outcome {
+    run(
+        "docker run -d --name kafka --network host -u nobody -w /tmp -v \"$MILENA_BIN\":/milena:ro clean-debian /milena",
+    )?;
+    until("docker logs kafka | grep 'Kafka Server started'")?;
+    round_trip("localhost:9092")?;
+    expect("docker exec kafka /milena topics --bootstrap-server localhost:9092 --list", "greetings")
+}
