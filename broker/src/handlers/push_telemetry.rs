@@ -9,7 +9,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use milena_protocol::compression::decompress;
 use milena_protocol::kafka_uuid;
-use tracing::Level;
 
 use super::context::Context;
 
@@ -32,7 +31,7 @@ fn receive(context: &Context<'_>, request: &PushTelemetryRequest) -> Result<(), 
     if request.metrics.len() > bytes_max {
         return Err(ResponseError::TelemetryTooLarge);
     }
-    if !request.metrics.is_empty() && tracing::event_enabled!(target: LOGGER, Level::DEBUG) {
+    if !request.metrics.is_empty() {
         let metrics = decompress(codec, &request.metrics, bytes_max).map_err(|_| ResponseError::InvalidRecord)?;
         tracing::debug!(
             target: LOGGER,

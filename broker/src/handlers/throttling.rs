@@ -10,26 +10,25 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
+use milena_metadata::acl::AclOperation;
 use milena_metadata::decide::{Operation, Response};
 use milena_metadata::quota::{Quota, QuotaClient, QuotaKind};
+use milena_protocol::principal::Principal;
 use milena_storage::env::Clock;
 
 use super::Reply;
 use super::context::Context;
+use super::permission::OnCluster;
 use super::throttle_time::with_throttle_time;
 
 /// Runs the handler of a request of `request_bytes`, and throttles its client if need be.
 pub(super) async fn charge(context: &Context<'_>, request_bytes: usize, handler: impl Future<Output = Reply>) -> Reply {
-    let is = |key: ApiKey| context.key == key as i16;
-    // On a SASL listener, ApiVersions comes before the user is known.
-    let is_before_login = is(ApiKey::ApiVersions) && context.node.sasl.server(&context.connection.listener).is_some();
-    // The handler of Fetch charges consumers itself.
-    if is(ApiKey::Fetch) || is(ApiKey::WriteTxnMarkers) || is_before_login {
+    if is_exempt(context) {
         return handler.await;
     }
     let (quotas, clock, mute) = (&context.node.quotas, &*context.node.clock, &context.connection.state.mute);
     let (reply, busy) = timed(clock, handler).await;
-    if is(ApiKey::Produce)
+    if context.key == ApiKey::Produce as i16
         && let Some(quota) = quota(context, QuotaKind::Produce)
     {
         mute.for_at_least(quotas.produced(quota, request_bytes, clock.monotonic()));
@@ -43,6 +42,20 @@ pub(super) async fn charge(context: &Context<'_>, request_bytes: usize, handler:
     match mute.time_ms() {
         0 => reply,
         time_ms => with_throttle_time(reply, context.head(), time_ms),
+    }
+}
+
+fn is_exempt(context: &Context<'_>) -> bool {
+    let connection = context.connection;
+    match ApiKey::try_from(context.key) {
+        // The handler of Fetch charges consumers itself.
+        Ok(ApiKey::Fetch) => true,
+        Ok(ApiKey::WriteTxnMarkers) => OnCluster::listed(AclOperation::ClusterAction).allows(context),
+        // It comes before the login, when the user is not known yet.
+        Ok(ApiKey::ApiVersions) => {
+            context.node.sasl.server(&connection.listener).is_some() && connection.principal == Principal::anonymous()
+        }
+        _ => false,
     }
 }
 

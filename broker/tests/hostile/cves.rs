@@ -4,11 +4,15 @@
 use std::net::Shutdown;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest, FetchResponse};
+use kafka_protocol::messages::{
+    ApiKey, BrokerId, FetchRequest, FetchResponse, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+    PushTelemetryRequest, PushTelemetryResponse,
+};
 use kafka_protocol::protocol::Decodable;
 use milena::handlers::APIS;
-use milena_protocol::compression::Codec;
+use milena_protocol::compression::{Codec, Level, compress};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::schema::{self, sample};
 
@@ -100,12 +104,21 @@ fn batch_of(codec: Codec, compressed: &[u8]) -> Bytes {
     batch.freeze()
 }
 
-/// A compressed PushTelemetry opened without a bound. Telemetry is not served: the connection ends.
+/// Kafka decompressed the metrics of a PushTelemetry without a limit.
 #[test]
-fn cve_2026_111073_telemetry_is_not_opened() {
+fn cve_2026_111073_telemetry_max_bytes_limits_decompression() {
     let target = Target::start();
-    for key in [ApiKey::PushTelemetry, ApiKey::GetTelemetrySubscriptions] {
-        assert!(target.closes_after(&frame(key as i16, 0, &[0; 64])), "{key:?}");
+    for (bytes, error_code) in [(1 << 20, 0), ((1 << 20) + 1, ResponseError::InvalidRecord.code())] {
+        let mut answer =
+            target.ask(ApiKey::GetTelemetrySubscriptions, 0, &GetTelemetrySubscriptionsRequest::default()).unwrap();
+        let subscription = GetTelemetrySubscriptionsResponse::decode(&mut answer, 0).unwrap();
+        let push = PushTelemetryRequest::default()
+            .with_client_instance_id(subscription.client_instance_id)
+            .with_subscription_id(subscription.subscription_id)
+            .with_compression_type(Codec::Gzip.id() as i8)
+            .with_metrics(compress(Codec::Gzip, Level::DEFAULT, &vec![0; bytes]).unwrap().into());
+        let mut answer = target.ask(ApiKey::PushTelemetry, 0, &push).unwrap();
+        assert_eq!(PushTelemetryResponse::decode(&mut answer, 0).unwrap().error_code, error_code, "{bytes} bytes");
     }
     target.assert_serves();
 }

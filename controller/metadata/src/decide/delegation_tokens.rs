@@ -25,6 +25,9 @@ const MAX_LIFETIME: (&str, i64) = ("delegation.token.max.lifetime.ms", 7 * DAY_M
 const EXPIRY_TIME: (&str, i64) = ("delegation.token.expiry.time.ms", DAY_MS);
 /// Maximum tokens removed at once; their records fit into one entry of the log.
 const REMOVED_MAX: usize = 100_000;
+/// Maximum memory for the tokens of one requester, which is about 10,000 usual ones. Every node keeps all tokens, and
+/// creating one needs no permission.
+const REQUESTER_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn create(context: &Context<'_>, request: &CreateDelegationTokenRequest, requester: Principal) -> Decision {
     let owner = match request.owner_principal_name.as_deref() {
@@ -65,7 +68,7 @@ fn new_token(
     }
     let is_taken = |id| context.image.delegation_tokens.get(&kafka_uuid::encode(id)).is_some();
     let max_timestamp = end_of(context, request.max_lifetime_ms, MAX_LIFETIME);
-    Ok(DelegationToken {
+    let token = DelegationToken {
         token_id: kafka_uuid::encode(placement::new_id(&mut placement::rng(context.seed), is_taken)).into(),
         owner,
         requester,
@@ -73,7 +76,18 @@ fn new_token(
         issue_timestamp: context.now,
         max_timestamp,
         expiry_timestamp: end_of(context, -1, EXPIRY_TIME).min(max_timestamp),
-    })
+    };
+    let earlier = context.image.delegation_tokens.iter().filter(|other| other.requester == token.requester);
+    if earlier.chain([&token]).map(memory_bytes).sum::<usize>() > REQUESTER_BYTES_MAX {
+        return Err(ResponseError::PolicyViolation);
+    }
+    Ok(token)
+}
+
+/// An estimate that includes the entry in the image and the allocation of each name.
+fn memory_bytes(token: &DelegationToken) -> usize {
+    let principals = token.renewers.iter().chain([&token.owner, &token.requester]);
+    200 + principals.map(|principal| 50 + principal.as_str().len()).sum::<usize>()
 }
 
 pub(super) fn renew(context: &Context<'_>, request: &RenewDelegationTokenRequest, requester: &Principal) -> Decision {

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{
@@ -100,6 +101,21 @@ fn only_expired_tokens_are_removed() {
     cluster.run(Operation::RemoveExpiredTokens);
     let left: Vec<_> = cluster.image.delegation_tokens.iter().map(|token| token.expiry_timestamp).collect();
     assert_eq!(left, [1000]);
+}
+
+#[test]
+fn the_tokens_of_one_requester_take_bounded_memory() {
+    let mut cluster = cluster_with_tokens();
+    let renewer =
+        CreatableRenewers::default().with_principal_type(text("User")).with_principal_name(text(&"x".repeat(30_000)));
+    let records = ["alice", "alice", "bob"].map(|user| {
+        let request = CreateDelegationTokenRequest::default().with_renewers(vec![renewer.clone(); 100]);
+        cluster
+            .run(Operation::CreateDelegationToken { version: 3, request, requester: Principal::user(user) })
+            .records
+            .len()
+    });
+    assert_eq!(records, [1, 0, 1]);
 }
 
 #[test]
