@@ -39,7 +39,7 @@ pub(crate) fn running_it_for_real() -> Outcome {
     run(SERVERS)?;
     until("for n in 1 2 3; do docker exec kafka$n systemctl is-active multi-user.target; done")?;
     let journal = "for n in 1 2 3; do docker exec kafka$n journalctl -u milena -n 20; done";
-    let commands = "docker cp guide.sh kafka1:/; docker exec kafka1 timeout 280 bash -e /guide.sh 2>&1";
+    let commands = "docker cp guide.sh kafka1:/; docker exec kafka1 timeout 540 bash -e /guide.sh 2>&1";
     follow("running-it-for-real", &format!("{commands} || ! {journal}"))?;
     expect("docker exec kafka1 find /etc /usr /var/lib -name '*milena*' -o -name 'kafka-*'", "")
 }

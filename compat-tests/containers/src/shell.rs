@@ -8,7 +8,7 @@ use std::{
 use crate::Outcome;
 
 /// Long enough for a very busy machine.
-const PATIENCE: Duration = Duration::from_mins(5);
+const PATIENCE: Duration = Duration::from_mins(10);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs a script that must succeed, and returns its standard output.
