@@ -267,6 +267,26 @@ async fn a_controller_that_may_joins_by_itself_also_with_a_new_disk() {
     wait_for("2 votes again", async || members(&first).await == (vec![1, 2], vec![])).await;
 }
 
+/// The quorum stayed joint and refused all further changes.
+#[tokio::test]
+async fn the_next_leader_completes_an_interrupted_change_of_the_voters() {
+    let nodes = Node::named(2);
+    // A leader that has already noticed the silence does not begin the change.
+    let mut is_interrupted = false;
+    while !is_interrupted {
+        let both = join_all(nodes.iter().map(Node::start)).await;
+        decide(&both[0]).await;
+        let follower = usize::from(both[0].quorum().leader == Some(nodes[0].key()));
+        let leader = &both[1 - follower];
+        both[follower].shutdown().await;
+        assert!(!matches!(timeout(Duration::from_millis(200), nodes[follower].remove(leader)).await, Ok(Ok(()))));
+        leader.shutdown().await;
+        is_interrupted = !leader.has_settled_voters();
+    }
+    let both = join_all(nodes.iter().map(Node::start)).await;
+    wait_for("one voter is left", async || members(&both[0]).await.0.len() == 1).await;
+}
+
 /// It founded a new cluster when the disk of the only controller had been replaced.
 #[tokio::test]
 async fn a_node_that_is_to_join_and_is_told_of_nobody_but_itself_says_why_it_waits() {

@@ -115,6 +115,9 @@ pub(crate) fn test() -> Outcome<bool> {
     gate.tests(&mut compat(&["run", "--own-tools"]))?;
     gate.section("compatibility tests on three nodes");
     gate.tests(&mut compat(&["run", "--three-nodes", "--skip", NOT_ON_THREE_NODES]))?;
+    gate.section("files of the ZooKeeper era, and the guides");
+    let jobs = vec![job("meetings in ZooKeeper", compat(&["zookeeper"])), job("guides", compat(&["guides"]))];
+    gate.tests_side_by_side(jobs, 2, Entry::Test);
     container_tests(&mut gate, &built, &broker(), None)?;
     gate.section("crashes, disk trouble and planted bugs");
     let jobs = vec![

@@ -85,7 +85,7 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 8] = [
+const PUBLIC: [&str; 10] = [
     "advertised.host.name",
     "advertised.port",
     "allow.everyone.if.no.acl.found",
@@ -94,6 +94,8 @@ const PUBLIC: [&str; 8] = [
     "super.users",
     "zookeeper.connect",
     "zookeeper.connection.timeout.ms",
+    "zookeeper.session.timeout.ms",
+    "zookeeper.ssl.client.enable",
 ];
 
 /// The value, unless it is a password or belongs to a key of which nobody knows what it holds.

@@ -128,11 +128,6 @@ pub enum StartError {
     /// The roster may list this node, so it must not begin a cluster of its own.
     #[error("this node has begun to meet the others in ZooKeeper and cannot finish: {0}")]
     UnfinishedMeeting(milena_zookeeper::Error),
-    /// The controllers would be less protected than the brokers.
-    #[error(
-        "the inter-broker listener is secured, and this node does not open an unprotected port for the controllers. Add these lines to the file of each node: {0}"
-    )]
-    SecuredMeeting(String),
     /// The file with the result of the meeting cannot be read or written.
     #[error("cannot use {}: {source}", path.display())]
     MeetingNote {

@@ -44,7 +44,7 @@ pub enum Error {
     },
     /// A node with another disk has a session under this node's id.
     #[error(
-        "another node with broker.id={0} is running under this zookeeper.connect. Give each node a broker.id of its own"
+        "another node with broker.id={0} is running under this zookeeper.connect. Give this node a broker.id of its own, and empty its log.dirs"
     )]
     IdTaken(i32),
     /// The roster is not that of this node's cluster.

@@ -9,7 +9,7 @@ use crate::{
     cluster::{Node, Program, Release, Tools, free_port},
     side_by_side,
 };
-use setup::{Place, ZooKeeper, one_cluster, require, until, until_logged};
+use setup::{Place, ZooKeeper, count_voters, one_cluster, require, until, until_logged};
 
 type Case = fn(&Place<'_>) -> Outcome;
 
@@ -24,6 +24,8 @@ const CASES: &[(&str, Case)] = &[
     ("dead-founder", dead_founder),
     ("new-addresses", new_addresses),
     ("ensemble-comes-and-goes", ensemble_comes_and_goes),
+    ("secured-controllers", secured_controllers),
+    ("chosen-ports", chosen_ports),
     ("no-ensemble", no_ensemble),
 ];
 
@@ -163,6 +165,40 @@ fn ensemble_comes_and_goes(place: &Place<'_>) -> Outcome {
     nodes.push(place.node(4)?);
     place.launch(&mut nodes[3])?;
     one_cluster(&mut nodes, 3).map(drop)
+}
+
+/// The controllers' port asks for the password of the inter-broker listener.
+fn secured_controllers(place: &Place<'_>) -> Outcome {
+    let jaas = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="pw" user_node="pw";"#;
+    let mut nodes = place.nodes(3)?;
+    for node in &nodes {
+        node.add_settings(&format!(
+            "listeners=PLAINTEXT://{},SASL_PLAINTEXT://127.0.0.1:0\nsecurity.inter.broker.protocol=SASL_PLAINTEXT\n\
+             sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.sasl_plaintext.plain.{jaas}\n",
+            node.bootstrap()
+        ))?;
+    }
+    place.start_all(&mut nodes, 3)?;
+    let log = nodes[0].log();
+    let (_, after) = log.split_once("its controller is at ").ok_or("the log names no port")?;
+    let controller = after.split(' ').next().unwrap_or_default();
+    require(count_voters(controller).is_err(), "no answer without a password")?;
+    let client = nodes[0].scratch_dir().join("client.properties");
+    fs::write(&client, format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{jaas}"))?;
+    let access = format!("--bootstrap-controller {controller} --command-config {}", client.display());
+    place.tool(&format!("metadata-quorum {access} describe --status")).map(drop)
+}
+
+fn chosen_ports(place: &Place<'_>) -> Outcome {
+    let (mut nodes, ports) = (place.nodes(2)?, [free_port()?, free_port()?]);
+    for (node, port) in nodes.iter().zip(ports) {
+        node.add_settings(&format!(
+            "listeners=PLAINTEXT://{},CONTROLLER://127.0.0.1:{port}\ncontroller.listener.names=CONTROLLER\n",
+            node.bootstrap()
+        ))?;
+    }
+    place.start_all(&mut nodes, 2)?;
+    count_voters(&format!("127.0.0.1:{}", ports[0])).map(drop)
 }
 
 fn no_ensemble(place: &Place<'_>) -> Outcome {

@@ -128,9 +128,6 @@ fn printed(command: &mut Command) -> Outcome<String> {
 pub(super) fn one_cluster(nodes: &mut [Node], voters: usize) -> Outcome<String> {
     nodes.iter_mut().try_for_each(Node::until_it_answers)?;
     let all: BTreeSet<String> = nodes.iter().map(Node::bootstrap).collect();
-    let log = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
-    let describe =
-        DescribeQuorumRequest::default().with_topics(vec![log.with_partitions(vec![PartitionData::default()])]);
     let mut ids = BTreeSet::new();
     for node in nodes {
         let id = until(|| {
@@ -138,8 +135,7 @@ pub(super) fn one_cluster(nodes: &mut [Node], voters: usize) -> Outcome<String> 
             let cluster = connection.call(4, &metadata(&[]))?.response().ok_or("no answer")?;
             let brokers: BTreeSet<String> =
                 cluster.brokers.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
-            let quorum = connection.call(0, &describe)?.response().ok_or("no answer")?;
-            let voting = quorum.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.current_voters).count();
+            let voting = count_voters(&node.bootstrap())?;
             require(brokers == all && voting == voters, &format!("{brokers:?} and {voting} voters:\n{}", node.log()))?;
             Ok(cluster.cluster_id.ok_or("no cluster id")?.to_string())
         });
@@ -147,6 +143,14 @@ pub(super) fn one_cluster(nodes: &mut [Node], voters: usize) -> Outcome<String> 
     }
     require(ids.len() == 1, &format!("one cluster, not {ids:?}"))?;
     Ok(ids.into_iter().collect())
+}
+
+pub(super) fn count_voters(address: &str) -> Outcome<usize> {
+    let log = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
+    let describe =
+        DescribeQuorumRequest::default().with_topics(vec![log.with_partitions(vec![PartitionData::default()])]);
+    let quorum = Connection::open(address)?.call(0, &describe)?.response().ok_or("no answer")?;
+    Ok(quorum.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.current_voters).count())
 }
 
 pub(super) fn until_logged(node: &Node, words: &str) -> Outcome {

@@ -39,7 +39,7 @@ pub(super) fn place_controller(
     note.own_ip = source_address(note.own_ip).unwrap_or(note.own_ip);
     let name = broker_host(config);
     if config.controller_listeners.is_empty() {
-        add_twin(config)?;
+        add_twin(config);
     }
     let listener = &mut config.controller_listeners[0];
     let mut reserved = Vec::new();
@@ -97,17 +97,13 @@ fn broker_host(config: &ServerConfig) -> String {
     }
 }
 
-fn add_twin(config: &mut ServerConfig) -> Result<(), StartError> {
+fn add_twin(config: &mut ServerConfig) {
     let model = inter_broker_listener(config).clone();
-    if model.protocol != SecurityProtocol::Plaintext {
-        return Err(StartError::SecuredMeeting(lines_to_add(config)));
-    }
     let keys = Arc::make_mut(&mut config.static_config);
     if let Some(mechanism) = keys.get(INTER_BROKER_MECHANISM).cloned() {
         keys.entry(CONTROLLER_MECHANISM.to_owned()).or_insert(mechanism);
     }
     config.controller_listeners.push(Listener { port: 0, advertised: Advertised::AsReached, ..model });
-    Ok(())
 }
 
 /// Binds the port of the last start, or else a random one.
