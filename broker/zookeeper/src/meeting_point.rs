@@ -22,6 +22,8 @@ use crate::{
 };
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// How long a missing roster is awaited. ZooKeeper may have lost it, and running members restore it within about a second.
+const RESTORE_TIME: Duration = Duration::from_secs(2);
 const SAY_AGAIN: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -90,9 +92,14 @@ impl MeetingPoint {
     /// Enters a new node into the roster, as the founder or beside a member that runs. Waits for such a member without a limit.
     pub async fn enter(&mut self, newcomer: &Newcomer) -> Result<Roster, Error> {
         let (me, mut said) = (&newcomer.member, None::<Instant>);
+        let may_found_at = Instant::now() + RESTORE_TIME;
         loop {
             self.claim_id(me).await?;
             let (found, version) = self.read().await?;
+            if found.is_none() && Instant::now() < may_found_at {
+                sleep(LOOK_AGAIN).await;
+                continue;
+            }
             let silent = self.silent_members(found.as_ref(), me).await?;
             let others = if silent.is_some() { Others::Silent } else { Others::Reached };
             let roster = newcomer.decide(found.as_ref(), others, self.ensemble.voters_max())?;
@@ -106,7 +113,7 @@ impl MeetingPoint {
             if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
                 tracing::info!(
                     "Waiting for a node of the cluster {} that ZooKeeper names; not reached: {}. If that cluster is gone for good, \
-                     start these nodes with empty log dirs, too, or delete the znode {}",
+                     start these nodes with empty log dirs while this one waits, or delete the znode {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
                     self.roster_path

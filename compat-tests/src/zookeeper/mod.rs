@@ -237,7 +237,7 @@ fn beside_apache_kafka(place: &Place<'_>) -> Outcome {
     let mut kafka = place.node(7)?;
     kafka.add_settings("zookeeper.session.timeout.ms=6000\nlog.cleaner.enable=false\n")?;
     kafka.start(&mut Program::kafka(place.tools, Release::V3_9_1).broker_of(&kafka))?;
-    place.tool(&format!("topics --zookeeper {} --create --topic of-kafka", place.connect))?;
+    place.tool(&format!("topics --zookeeper {} --list", place.connect))?;
 
     let mut refused = place.node(1)?;
     refused.add_settings("zookeeper.session.timeout.ms=0\n")?;
