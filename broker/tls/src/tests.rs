@@ -124,6 +124,14 @@ fn a_client_needs_a_valid_certificate_of_a_trusted_authority() {
 }
 
 #[test]
+fn a_client_in_the_truststore_is_no_authority() {
+    let server = showing("broker.pem", &format!("client.auth=required | {}", store("trust", "alice.pem")));
+    for file in ["signed-by-alice.pem", "signed-by-alice-v1.pem"] {
+        fails(principal(&server, &showing(file, "")), "no authority");
+    }
+}
+
+#[test]
 fn a_certificate_without_its_key_is_refused() {
     let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
     let entry = |file| showing(file, "").client.client_auth_cert_resolver.resolve(&[], &schemes).unwrap();

@@ -50,9 +50,14 @@ pub(crate) struct Trust {
 
 impl Trust {
     pub(crate) fn new(certificates: Certificates, algorithms: &'static [Algorithm]) -> Self {
-        let anchors = certificates.iter().filter_map(|trusted| webpki::anchor_from_trusted_cert(trusted).ok());
-        let anchors: Vec<_> = anchors.map(|anchor| anchor.to_owned()).collect();
-        let subjects = anchors.iter().map(|anchor| DistinguishedName::in_sequence(&anchor.subject)).collect();
+        let (mut anchors, mut subjects) = (Vec::new(), Vec::new());
+        for certificate in &certificates {
+            let Ok(parsed) = names::parse(certificate) else { continue };
+            subjects.push(DistinguishedName::from(parsed.subject().as_raw().to_vec()));
+            if is_authority(&parsed) {
+                anchors.extend(webpki::anchor_from_trusted_cert(certificate).map(|anchor| anchor.to_owned()));
+            }
+        }
         Self { certificates, anchors, subjects, algorithms }
     }
 
@@ -95,7 +100,9 @@ impl Trust {
         });
         verified.map_err(|error| match error {
             webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. } => EXPIRED.into(),
-            webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => FOREIGN.into(),
+            webpki::Error::UnknownIssuer
+            | webpki::Error::InvalidSignatureForPublicKey
+            | webpki::Error::EndEntityUsedAsCa => FOREIGN.into(),
             webpki::Error::RequiredEkuNotFoundContext(_) => WRONG_USAGE.into(),
             other => other.to_string().into(),
         })
@@ -110,7 +117,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let mut issuers: Vec<_> = issuers.iter().filter_map(|issuer| names::parse(issuer).ok()).collect();
-        let roots = self.certificates.iter().filter_map(|root| names::parse(root).ok());
+        let roots = self.certificates.iter().filter_map(|root| names::parse(root).ok()).filter(is_authority);
         let roots: Vec<_> = roots.filter(|root| matches!(root.name_constraints(), Ok(None))).collect();
         let mut authorities_below = 0;
         loop {
@@ -164,6 +171,11 @@ fn check_alone(certificate: &X509Certificate<'_>, side: Side, now: UnixTime) -> 
         _ => !extension.critical,
     });
     if is_allowed { Ok(()) } else { Err(WRONG_USAGE.into()) }
+}
+
+/// Whether an entry of a truststore may sign others. One of version 1 cannot say so, and Java lets it.
+fn is_authority(trusted: &X509Certificate<'_>) -> bool {
+    trusted.version() == X509Version::V1 || may_issue(trusted, 0)
 }
 
 fn may_issue(issuer: &X509Certificate<'_>, authorities_below: u32) -> bool {

@@ -46,6 +46,8 @@ issue too-deep-v1 .second /CN=admin
 issue .constrained ca /CN=constrained "$authority\nnameConstraints=permitted;DNS:example.org"
 issue constrained-v1 .constrained /CN=localhost
 issue signed-by-leaf-v1 v1 /CN=admin
+issue signed-by-alice alice /CN=localhost "$leaf"
+issue signed-by-alice-v1 alice /CN=localhost
 
 openssl pkcs8 -topk8 -in broker.key -passout pass:key-secret | cat - broker.crt > broker-aes.pem
 openssl pkcs8 -topk8 -in broker.key -passout pass:key-secret -v1 PBE-SHA1-3DES | cat - broker.crt > broker-3des.pem
