@@ -116,6 +116,10 @@ impl Session {
     /// Sends `close_notify` if the socket takes it at once. OpenSSL reports an error for an end without it.
     pub(crate) fn close(&self, socket: &mut (impl AsyncWrite + Unpin)) {
         let mut state = self.0.lock();
+        // Java gives up for good if it comes during a handshake. After a bare end, a slow client tries again.
+        if state.connection.is_handshaking() {
+            return;
+        }
         state.connection.send_close_notify();
         let _ = state.poll_flush(socket, &mut Context::from_waker(Waker::noop()));
     }

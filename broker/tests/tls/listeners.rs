@@ -100,6 +100,7 @@ fn cve_2023_30450_a_mistake_in_the_settings_stops_the_start() {
 #[test]
 fn cve_2022_34917_a_handshake_is_bounded_in_size_and_time() {
     const ALERT: u8 = 21;
+    const FATAL: u8 = 2;
     let [mut node] = nodes();
     node.start(&[MUTUAL]).serves();
     let hello_of_16_mib = [22, 3, 1, 0, 4, 1, 0xff, 0xff, 0xff];
@@ -117,7 +118,7 @@ fn cve_2022_34917_a_handshake_is_bounded_in_size_and_time() {
         let mut answer = Vec::new();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         socket.read_to_end(&mut answer).expect("the node closes the connection");
-        assert!(matches!(answer[..], [] | [ALERT, ..]), "{answer:?}");
+        assert!(matches!(answer[..], [] | [ALERT, .., FATAL, _]), "{answer:?}");
     }
     node.logs("HandshakePayloadTooLarge");
     node.logs("the peer does not speak TLS");
