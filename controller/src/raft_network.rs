@@ -18,7 +18,7 @@ use crate::{
     node::NodeId,
     older_copy::{Acknowledged, Start},
     peers::{
-        Peers,
+        Peers, lasting,
         link::{Link, LinkError},
         message::{Answer, Appended, Request},
     },
@@ -40,20 +40,19 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    async fn call(&mut self, request: &Request, timeout: Duration) -> Result<Answer, Unreachable<TypeConfig>> {
+    async fn call(&mut self, request: Request, timeout: Duration) -> Result<Answer, Unreachable<TypeConfig>> {
         // Taken out, so that a call that is dropped leaves no connection with an answer under way.
         let mut kept = self.link.take();
-        kept.take_if(|link| !link.is_idle() || !self.peers.starts.is_current(link.welcome.node, link.welcome.start));
+        kept.take_if(|link| !link.is_usable(&self.peers));
         let link = match kept {
             Some(link) => Ok(link),
             None => self.open(timeout).await,
         };
         let called = match link {
-            Ok(mut link) => {
-                let answer = link.call(request, timeout).await;
-                self.link = answer.is_ok().then_some(link);
+            Ok(link) => lasting::call(&self.peers, self.node, link, request, timeout).await.map(|(link, answer)| {
+                self.link = Some(link);
                 answer
-            }
+            }),
             Err(error) => Err(error),
         };
         match called {
@@ -65,7 +64,7 @@ impl Peer {
 
     /// Another disk under the same `node.id` is another member: its answers must not count for this one.
     async fn open(&self, timeout: Duration) -> Result<Link, LinkError> {
-        let link = Link::open(&self.peers, self.node, timeout).await?;
+        let link = lasting::open(&self.peers, self.node, timeout).await?;
         if link.welcome.member == Some(self.node) {
             Ok(link)
         } else {
@@ -103,7 +102,7 @@ impl Peer {
         request: Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(&request, option.soft_ttl()).await? {
+        match self.call(request, option.soft_ttl()).await? {
             Answer::Vote { vote, granted, last } => {
                 if self.is_older_copy(|it| it.went_beyond(last)) {
                     return Err(self.unreachable("its log has lost entries").into());
@@ -111,6 +110,14 @@ impl Peer {
                 Ok(VoteResponse::new(to_raft_vote(vote), last.map(to_raft_id), granted))
             }
             _ => Err(self.nonsense().into()),
+        }
+    }
+}
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        if let Some(link) = self.link.take() {
+            lasting::keep(&self.peers, self.node, link);
         }
     }
 }
@@ -138,7 +145,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let vote = from_raft_vote(&request.vote);
         let entries = request.entries.into_iter().map(from_raft_entry).collect::<io::Result<_>>();
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
-        match self.call(&Request::Append { vote, previous, committed, entries }, patience).await? {
+        match self.call(Request::Append { vote, previous, committed, entries }, patience).await? {
             Answer::Append(Appended::All) => {
                 self.acknowledged(vote.term, last, committed);
                 Ok(AppendEntriesResponse::Success)
@@ -185,7 +192,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let snapshot = snapshot.snapshot;
         let request = Request::Snapshot { vote: from_raft_vote(&vote), last: snapshot.last, file: snapshot.encode() };
         let answer = tokio::select! {
-            answer = self.call(&request, option.soft_ttl()) => answer?,
+            answer = self.call(request, option.soft_ttl()) => answer?,
             closed = cancel => return Err(closed.into()),
         };
         match answer {
@@ -204,7 +211,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             to: *request.to_node_id(),
             last: request.last_log_id().copied().map(from_raft_id),
         };
-        match self.call(&message, option.soft_ttl()).await? {
+        match self.call(message, option.soft_ttl()).await? {
             Answer::TransferLeader { accepted: true } => Ok(Ok(())),
             // The leader asks again, or waits for an election as without it.
             Answer::TransferLeader { accepted: false } => Err(self.unreachable("it does not take over").into()),

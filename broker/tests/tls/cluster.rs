@@ -1,5 +1,9 @@
 //! Nodes that authenticate each other.
 
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+use std::{io, thread};
+
 use crate::node::{ADMIN, AUTHORIZER, MUTUAL, Node, nodes, tool, until};
 
 /// Sessions are short, so that replication has to renew them.
@@ -96,4 +100,39 @@ fn only_super_users_count_before_there_is_metadata() {
     let settings = [MUTUAL, AUTHORIZER, "super.users=User:nobody | allow.everyone.if.no.acl.found=true"];
     second.start(&settings);
     first.start(&settings).logs("User:broker lacks CLUSTER_ACTION");
+}
+
+/// An address that leads to `target`, where each connection stands still at first.
+fn slow_to_open(target: String) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let pass = |mut from: TcpStream, mut to: TcpStream| {
+        thread::spawn(move || {
+            thread::sleep(Duration::from_millis(250));
+            let _ = to.set_nodelay(true).and_then(|()| io::copy(&mut from, &mut to));
+            to.shutdown(Shutdown::Both)
+        })
+    };
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            pass(near.try_clone().unwrap(), far.try_clone().unwrap());
+            pass(far, near);
+        }
+    });
+    address
+}
+
+#[test]
+fn a_leader_is_elected_although_a_handshake_takes_longer_than_a_vote_may() {
+    let mut nodes = nodes::<2>();
+    let [first, second] = nodes.each_ref().map(|node| slow_to_open(node.controller.clone()));
+    // The second time there is a quorum, which has to vote.
+    for _ in 0..2 {
+        nodes.iter_mut().for_each(Node::kill);
+        for node in &mut nodes {
+            node.start(&[MUTUAL, &format!("controller.quorum.voters=0@{first},1@{second}")]);
+        }
+        nodes.iter().for_each(Node::serves);
+    }
 }

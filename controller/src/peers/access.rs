@@ -19,6 +19,9 @@ use tokio::sync::mpsc;
 
 use super::{Peers, greeting::KEY};
 
+/// Maximum size of a message until a peer has introduced itself.
+pub(super) const STRANGER_BYTES_MAX: usize = 64 * 1024;
+
 /// The security of one listener, and where its clients go. The default is PLAINTEXT without an authorizer.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
@@ -99,7 +102,10 @@ async fn authenticate(
 ) -> io::Result<Principal> {
     let mut exchange = ServerExchange::new(Arc::clone(server));
     loop {
-        let frame = stream.receive(server.receive_bytes_max()).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let frame = stream
+            .receive(server.receive_bytes_max().min(STRANGER_BYTES_MAX))
+            .await?
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
         match exchange.receive(frame, image, clock.now()) {
             ServerStep::Send(answer) => stream.send(&answer).await?,
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),

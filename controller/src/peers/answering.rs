@@ -1,7 +1,7 @@
 //! The controller's listener: accepts connections of other nodes and has their requests answered. Kafka's clients use the same port: their connections go
 //! to the process's server.
 
-use std::{future::Future, io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
 
 use milena_net::{
     PeerStream,
@@ -9,13 +9,14 @@ use milena_net::{
 };
 use milena_storage::env::Clock;
 use tokio::{
+    sync::oneshot,
     task::JoinSet,
     time::{Instant, timeout},
 };
 
 use super::{
     Peers,
-    access::{Access, Caller},
+    access::{Access, Caller, STRANGER_BYTES_MAX},
     greeting::{ANYBODY, Hello, Refusal, Standing, VERSION, Welcome},
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
@@ -28,8 +29,8 @@ const RETRY_ACCEPT: Duration = Duration::from_millis(50);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that was started again may have to wait until no other process is found with its disk.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
-/// The first message of a stranger.
-const HELLO_BYTES_MAX: usize = 64 * 1024;
+/// Maximum connections of a socket that have not introduced themselves. A new one displaces the oldest.
+const STRANGERS_MAX: usize = 256;
 
 /// What answers requests.
 pub(crate) trait Answering: Send + Sync + 'static {
@@ -67,12 +68,17 @@ async fn accept(
     answering: Arc<impl Answering>,
 ) {
     let mut connections = JoinSet::new();
+    let mut strangers = VecDeque::<oneshot::Sender<()>>::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok(incoming) => {
+                    strangers.retain(|stranger| !stranger.is_closed());
+                    strangers.truncate(STRANGERS_MAX - 1);
+                    let (stranger, displaced) = oneshot::channel();
+                    strangers.push_front(stranger);
                     let (clock, peers) = (Arc::clone(&clock), Arc::clone(&peers));
-                    connections.spawn(talk(incoming, access.clone(), clock, peers, Arc::clone(&answering)));
+                    connections.spawn(talk(incoming, displaced, access.clone(), clock, peers, Arc::clone(&answering)));
                 }
                 Err(error) => {
                     if is_out_of_descriptors(&error) {
@@ -88,17 +94,27 @@ async fn accept(
 
 async fn talk(
     incoming: Incoming,
+    displaced: oneshot::Receiver<()>,
     access: Access,
     clock: Arc<dyn Clock>,
     peers: Arc<Peers>,
     answering: Arc<impl Answering>,
 ) {
     let host = incoming.peer.ip();
+    let introduced = async {
+        let Some((mut stream, caller)) = access.receive(incoming, &peers, &*clock).await? else { return Ok(None) };
+        let Some(first) = stream.receive(STRANGER_BYTES_MAX).await? else { return Ok(None) };
+        let hello = Hello::decode(first).ok_or(io::ErrorKind::InvalidData)?;
+        Ok::<_, io::Error>(Some((stream, caller, hello)))
+    };
     let talked = async {
-        match timeout(HELLO_TIMEOUT, access.receive(incoming, &peers, &*clock)).await?? {
-            Some((stream, caller)) => converse(stream, &caller, &peers, &*answering).await,
-            None => Ok(()),
-        }
+        let node = tokio::select! {
+            biased;
+            node = timeout(HELLO_TIMEOUT, introduced) => node??,
+            _ = displaced => None,
+        };
+        let Some((stream, caller, hello)) = node else { return Ok(()) };
+        converse(stream, &caller, hello, &peers, &*answering).await
     };
     let Err(error) = talked.await else { return };
     if error.kind() == io::ErrorKind::PermissionDenied && peers.turned_away.is_news(ANYBODY, "", Instant::now()) {
@@ -111,12 +127,10 @@ async fn talk(
 async fn converse(
     mut stream: PeerStream,
     caller: &Caller<'_>,
+    hello: Hello,
     peers: &Peers,
     answering: &impl Answering,
 ) -> io::Result<()> {
-    let first = timeout(HELLO_TIMEOUT, stream.receive(HELLO_BYTES_MAX)).await??;
-    let Some(first) = first else { return Ok(()) };
-    let hello = Hello::decode(first).ok_or(io::ErrorKind::InvalidData)?;
     if let Some(reason) = caller.refusal(peers) {
         // This node looks behind the addresses in its configuration, and would take a refusal for another controller.
         if hello.from == peers.me {

@@ -138,7 +138,7 @@ impl Link {
     ) -> Result<(PeerStream, Option<Result<Welcome, Refusal>>), LinkError> {
         let not_sent = |error: String| LinkError::NotSent(error);
         let opening = async {
-            let mut stream = peers.dialing.connect(host, port, timeout).await?;
+            let mut stream = peers.connector.connect(host, port, timeout).await?;
             stream.send(&hello.encode()).await?;
             let answer = stream.receive(MESSAGE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
             Ok::<_, io::Error>((stream, Welcome::decode(answer)))
@@ -174,6 +174,11 @@ impl Link {
     /// Whether it may carry another request.
     pub(crate) fn is_idle(&mut self) -> bool {
         self.stream.is_idle()
+    }
+
+    /// Whether it is idle and leads to the newest start of its node.
+    pub(crate) fn is_usable(&mut self, peers: &Peers) -> bool {
+        self.is_idle() && peers.starts.is_current(self.welcome.node, self.welcome.start)
     }
 
     /// Sends a request and waits for its answer. After an error, or when this is dropped before its end, the connection is of no use.

@@ -6,10 +6,10 @@
 mod access;
 mod addresses;
 pub(crate) mod answering;
-mod dialing;
 mod fields;
 pub(crate) mod greeting;
 mod incarnations;
+pub(crate) mod lasting;
 pub(crate) mod link;
 pub(crate) mod message;
 pub(crate) mod operation;
@@ -20,6 +20,7 @@ mod turned_away;
 
 use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
 
+use milena_net::Connector;
 use uuid::Uuid;
 
 pub use access::Access;
@@ -32,7 +33,7 @@ use crate::{
     endpoints::Endpoints,
     node::NodeId,
     peers::{
-        addresses::Addresses, dialing::Dialing, incarnations::Incarnations, message::Role, reversed::Reversed,
+        addresses::Addresses, incarnations::Incarnations, lasting::Lasting, message::Role, reversed::Reversed,
         turned_away::TurnedAway,
     },
     refusals::Refusals,
@@ -53,7 +54,8 @@ pub(crate) struct Peers {
     /// Where others reach this controller.
     pub(crate) endpoints: Endpoints,
     addresses: Addresses,
-    dialing: Dialing,
+    connector: Connector,
+    lasting: Lasting,
     /// Connections of nodes that do not listen.
     pub(crate) reversed: Reversed,
     /// Unknown on a new node, until it hears of a cluster or forms one.
@@ -84,7 +86,8 @@ impl Peers {
             reversed: Reversed::default(),
             endpoints: config.endpoints.clone(),
             addresses: Addresses::new(config),
-            dialing: Dialing::new(config.connector.clone()),
+            connector: config.connector.clone(),
+            lasting: Lasting::default(),
             cluster_id: Mutex::new(config.cluster_id.clone()),
             is_listening: AtomicBool::new(false),
             is_new: AtomicBool::new(false),

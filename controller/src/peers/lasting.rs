@@ -1,0 +1,122 @@
+//! Raft's connections with TLS or SASL, which outlast the calls that use them.
+//!
+//! Raft gives up on a heartbeat or a vote sooner than a handshake may take, and makes new clients for each election. If
+//! each of these cost a handshake, distant or busy nodes would never keep a leader. So an opening or a call goes on when
+//! Raft has given up, and its connection serves the next call. These tasks end by their timeouts, or with the controller.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, oneshot},
+    time::timeout,
+};
+
+use super::{
+    Peers,
+    link::{Link, LinkError},
+    message::{Answer, Request},
+};
+use crate::node::NodeId;
+
+/// How long an opening or a call goes on at least.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Maximum unused connections to one node.
+const SPARE_MAX: usize = 16;
+
+/// The unused connections to all nodes.
+#[derive(Debug, Default)]
+pub(super) struct Lasting {
+    nodes: Mutex<BTreeMap<NodeId, Spare>>,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Spare {
+    links: Vec<Link>,
+    /// One handshake at a time: more of them would slow a busy node further.
+    is_opening: bool,
+}
+
+/// An unused connection to `node`, or the next one that becomes ready. Cancel-safe.
+pub(crate) async fn open(peers: &Arc<Peers>, node: NodeId, time: Duration) -> Result<Link, LinkError> {
+    if peers.connector.is_plain() {
+        return Link::open(peers, node, time).await;
+    }
+    timeout(time, next_ready(peers, node)).await.unwrap_or_else(|_| Err(LinkError::NotSent("no answer in time".into())))
+}
+
+/// As [`Link::call`], and gives the connection back with the answer. Cancel-safe.
+pub(crate) async fn call(
+    peers: &Arc<Peers>,
+    node: NodeId,
+    mut link: Link,
+    request: Request,
+    time: Duration,
+) -> Result<(Link, Answer), LinkError> {
+    if peers.connector.is_plain() {
+        return link.call(&request, time).await.map(|answer| (link, answer));
+    }
+    let (peers, (caller, called)) = (Arc::clone(peers), oneshot::channel());
+    tokio::spawn(async move {
+        let answer = link.call(&request, time.max(PATIENCE)).await;
+        if let Err(Ok((link, _too_late))) = caller.send(answer.map(|answer| (link, answer))) {
+            keep(&peers, node, link);
+        }
+    });
+    let answered = timeout(time, called).await.ok().and_then(Result::ok);
+    answered.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
+}
+
+/// Takes a connection that has no answer under way. A plain one is closed.
+pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
+    if peers.connector.is_plain() {
+        return;
+    }
+    let mut nodes = peers.lasting.nodes.lock();
+    nodes.retain(|_, spare| {
+        spare.links.retain_mut(Link::is_idle);
+        spare.is_opening || !spare.links.is_empty()
+    });
+    let links = &mut nodes.entry(node).or_default().links;
+    links.truncate(SPARE_MAX - 1);
+    links.push(link);
+    peers.lasting.changed.notify_waiters();
+}
+
+async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError> {
+    loop {
+        // Before the look, so that none is missed.
+        let changed = peers.lasting.changed.notified();
+        let is_opening = {
+            let mut nodes = peers.lasting.nodes.lock();
+            let spare = nodes.entry(node).or_default();
+            spare.links.retain_mut(|link| link.is_usable(peers));
+            if let Some(link) = spare.links.pop() {
+                return Ok(link);
+            }
+            std::mem::replace(&mut spare.is_opening, true)
+        };
+        if is_opening {
+            changed.await;
+            continue;
+        }
+        let (caller, failure) = oneshot::channel();
+        tokio::spawn(open_spare(Arc::clone(peers), node, caller));
+        tokio::select! {
+            biased;
+            Ok(error) = failure => return Err(error),
+            () = changed => {}
+        }
+    }
+}
+
+async fn open_spare(peers: Arc<Peers>, node: NodeId, caller: oneshot::Sender<LinkError>) {
+    match Link::open(&peers, node, PATIENCE).await {
+        Ok(link) => keep(&peers, node, link),
+        // The caller may have given up.
+        Err(error) => drop(caller.send(error)),
+    }
+    peers.lasting.nodes.lock().entry(node).or_default().is_opening = false;
+    peers.lasting.changed.notify_waiters();
+}
