@@ -117,8 +117,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let image = changes.start();
     live.on_image(&image);
     // Not earlier: the metadata may name newer stores than the file.
-    if is_broker && config.is_one_of_several() {
-        config.tls.check_trusts_itself(&config.inter_broker_listener_name)?;
+    if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
+        security::check_reaches_brokers(&config, &sasl)?;
     }
     directories.cordon(&live.settings().cordoned_log_dirs);
     let settings = Arc::new(LiveTopicSettings(Arc::clone(&live)));

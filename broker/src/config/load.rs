@@ -194,7 +194,7 @@ fn check_set(
         static_config: Arc::new(shown(set, unset)),
     };
     config.tls = TlsListeners::read(&config)?;
-    warnings.extend(config.tls.unused(&config.static_config));
+    warnings.extend(config.tls.warnings(&config.static_config));
     Ok(Loaded { config, warnings, notes: Vec::new() })
 }
 

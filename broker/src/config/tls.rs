@@ -55,11 +55,25 @@ impl TlsListeners {
         self.0.get(listener)
     }
 
-    /// The warning for a configuration that has stores and no listener for them.
-    pub(super) fn unused(&self, set: &Keys) -> Option<String> {
-        let keys: Vec<_> = set.keys().map(String::as_str).filter(|key| base_name(key).starts_with("ssl.")).collect();
-        (self.0.is_empty() && !keys.is_empty())
-            .then(|| format!("accepted without effect, since no listener uses TLS: {}", keys.join(", ")))
+    /// Warnings about keys that look as if they secured a listener, and do not.
+    pub(super) fn warnings(&self, set: &Keys) -> Vec<String> {
+        let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
+        let is_used = |key: &str| self.0.keys().any(|name| key.starts_with("ssl.") || key.starts_with(&prefix(name)));
+        let keys = set.keys().map(String::as_str).filter(|key| base_name(key).starts_with("ssl.") && !is_used(key));
+        let unused = keys.collect::<Vec<_>>().join(", ");
+        let mut warnings = Vec::new();
+        if !unused.is_empty() {
+            let which = if self.0.is_empty() { "" } else { " with this name in lower case" };
+            warnings.push(format!("accepted without effect, since no listener{which} uses TLS: {unused}"));
+        }
+        let asks = set.get("ssl.client.auth").is_some_and(|value| value.trim() != "none");
+        for (name, listener) in &self.0 {
+            let own = format!("{}ssl.client.auth", prefix(name));
+            if asks && listener.protocol.uses_sasl() && !set.contains_key(&own) {
+                warnings.push(format!("ssl.client.auth does not count for a listener with SASL; {own} does"));
+            }
+        }
+        warnings
     }
 
     /// Reads all stores.

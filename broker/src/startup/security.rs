@@ -23,6 +23,15 @@ pub(super) fn to_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<Connector
     }
 }
 
+/// Refuses a broker of several that could never replicate.
+pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<(), StartError> {
+    let listener = &config.inter_broker_listener_name;
+    if sasl.server(listener).is_some() {
+        sasl.login(config, listener, INTER_BROKER_MECHANISM)?;
+    }
+    Ok(config.tls.check_trusts_itself(listener)?)
+}
+
 /// Gives the controller its listeners and its way to the others. Returns where Kafka's clients of these listeners arrive.
 pub(super) fn of_controller(
     controller: &mut ControllerConfig,
