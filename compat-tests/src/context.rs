@@ -53,6 +53,8 @@ const OWN_TOOLS: &[(&str, &str)] = &[
     ("org.apache.kafka.tools.consumer.ConsoleConsumer", "console-consumer"),
     ("org.apache.kafka.tools.ProducerPerformance", "producer-perf-test"),
     ("org.apache.kafka.tools.ConsumerPerformance", "consumer-perf-test"),
+    ("org.apache.kafka.tools.DumpLogSegments", "dump-log"),
+    ("org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "reassign-partitions"),
     ("org.apache.kafka.tools.GetOffsetShell", "get-offsets"),
     ("org.apache.kafka.tools.GroupsCommand", "groups"),
     ("org.apache.kafka.tools.ClusterTool", "cluster"),

@@ -194,7 +194,8 @@ fn run(task: Task) -> Outcome<bool> {
             let plan = Plan { only, skip, sides, three_nodes, own_tools, show, shown_differences, log, jobs };
             let mut scenarios = scenarios::all();
             scenarios.retain(|scenario| !three_nodes || scenario.on_three_nodes != Placement::OneNode);
-            scenarios.retain(|scenario| !own_tools || scenario.name.starts_with("cli/"));
+            let uses_tools = |name: &str| name.starts_with("cli/") || name.starts_with("disk/dump-log");
+            scenarios.retain(|scenario| !own_tools || uses_tools(scenario.name));
             Ok(runner::run(&plan, &tools, &scenarios, &reference()?))
         }
         Task::Record { only, outdated, jobs } => {

@@ -13,6 +13,7 @@ mod consumer;
 mod csv;
 pub mod feature_versions;
 mod groups;
+mod internal_records;
 mod java;
 mod json_file;
 mod options;

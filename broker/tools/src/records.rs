@@ -21,7 +21,7 @@ pub(crate) enum Batch<'a> {
 }
 
 /// A record with its own offset and timestamp.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Record<'a> {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
@@ -31,6 +31,8 @@ pub(crate) struct Record<'a> {
     pub(crate) value: Option<&'a [u8]>,
     /// `None` in the old formats.
     pub(crate) headers: Option<Headers<'a>>,
+    /// In the old formats a record is a message with a checksum of its own.
+    pub(crate) old_message: Option<MessageView<'a>>,
 }
 
 impl<'a> Record<'a> {
@@ -102,6 +104,7 @@ impl<'a> Batch<'a> {
                         key,
                         value,
                         headers: None,
+                        old_message: Some(inner.message),
                     })
                 })));
             }
@@ -115,6 +118,7 @@ impl<'a> Batch<'a> {
                 key: record.key,
                 value: record.value,
                 headers: Some(record.headers),
+                old_message: None,
             })
         })))
     }

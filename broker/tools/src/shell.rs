@@ -5,6 +5,7 @@ use std::{
     fmt::Display,
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
+    time::Duration,
 };
 
 use tokio::signal::unix::{SignalKind, signal};
@@ -142,6 +143,13 @@ pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
         };
         End { exit_code, ..End::said("") }
     })
+}
+
+/// Ends with a further signal while a tool finishes its work. The first second does not count: `timeout` sends its
+/// signal twice, to the process and to its group.
+pub(crate) async fn impatience() -> Result<End, End> {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    Ok(interruption()?.await)
 }
 
 fn warn(line: &str) {

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use kafka_protocol::protocol::Request;
+use kafka_protocol::{
+    messages::{ProduceRequest, ProduceResponse},
+    protocol::Request,
+};
 
 use super::{Address, Client, Error, Settings, connection::Connection};
 
@@ -12,12 +15,19 @@ pub(crate) struct Link {
     address: Address,
     settings: Settings,
     connection: Option<Connection>,
+    /// How long the broker ignores the connection after its last Produce answer, because of a quota (KIP-219).
+    throttle: Duration,
 }
 
 impl Client {
     /// A link to a node that the cluster names now.
     pub(crate) async fn link(&mut self, node: i32) -> Result<Link, Error> {
-        Ok(Link { address: self.address_of(node).await?, settings: self.settings.clone(), connection: None })
+        Ok(Link {
+            address: self.address_of(node).await?,
+            settings: self.settings.clone(),
+            connection: None,
+            throttle: Duration::ZERO,
+        })
     }
 }
 
@@ -43,22 +53,24 @@ impl Link {
     }
 
     /// Sends all requests before it reads an answer. `answers` gets those that arrived before an error; it is `None`
-    /// for requests that the node does not answer.
-    pub(crate) async fn pipeline<R: Request>(
+    /// with `acks=0`.
+    pub(crate) async fn produce(
         &mut self,
         version_max: i16,
-        requests: &[R],
-        answers: Option<&mut Vec<R::Response>>,
+        requests: &[ProduceRequest],
+        answers: Option<&mut Vec<ProduceResponse>>,
     ) -> Result<(), Error> {
         let mut connection = self.take().await?;
-        let (version, time) = (connection.version::<R>()?.min(version_max), self.settings.request_timeout);
+        let (version, time) = (connection.version::<ProduceRequest>()?.min(version_max), self.settings.request_timeout);
         let mut correlation_ids = Vec::new();
         for request in requests {
-            correlation_ids.push(connection.send(request, version, time).await?);
+            correlation_ids.push(connection.send(request, version, time + self.throttle).await?);
         }
         if let Some(answers) = answers {
             for id in correlation_ids {
-                answers.push(connection.receive::<R>(id, version, time).await?);
+                let answer = connection.receive::<ProduceRequest>(id, version, time + self.throttle).await?;
+                self.throttle = Duration::from_millis(answer.throttle_time_ms.max(0) as u64);
+                answers.push(answer);
             }
         }
         self.connection = Some(connection);

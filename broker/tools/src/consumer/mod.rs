@@ -217,6 +217,8 @@ impl Consumer {
         self.former.extend(self.positions.extract_if(.., |partition, _| !assignment.remove(partition)));
         self.resetting.retain(|partition, _| assignment.remove(partition));
         self.new = assignment;
+        // The leader of the group may have asked a broker that did not know a new topic yet.
+        self.refresh_soon();
     }
 
     async fn find_positions(&mut self) -> Result<(), Error> {

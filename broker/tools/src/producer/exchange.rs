@@ -43,7 +43,7 @@ pub(super) async fn exchange(
     };
     let requests: Vec<_> = (0..windows.values().map(Vec::len).max().unwrap_or_default()).map(request).collect();
     let mut responses = Vec::new();
-    let sent = link.pipeline(VERSION_MAX, &requests, (config.acks != 0).then_some(&mut responses)).await;
+    let sent = link.produce(VERSION_MAX, &requests, (config.acks != 0).then_some(&mut responses)).await;
     let answers = windows.iter().map(|(partition, window)| {
         let answer = |place| responses.get(place).map_or_else(|| sent.clone(), |it| answer_in(it, topic, *partition));
         (*partition, (0..window.len()).map(answer).collect())

@@ -16,7 +16,7 @@ use crate::{
     },
     properties::Properties,
     records::Record,
-    shell::{End, Shell, client_with, interruption},
+    shell::{End, Shell, client_with, impatience, interruption},
 };
 use formatter::Formatter;
 
@@ -86,7 +86,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     // A second Ctrl-C does not wait for a coordinator that is gone.
     tokio::select! {
         () = consumer.close() => {}
-        _ = interruption()? => {}
+        Ok(_) = impatience() => {}
     }
     shell.complain(format_args!("Processed a total of {} messages", printer.count));
     if options.has("enable-systest-events") {

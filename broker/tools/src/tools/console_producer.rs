@@ -18,7 +18,7 @@ use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, Opt, Options, flag, optional, value},
     producer::{Outcome, Producer, Record},
     properties::Properties,
-    shell::{End, Shell, client_with, interruption},
+    shell::{End, Shell, client_with, impatience, interruption},
 };
 use reader::LineReader;
 
@@ -111,7 +111,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     drop(sender);
     tokio::select! {
         sent = sending => sent.and(ended),
-        end = interruption()? => Err(End { stderr: "Interrupted before all records were acknowledged.".to_owned(), ..end }),
+        Ok(end) = impatience() => Err(End { stderr: "Some records are not acknowledged.".to_owned(), ..end }),
     }
 }
 

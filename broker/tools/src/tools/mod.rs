@@ -38,8 +38,10 @@ tools! {
     "broker-api-versions" => broker_api_versions, "Show which versions of which requests brokers serve";
     "log-dirs" => log_dirs, "Show how large partitions are, and in which directories";
     "leader-election" => leader_election, "Elect preferred leaders, or replicas that are not in sync";
+    "reassign-partitions" => reassign_partitions, "Move replicas between brokers and between log dirs";
     "transactions" => transactions, "List, describe and abort transactions, and find those that hang";
     "delete-records" => delete_records, "Delete the records before an offset";
+    "dump-log" => dump_log, "Print segments, indexes and producer snapshots";
     "producer-perf-test" => producer_perf_test, "Measure throughput and latency of a producer";
     "consumer-perf-test" => consumer_perf_test, "Measure the throughput of a consumer";
 }

@@ -1,14 +1,22 @@
 //! How the console consumer prints a record: Kafka's formatters and the deserializers of its client library.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::RangeInclusive};
 
-use crate::{client::Error, java::decimal, properties::Properties, records::Record};
+use crate::{
+    client::Error,
+    internal_records::{CoordinatorRecord, Embedded, InternalTopic, Unreadable},
+    java::decimal,
+    properties::Properties,
+    records::Record,
+};
 
 pub(super) enum Formatter {
     /// `DefaultMessageFormatter`
     Columns(Box<Columns>),
     /// `NoOpMessageFormatter`
     Nothing,
+    /// The records of these types in an internal topic, as JSON.
+    Internal(InternalTopic, RangeInclusive<i16>),
 }
 
 impl Formatter {
@@ -19,6 +27,9 @@ impl Formatter {
                 Ok(Self::Columns(Box::new(Columns::new(properties)?)))
             }
             Some("NoOpMessageFormatter") => Ok(Self::Nothing),
+            Some("OffsetsMessageFormatter") => Ok(Self::Internal(InternalTopic::Offsets, 0..=1)),
+            Some("GroupMetadataMessageFormatter") => Ok(Self::Internal(InternalTopic::Offsets, 2..=2)),
+            Some("TransactionLogMessageFormatter") => Ok(Self::Internal(InternalTopic::Transactions, 0..=0)),
             Some(_) => Err(unknown_class(class.unwrap_or_default())),
         }
     }
@@ -28,6 +39,23 @@ impl Formatter {
         match self {
             Self::Columns(columns) => columns.format(partition, record, line),
             Self::Nothing => Ok(()),
+            Self::Internal(topic, types) => match record
+                .key
+                .map(|key| topic.read(key, record.value, Embedded::AsBase64))
+            {
+                Some(Ok(CoordinatorRecord { record_type, key, value })) if types.contains(&record_type) => {
+                    let value = value.map(|(version, data)| format!(r#"{{"version":{version},"data":{data}}}"#));
+                    let value = value.as_deref().unwrap_or("null");
+                    // Kafka's formatters print no line break between records.
+                    line.extend(format!(r#"{{"key":{{"type":{record_type},"data":{key}}},"value":{value}}}"#).bytes());
+                    Ok(())
+                }
+                None | Some(Ok(_) | Err(Unreadable::Type(_))) => Ok(()),
+                Some(Err(error)) => {
+                    let message = format!("Could not read record at offset {} due to: {error}", record.offset);
+                    Err(Error::of_class("java.lang.RuntimeException", message))
+                }
+            },
         }
     }
 }

@@ -1,0 +1,132 @@
+//! Where replicas lie on their brokers, and moves between the log dirs of one broker.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kafka_protocol::messages::{
+    AlterReplicaLogDirsRequest, DescribeLogDirsRequest,
+    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    plan::{Replica, joined, plural},
+    requests,
+};
+use crate::{
+    client::{Client, To, TopicPartition, check, text, topic_name},
+    shell::{End, Shell},
+};
+
+/// The broker has not created the replica yet.
+const REPLICA_NOT_AVAILABLE: i16 = 9;
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The log dirs and sizes of replicas.
+#[derive(Debug, Default)]
+pub(super) struct Locations {
+    pub(super) current: BTreeMap<Replica, String>,
+    /// Where a move leads.
+    pub(super) future: BTreeMap<Replica, String>,
+    pub(super) bytes: BTreeMap<Replica, u64>,
+}
+
+impl Locations {
+    /// Asks those of these brokers that are alive.
+    pub(super) async fn on(client: &mut Client, brokers: impl IntoIterator<Item = i32>) -> Result<Self, End> {
+        let (mut unasked, mut found) = (requests::nodes(client).await?, Self::default());
+        for broker in brokers.into_iter().filter(|broker| unasked.remove(broker).is_some()) {
+            let described = client.operation("describeReplicaLogDirs", async |client| {
+                let answer =
+                    client.ask(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+                check(answer.error_code, None).map(|()| answer.results)
+            });
+            for dir in described.await.map_err(End::of_class)? {
+                for (topic, row) in dir.topics.iter().flat_map(|it| it.partitions.iter().map(|row| (&it.name, row))) {
+                    let replica = Replica { broker, partition: TopicPartition::new(topic, row.partition_index) };
+                    if row.is_future_key {
+                        found.future.insert(replica, dir.log_dir.to_string());
+                    } else {
+                        found.bytes.insert(replica.clone(), row.partition_size.max(0) as u64);
+                        found.current.insert(replica, dir.log_dir.to_string());
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether the replica exists and is not moving.
+    pub(super) fn is_at_rest(&self, replica: &Replica) -> bool {
+        self.current.contains_key(replica) && !self.future.contains_key(replica)
+    }
+
+    /// The line of `--verify` for a replica that is to be in `target`.
+    pub(super) fn status(&self, replica: &Replica, target: &str) -> String {
+        let Replica { broker, partition } = replica;
+        match (self.current.get(replica), self.future.get(replica)) {
+            (None, _) => format!(
+                "Partition {partition} is not found in any live log dir on broker {broker}. There is likely an offline log \
+                 directory on the broker."
+            ),
+            (_, Some(dir)) if dir == target => format!("Reassignment of replica {replica} is still in progress."),
+            (_, Some(dir)) => {
+                format!("Partition {partition} on broker {broker} is being moved to log dir {dir} instead of {target}.")
+            }
+            (Some(dir), None) if dir == target => format!("Reassignment of replica {replica} completed successfully."),
+            (Some(dir), None) => {
+                format!("Partition {partition} on broker {broker} is not being moved from log dir {dir} to {target}.")
+            }
+        }
+    }
+}
+
+/// Starts moves. Waits up to `timeout` for replicas that a reassignment has yet to create.
+pub(super) async fn start_moves(
+    client: &mut Client,
+    mut moves: BTreeMap<Replica, String>,
+    timeout: Duration,
+    shell: &mut Shell,
+) -> Result<(), End> {
+    let start = Instant::now();
+    loop {
+        for (replica, dir) in moves.clone() {
+            if start_move(client, &replica, &dir).await? {
+                let Replica { broker, partition } = &replica;
+                shell.say(format_args!(
+                    "Successfully started moving log directory to {dir} for replica {partition} with broker {broker} "
+                ));
+                moves.remove(&replica);
+            }
+        }
+        if moves.is_empty() {
+            return Ok(());
+        }
+        if start.elapsed() >= timeout {
+            let (s, list) = (plural(moves.len()), joined(moves.keys(), ","));
+            return Err(End::failed_aloud(format!(
+                "Timed out before log directory move{s} could be started for: {list}"
+            )));
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Returns whether the replica was there.
+async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result<bool, End> {
+    let TopicPartition { topic, partition } = &replica.partition;
+    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(topic)).with_partitions(vec![*partition]);
+    let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let answer = client.operation("alterReplicaLogDirs", async |client| {
+        client.ask(To::Node(replica.broker), |_| request.clone()).await
+    });
+    let started = answer.await.and_then(|answer| {
+        answer.results.iter().flat_map(|topic| &topic.partitions).try_for_each(|row| check(row.error_code, None))
+    });
+    match started {
+        Err(error) if !error.is(REPLICA_NOT_AVAILABLE) => {
+            Err(End::failed(format!("Failed to alter dir for {replica}\n{}", error.with_class())))
+        }
+        started => Ok(started.is_ok()),
+    }
+}
