@@ -299,6 +299,13 @@ impl Consumer {
             return Ok(());
         };
         self.links.insert(node, Some(link));
+        // A slow caller must not cost the membership. The rest of the answer is fetched again after the heartbeat.
+        let deadline = self.member.as_ref().map(Member::deadline);
+        let mut take = |partition: &TopicPartition, record: &Record<'_>| {
+            take(partition, record)?;
+            let is_due = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            if is_due { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
         for (topic, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(move |row| (&it.topic, row)))
         {
             let partition = TopicPartition::new(topic, row.partition_index);
@@ -317,6 +324,7 @@ impl Consumer {
                 // An unclean election has replaced the end of the log (KIP-320).
                 *position = Committed::at(diverging.min(offset));
             } else if read(row, position, &self.config, |record| take(&partition, record))?.is_break() {
+                self.last_served.insert(node, partition);
                 break;
             } else if position.offset > offset {
                 self.last_served.insert(node, partition);

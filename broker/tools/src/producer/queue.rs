@@ -87,6 +87,8 @@ impl Queue {
                     }
                     config.transactional_id.is_none() && batch.failures <= config.retries
                 }
+                // It may be in the log, and a retry under the next producer id would repeat it.
+                Err(_) if config.is_idempotent && has_gap => false,
                 // These retries cannot write a duplicate, so only `delivery.timeout.ms` limits them.
                 Err(error) if config.is_idempotent && leader_is_gone(error) => true,
                 Err(error) => {
