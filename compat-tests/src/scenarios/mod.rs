@@ -39,6 +39,7 @@ mod sasl;
 mod security;
 mod shippers;
 mod streams;
+mod tools;
 mod topics;
 pub(crate) mod transactions;
 
@@ -152,6 +153,9 @@ pub(crate) fn all() -> Vec<Scenario> {
         cli::SCENARIOS,
         quorum::SCENARIOS,
         quotas::SCENARIOS,
+        tools::console::SCENARIOS,
+        tools::dump_log::SCENARIOS,
+        tools::replicas::SCENARIOS,
         groups::tools::SCENARIOS,
         groups::limits::SCENARIOS,
         transactions::tools::SCENARIOS,
