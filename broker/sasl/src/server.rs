@@ -9,6 +9,7 @@ use milena_metadata::scram::ScramMechanism;
 use crate::jaas::{JaasFile, Modules};
 use crate::mechanism::Mechanism;
 use crate::oauth::{Jwks, Validator};
+use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings, list};
 
@@ -35,7 +36,7 @@ pub(crate) struct Enabled {
 #[derive(Debug)]
 pub(crate) enum Check {
     Plain { users: BTreeMap<String, Secret> },
-    Scram { hash: ScramMechanism, token_key: Option<Secret> },
+    Scram { hash: ScramMechanism, tokens: Option<TokenCredentials> },
     OAuthBearer(Validator),
 }
 
@@ -55,9 +56,10 @@ impl Server {
             let modules = Modules::of_listener(listener, settings, file)?;
             let check = match mechanism {
                 Mechanism::Plain => Check::Plain { users: modules.with_prefix(mechanism, "user_") },
-                Mechanism::Scram(hash) => {
-                    Check::Scram { hash, token_key: common.text("delegation.token.secret.key").map(Secret::new) }
-                }
+                Mechanism::Scram(hash) => Check::Scram {
+                    hash,
+                    tokens: common.text("delegation.token.secret.key").map(|key| TokenCredentials::new(hash, key)),
+                },
                 Mechanism::OAuthBearer => Check::OAuthBearer(Validator::configure(settings, &modules)?),
             };
             let lifetime_ms_max = Some(settings.number("connections.max.reauth.ms", 0)?).filter(|ms| *ms > 0);

@@ -157,8 +157,8 @@ impl ServerExchange {
     ) -> Result<(String, Progress), Refusal> {
         let (identity, answer) = match (awaited, &enabled.check) {
             (Awaited::First, Check::Plain { users }) => (plain::check(users, message)?, String::new()),
-            (Awaited::First, Check::Scram { hash, token_key }) => {
-                let lookup = Lookup { hash: *hash, image, token_key: token_key.as_ref(), now_ms };
+            (Awaited::First, Check::Scram { hash, tokens }) => {
+                let lookup = Lookup { hash: *hash, image, tokens: tokens.as_ref(), now_ms };
                 let (challenge, answer) = Challenge::new(message, &lookup, &random_text())?;
                 return Ok((answer, Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use milena_sasl::ConfigError;
 use milena_sasl::oauth::Jwks;
+use ureq::tls::{Certificate, TlsConfig};
 
 const DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,6 +69,15 @@ fn update(jwks: &Jwks) -> Result<(), Box<dyn Error>> {
 
 fn download(jwks: &Jwks) -> Result<Vec<u8>, Box<dyn Error>> {
     let config = ureq::Agent::config_builder().timeout_global(Some(FETCH_TIMEOUT)).max_redirects(0).proxy(None);
+    let config = if jwks.url.starts_with("http:") { config } else { config.tls_config(tls(jwks)?) };
     let mut response = config.build().new_agent().get(&jwks.url).call()?;
     Ok(response.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec()?)
+}
+
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but all other TLS of this broker runs on it")]
+fn tls(jwks: &Jwks) -> Result<TlsConfig, milena_tls::Error> {
+    let trusted = milena_tls::Settings::read(&jwks.ssl_options())?.trusted_certificates()?;
+    let roots = trusted.iter().map(|der| Certificate::from_der(der).to_owned());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    Ok(TlsConfig::builder().root_certs(roots.into()).unversioned_rustls_crypto_provider(provider).build())
 }

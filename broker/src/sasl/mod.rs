@@ -74,7 +74,10 @@ fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
     let unreadable = |error: &dyn std::fmt::Display| ConfigError(format!("cannot read the JAAS file {path}: {error}"));
     let text = match std::fs::read_to_string(path) {
         // Kafka's images demand the option even if keys hold all JAAS text, and Kafka then does not open the file.
-        Err(_) if config.static_config.keys().any(|key| key.ends_with(".sasl.jaas.config")) => return Ok(None),
+        Err(error) if config.static_config.keys().any(|key| key.ends_with(".sasl.jaas.config")) => {
+            tracing::warn!("{}", unreadable(&error));
+            return Ok(None);
+        }
         text => text.map_err(|error| unreadable(&error))?,
     };
     Ok(Some(JaasFile::parse(&text).map_err(|error| unreadable(&error))?.with_properties(&config.kafka_opts)))

@@ -20,6 +20,9 @@ use crate::node::Node;
 
 /// The longest time that Kafka's clients allow for setting up a connection.
 const DEADLINE: Duration = Duration::from_secs(30);
+/// How long a peer may take to close after an error. kafka-python drops an answer that it reads together with the end of
+/// the stream.
+const LINGER: Duration = Duration::from_secs(1);
 /// Minimum time between two re-authentications, as in `KafkaChannel`.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -85,6 +88,7 @@ impl Authentication<'_> {
                     if let Some(answer) = answer {
                         // The failure is logged even if the peer has left.
                         let _ = self.send(&answer).await;
+                        let _ = tokio::time::timeout(LINGER, self.receive()).await;
                     }
                     return Err(End::Unauthenticated(reason));
                 }

@@ -11,6 +11,7 @@
 
 pub(crate) mod client;
 pub(crate) mod server;
+pub(crate) mod token_credentials;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::rand::SystemRandom;

@@ -2,12 +2,12 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use milena_metadata::MetadataImage;
-use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
+use milena_metadata::scram::{ScramCredential, ScramMechanism};
 use subtle::ConstantTimeEq;
 
-use super::{attributes, random_text, xor};
+use super::token_credentials::TokenCredentials;
+use super::{attributes, xor};
 use crate::mechanism::{Identity, Refusal, check_authorization_id, split_gs2_header};
-use crate::secret::Secret;
 
 /// The first message is kept until the second one arrives. Real ones have about 100 bytes.
 const FIRST_MESSAGE_BYTES_MAX: usize = 4096;
@@ -18,8 +18,8 @@ const MALFORMED: Refusal = Refusal::Hidden("the SCRAM message is malformed");
 pub(crate) struct Lookup<'a> {
     pub(crate) hash: ScramMechanism,
     pub(crate) image: &'a MetadataImage,
-    /// `delegation.token.secret.key`
-    pub(crate) token_key: Option<&'a Secret>,
+    /// `None` without `delegation.token.secret.key`.
+    pub(crate) tokens: Option<&'a TokenCredentials>,
     pub(crate) now_ms: i64,
 }
 
@@ -30,18 +30,15 @@ impl Lookup<'_> {
     }
 
     fn token(&self, token_id: &str) -> Result<(Identity, ScramCredential), Refusal> {
-        let key = self.token_key.ok_or(Refusal::Hidden("delegation tokens are disabled"))?;
+        let tokens = self.tokens.ok_or(Refusal::Hidden("delegation tokens are disabled"))?;
         let token = self.image.delegation_tokens.get(token_id).filter(|token| !token.is_expired(self.now_ms));
         let token = token.ok_or(Refusal::Hidden("the delegation token is unknown or has expired"))?;
         if token.owner.principal_type() != "User" {
             return Err(Refusal::Hidden("the owner of the delegation token is no user"));
         }
-        let password = BASE64_STANDARD.encode(token.hmac(key.expose()));
-        let (salt, iterations) = (random_text().into_bytes(), *ITERATIONS.start());
-        let salted = self.hash.salted_password(password.as_bytes(), &salt, iterations);
         let identity =
             Identity { user: token.owner.name().to_owned(), expiry_ms: Some(token.expiry_timestamp), by_token: true };
-        Ok((identity, ScramCredential::new(self.hash, &salt, &salted, iterations)))
+        Ok((identity, tokens.of(token, self.image)))
     }
 }
 

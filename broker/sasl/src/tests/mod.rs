@@ -17,6 +17,7 @@ use milena_metadata::scram::{ScramCredential, ScramMechanism};
 use milena_protocol::principal::Principal;
 
 use crate::mechanism::Mechanism;
+use crate::scram::token_credentials::TokenCredentials;
 use crate::settings::{SERVER_HANDLER, UNSECURED_VALIDATOR};
 use crate::*;
 
@@ -131,6 +132,13 @@ fn a_delegation_token_acts_for_its_owner_until_it_expires() {
         assert!(with(key, id, true).is_err(), "{key} {id}");
     }
     assert!(with("key", "fresh", false).is_err());
+}
+
+#[test]
+fn the_credential_of_a_token_is_kept_while_the_token_exists() {
+    let tokens = TokenCredentials::new(ScramMechanism::Sha256, "key");
+    let salts = ["fresh", "removed", "old", "fresh", "removed"].map(|id| tokens.of(&token(id, 0), &KNOWN).salt);
+    assert!(salts[0] == salts[3] && salts[1] != salts[4]);
 }
 
 #[test]

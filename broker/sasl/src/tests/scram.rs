@@ -15,7 +15,7 @@ const FINAL: &str =
     "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 
 fn challenge(first: &str, server_nonce: &str) -> Result<(Challenge, String), Refusal> {
-    let lookup = Lookup { hash: ScramMechanism::Sha256, image: &KNOWN, token_key: None, now_ms: 0 };
+    let lookup = Lookup { hash: ScramMechanism::Sha256, image: &KNOWN, tokens: None, now_ms: 0 };
     Challenge::new(first.as_bytes(), &lookup, server_nonce)
 }
 

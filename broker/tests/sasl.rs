@@ -1,0 +1,150 @@
+//! SASL in a whole broker: what it reads at its start, and its limits. `compat run --only sasl/` compares the answers.
+
+#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
+
+#[expect(dead_code, reason = "other tests use the rest")]
+mod client;
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::{Client, PATIENCE};
+use kafka_protocol::messages::{
+    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use milena::Broker;
+use milena::config::{BrokerScope, ServerConfig, Sources, load, validate_broker_replace};
+use milena::sasl::Sasl;
+use milena_metadata::MetadataImage;
+use parking_lot::Mutex;
+
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
+const JWKS: &str = include_str!("../../compat-tests/oauth/jwks.json");
+const TOKENS: &str = include_str!("../../compat-tests/oauth/tokens.txt");
+const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
+
+/// A node with one SASL listener, and a JAAS file that `KAFKA_OPTS` names.
+fn configure(dir: &Path, more: &str) -> ServerConfig {
+    let (file, shown) = (dir.join("server.properties"), dir.display());
+    let text = format!(
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0\ninter.broker.listener.name=SASL_PLAINTEXT\nlog.dirs={shown}/data\n{more}"
+    );
+    std::fs::write(&file, text).unwrap();
+    let jaas = "KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=pencil; };";
+    std::fs::write(dir.join("jaas.conf"), jaas).unwrap();
+    let environment = vec![("KAFKA_OPTS".to_owned(), format!("-Djava.security.auth.login.config={shown}/jaas.conf"))];
+    load(&Sources { file: Some(file), environment, ..Sources::default() }).unwrap().config
+}
+
+fn shake_hands(address: SocketAddr, mechanism: &'static str) -> Client {
+    let mut client = Client::connect(address);
+    client.send(ApiKey::SaslHandshake, 1, &SaslHandshakeRequest::default().with_mechanism(mechanism.into()));
+    assert_eq!(client.receive::<SaslHandshakeResponse>(ApiKey::SaslHandshake, 1).error_code, 0);
+    client
+}
+
+/// The server's first message, unless it is an error.
+fn first_answer(broker: &Broker, mechanism: &'static str, message: &str) -> Option<String> {
+    let mut client = shake_hands(broker.addresses()[0], mechanism);
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(message.to_owned().into());
+    client.send(ApiKey::SaslAuthenticate, 2, &request);
+    let response: SaslAuthenticateResponse = client.receive(ApiKey::SaslAuthenticate, 2);
+    (response.error_code == 0).then(|| String::from_utf8(response.auth_bytes.into()).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_come_from_the_jaas_file_and_from_the_format_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = configure(dir.path(), "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256");
+    let words = "storage format -c server.properties -t 5L6g3nShT-eMCtK--X86sw --standalone \
+                 --add-scram SCRAM-SHA-256=[name=bob,password=pen,salt=c2FsdA==,iterations=5000]";
+    let formatted =
+        Command::new(env!("CARGO_BIN_EXE_milena")).current_dir(&dir).args(words.split(' ')).output().unwrap();
+    assert!(formatted.status.success(), "{formatted:?}");
+    let broker = Broker::start(config).await.unwrap();
+    assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
+    assert!(first_answer(&broker, "PLAIN", "\0ann\0pen").is_none());
+    assert!(first_answer(&broker, "SCRAM-SHA-256", "n,,n=bob,r=x").unwrap().ends_with(",s=c2FsdA==,i=5000"));
+}
+
+#[tokio::test]
+async fn a_silent_peer_is_closed_at_the_deadline() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
+    let address = broker.addresses()[0];
+    let mut client = tokio::task::spawn_blocking(move || shake_hands(address, "PLAIN")).await.unwrap();
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(31)).await;
+    assert_eq!(tokio::task::spawn_blocking(move || client.socket.read(&mut [0]).unwrap()).await.unwrap(), 0);
+}
+
+/// An identity provider that serves a document over HTTPS, and the keys that name it.
+fn provider(document: Arc<Mutex<String>>) -> String {
+    let keys = [("ssl.keystore.type", "PEM".to_owned()), ("ssl.keystore.location", format!("{STORES}/broker.pem"))];
+    let settings = milena_tls::Settings::read(&keys.map(|(key, value)| (key.to_owned(), value)).into()).unwrap();
+    let tls = milena_tls::Configs::load(&settings).unwrap().server;
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for socket in listener.incoming() {
+            let mut stream =
+                rustls::StreamOwned::new(rustls::ServerConnection::new(Arc::clone(&tls)).unwrap(), socket.unwrap());
+            if BufReader::new(&mut stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                let body = document.lock().clone();
+                write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            }
+        }
+    });
+    format!(
+        "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=https://{address}/keys\n\
+         sasl.oauthbearer.expected.issuer=provider\nsasl.oauthbearer.expected.audience=kafka\n\
+         sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=1\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_come_from_a_trusted_provider_and_follow_its_changes() {
+    let (dir, document) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(JWKS.replace("p256", "older"))));
+    let keys = provider(Arc::clone(&document));
+    let untrusted = Sasl::load(&configure(dir.path(), &keys)).unwrap_err();
+    assert!(untrusted.0.contains("certificate"), "{untrusted}");
+
+    let trust = format!(
+        "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
+         org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location='{STORES}/ca.jks';"
+    );
+    let broker = Broker::start(configure(dir.path(), &(keys + &trust))).await.unwrap();
+    let accepts = |name: &str| {
+        let token = TOKENS.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        first_answer(&broker, "OAUTHBEARER", &format!("n,,\x01auth=Bearer{token}\x01\x01")).unwrap().is_empty()
+    };
+    assert!(accepts("RS256") && !accepts("ES256"));
+    *document.lock() = JWKS.replace("\"rsa\"", "\"newer\"");
+    let began = Instant::now();
+    while !accepts("ES256") {
+        assert!(began.elapsed() < PATIENCE, "the new key is not fetched");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(!accepts("RS256"));
+}
+
+#[test]
+fn a_listener_without_a_mechanism_does_not_start_open() {
+    let error = Sasl::load(&configure(tempfile::tempdir().unwrap().path(), "")).unwrap_err();
+    assert!(error.0.starts_with("listener SASL_PLAINTEXT: the SASL mechanism GSSAPI"), "{error}");
+}
+
+#[test]
+fn cve_2025_27817_and_cve_2025_27818_no_request_sets_an_address_or_a_login_module() {
+    let config = configure(tempfile::tempdir().unwrap().path(), PLAIN);
+    for key in ["oauthbearer.sasl.oauthbearer.jwks.endpoint.url", "plain.sasl.jaas.config"] {
+        let key = format!("listener.name.sasl_plaintext.{key}");
+        let refused =
+            validate_broker_replace(&config, &MetadataImage::empty(), BrokerScope::ThisBroker, &[(&key, "x")]);
+        assert!(refused.unwrap_err().to_string().starts_with("SASL cannot be changed"), "{key}");
+    }
+}
