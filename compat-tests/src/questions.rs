@@ -1,7 +1,7 @@
 //! Notices that a scenario asks something else than when it was recorded.
 //!
 //! Answers say nothing without their questions, so a recording carries a fingerprint of the program text that asks: the
-//! scenario's function and all functions, types and constants of `src/scenarios` and programs of `java` and `python` that
+//! scenario's function and all functions, types and constants of `src/scenarios` and the client programs that
 //! it uses, directly or by way of others. Comments and line breaks do not count. The harness below the scenarios
 //! (`context`, `raw`, `cluster`) is left out, except for the settings that all brokers share.
 
@@ -38,7 +38,7 @@ impl Questions {
     /// Reads the sources of the package in this directory.
     pub(crate) fn read(home: &Path) -> Outcome<Self> {
         let mut questions = Self { sources: BTreeMap::new(), items: Vec::new(), by_name: BTreeMap::new() };
-        for dir in ["src/scenarios", "java", "python"] {
+        for dir in ["src/scenarios", "java", "javascript", "python"] {
             questions.read_dir(home, Path::new(dir))?;
         }
         Ok(questions)

@@ -1,6 +1,6 @@
 //! What the full test run needs beside a Rust toolchain, and how it comes onto a fresh Debian machine: Debian
-//! packages by `apt-get`, Kafka and its Java clients by Maven, kafka-python by pip, Telegraf by Go. All of it is kept
-//! in `target/tools`, so that a second run installs nothing. A download that fails is tried again.
+//! packages by `apt-get`, Kafka and its Java clients by Maven, kafka-python by pip, kafkajs by npm, Telegraf by Go. All of it
+//! is kept in `target/tools`, so that a second run installs nothing. A download that fails is tried again.
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
@@ -33,6 +33,8 @@ const LOG4J_VERSION: &str = "2.25.3";
 const KAFKA_PYTHON_VERSIONS: [&str; 2] = ["1.4.7", "3.0.12"];
 const PYTHON_CODECS: [&str; 4] = ["lz4==4.4.5", "python-snappy==0.7.3", "cramjam==2.14.0", "xxhash==4.1.0"];
 
+const KAFKAJS_VERSION: &str = "2.2.4";
+
 const TELEGRAF: &str = "github.com/influxdata/telegraf/cmd/telegraf@v1.37.2";
 /// Only the plugins that the tests use: a full Telegraf takes ten times as long to build.
 const TELEGRAF_TAGS: &str = "custom,inputs.cpu,inputs.mem,inputs.file,inputs.kafka_consumer,outputs.kafka,outputs.file,\
@@ -63,6 +65,8 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["e2fsprogs"], present: || is_installed("mkfs.ext4") },
     DebianPackage { names: &["mount"], present: || is_installed("mount") && is_installed("umount") },
     DebianPackage { names: &["perl-base"], present: || is_installed("perl") },
+    DebianPackage { names: &["npm"], present: || is_installed("npm") },
+    DebianPackage { names: &["openssl"], present: || is_installed("openssl") },
     DebianPackage { names: &["golang-go"], present: || is_installed("go") },
     DebianPackage { names: &["python3", "python3-venv"], present: || runs(PYTHON, &["-c", "import ensurepip, venv"]) },
     DebianPackage { names: &["docker.io"], present: || is_installed("dockerd") },
@@ -118,6 +122,7 @@ impl Tools {
             let name = format!("kafka-python-{version}");
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
+        tools.install_kafkajs()?;
         tools.install_telegraf()?;
         tools.install_for_containers()?;
         Ok(tools)
@@ -174,6 +179,17 @@ impl Tools {
         download(pip.args(extras))?;
         fs::write(complete, "")?;
         Ok(())
+    }
+
+    fn install_kafkajs(&self) -> Outcome {
+        let dir = self.dir.join(format!("kafkajs-{KAFKAJS_VERSION}"));
+        if dir.join("package-lock.json").exists() {
+            return Ok(());
+        }
+        say(&format!("npm: kafkajs into {}", dir.display()));
+        let mut npm = Command::new("npm");
+        npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"]).arg(&dir);
+        download(npm.arg(format!("kafkajs@{KAFKAJS_VERSION}")))
     }
 
     fn install_telegraf(&self) -> Outcome {

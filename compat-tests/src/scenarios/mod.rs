@@ -159,6 +159,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         groups::tools::SCENARIOS,
         groups::limits::SCENARIOS,
         transactions::tools::SCENARIOS,
+        sasl::clients::SCENARIOS,
         sasl::exchanges::SCENARIOS,
         sasl::delegation_tokens::SCENARIOS,
         retention::SCENARIOS,

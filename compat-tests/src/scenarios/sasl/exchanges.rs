@@ -5,7 +5,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, Sasl
 use serde_json::{Value, json};
 
 use self::Sent::{Bare, Handshake, Message, Metadata, Versions};
-use super::{SASL_LISTENERS, log_in, open_listener};
+use super::{SASL_LISTENERS, clients::create_users_and_topic, log_in, open_listener};
 use crate::{
     Outcome,
     context::Context,
@@ -16,6 +16,7 @@ use crate::{
 pub(crate) const SCENARIOS: &[Scenario] = &[
     with("sasl/order-of-requests", SASL_LISTENERS, order),
     with("sasl/plain", SASL_LISTENERS, plain),
+    with("sasl/scram", SASL_LISTENERS, scram).with_clients(),
     with("sasl/oauthbearer", SASL_LISTENERS, oauthbearer),
     with("sasl/re-authentication", SASL_LISTENERS, re_authentication),
 ];
@@ -110,6 +111,34 @@ fn plain(context: &mut Context<'_>) -> Outcome {
         ("CVE-2017-12610:for-another-user", "bob\0alice\0pencil"),
     ] {
         talk(context, step, "HOURLY", &[PLAIN, Message(2, message)])?;
+    }
+    Ok(())
+}
+
+fn scram(context: &mut Context<'_>) -> Outcome {
+    create_users_and_topic(context, "sasl-scram")?;
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        for (name, password) in [("alice", "pencil"), ("alice", "pen"), ("dave", "pencil")] {
+            let outcome = log_in(context, mechanism, &format!("username={name} password={password}"))?;
+            context
+                .record(format!("{mechanism}:{name}:{password}"), json!(outcome.err().map(|error| error.to_string())));
+        }
+    }
+    for (step, first) in [
+        ("CVE-2024-56128:other-nonce", "n,,n=alice,r=nonce"),
+        ("CVE-2017-12610:for-another-user", "n,a=bob,n=alice,r=nonce"),
+        ("unknown-extension", "n,a=alice,n=alice,r=nonce,trace=1"),
+        ("channel-binding", "p=tls-unique,,n=alice,r=nonce"),
+        ("wrong-escape", "n,,n=ali=ce,r=nonce"),
+        ("no-nonce", "n,,n=alice"),
+        ("user-as-token", "n,,n=alice,r=nonce,tokenauth=true"),
+    ] {
+        talk(
+            context,
+            step,
+            "ALL",
+            &[Handshake(1, "SCRAM-SHA-256"), Message(2, first), Message(2, "c=biws,r=other,p=AAAA")],
+        )?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! SASL: the frames of each mechanism, delegation tokens, and real clients on secured listeners.
 
+pub(super) mod clients;
 pub(super) mod delegation_tokens;
 pub(super) mod exchanges;
 
