@@ -1,4 +1,4 @@
-//! `compat guides`: runs the commands of the pages in `docs/guides`, exactly as they stand there.
+//! `compat guides`: runs the commands of the pages in `docs/guides` and of `docs/security.md`, exactly as they stand there.
 //!
 //! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
 //! it. The guides that need a container engine are not run here.
@@ -19,7 +19,7 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 3] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader"];
+const GUIDES: [&str; 4] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security"];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says.
@@ -29,7 +29,7 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
         return std::env::var("CI").as_deref() != Ok("true");
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
-    let pages = GUIDES.map(|name| (name, folder.join(name).with_extension("md")));
+    let pages = GUIDES.map(|name| (name.trim_start_matches("../"), folder.join(name).with_extension("md")));
     side_by_side::run("guides", &pages, only, |_, path| follow(&Page::parse(&fs::read_to_string(path)?), tools))
 }
 
