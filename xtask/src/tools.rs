@@ -60,7 +60,6 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["kcat"], present: || is_installed("kcat") },
     DebianPackage { names: &["rsyslog"], present: || is_installed("rsyslogd") },
     DebianPackage { names: &["rsyslog-kafka"], present: || has_file("/usr/lib", "rsyslog/omkafka.so") },
-    DebianPackage { names: &["iproute2"], present: || is_installed("ip") },
     DebianPackage { names: &["strace"], present: || is_installed("strace") },
     DebianPackage { names: &["e2fsprogs"], present: || is_installed("mkfs.ext4") },
     DebianPackage { names: &["mount"], present: || is_installed("mount") && is_installed("umount") },
