@@ -67,3 +67,15 @@ fn line(api: &str, action: Action<'_>, name: &str, rule: Rule<'_>) -> String {
 fn escaped(text: impl Display) -> String {
     text.to_string().chars().take(TEXT_CHARS_MAX).flat_map(char::escape_debug).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_denials_is_counted_and_not_logged() {
+        let mut window = Window::default();
+        assert_eq!((0..250).filter_map(|_| window.admit(7)).count(), 100);
+        assert_eq!([window.admit(9), window.admit(9), window.admit(10)], [Some(150), Some(0), Some(0)]);
+    }
+}

@@ -315,6 +315,32 @@ fn in_order(lines: &[String], expected: &[&str]) {
 }
 
 #[test]
+fn acls_survive_a_kill_and_denials_are_logged_on_one_line() {
+    let node = Node::new(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n",
+    );
+    let tool = |broker: &Running, words: &str| {
+        let address = broker.lines.last().unwrap().split(' ').skip_while(|word| *word != "-b").nth(1).unwrap();
+        outcome(&milena(&words.split(' ').chain(["--bootstrap-server", address]).collect::<Vec<_>>())).0
+    };
+    let broker = Running::start(&node);
+    let added =
+        tool(&broker, "acls --add --cluster --topic secret --topic secret\nforged --allow-principal User:alice");
+    broker.stop(Signal::KILL);
+    let broker = Running::start(&node);
+    let created =
+        ["open", "secret", "secret\nforged"].map(|topic| tool(&broker, &format!("topics --create --topic {topic}")));
+    let (_, lines) = broker.stop(Signal::TERM);
+    assert_eq!((added, created), (0, [0, 1, 1]));
+    in_order(
+        &lines,
+        &["INFO Principal = User:ANONYMOUS is Denied operation = CREATE from host = 127.0.0.1 on resource = \
+             Topic:LITERAL:secret\\nforged for request = CreateTopics with resourceRefCount = 1 based on rule DefaultDeny \
+             (kafka.authorizer.logger)"],
+    );
+}
+
+#[test]
 fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
     for (signal, name, code) in
         [(Signal::TERM, "SIGTERM", 143), (Signal::INT, "SIGINT", 130), (Signal::HUP, "SIGHUP", 129)]

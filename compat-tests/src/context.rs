@@ -57,6 +57,7 @@ const OWN_TOOLS: &[(&str, &str)] = &[
     ("org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "reassign-partitions"),
     ("org.apache.kafka.tools.GetOffsetShell", "get-offsets"),
     ("org.apache.kafka.tools.GroupsCommand", "groups"),
+    ("org.apache.kafka.tools.AclCommand", "acls"),
     ("org.apache.kafka.tools.ClusterTool", "cluster"),
     ("org.apache.kafka.tools.FeatureCommand", "features"),
     ("org.apache.kafka.tools.MetadataQuorumCommand", "metadata-quorum"),
@@ -229,12 +230,7 @@ impl<'a> Context<'a> {
         body: Body,
         layout: &str,
     ) -> Outcome<Value> {
-        let flexible = layout.ends_with(":end");
-        connection.send_body(key, version, if flexible { 2 } else { 1 }, &body.0)?;
-        let (seen, stays) = match connection.receive_frame()? {
-            Answer::Response(frame, _) => (read_answer(*frame, if flexible { 5 } else { 4 }, layout), true),
-            other => (other.to_json(), false),
-        };
+        let (seen, stays) = call_by_hand(connection, (key, version), &body, layout)?;
         self.record(step, seen.clone());
         if !stays {
             *connection = self.connect()?;
@@ -407,6 +403,21 @@ fn name_times(text: &mut String) {
     if let Cow::Owned(named) = named {
         *text = named;
     }
+}
+
+/// Sends a body and reads the answer by its layout. Also tells whether the connection can be used further.
+pub(crate) fn call_by_hand(
+    connection: &mut Connection,
+    (key, version): (i16, i16),
+    body: &Body,
+    layout: &str,
+) -> Outcome<(Value, bool)> {
+    let flexible = layout.ends_with(":end");
+    connection.send_body(key, version, if flexible { 2 } else { 1 }, &body.0)?;
+    Ok(match connection.receive_frame()? {
+        Answer::Response(frame, _) => (read_answer(*frame, if flexible { 5 } else { 4 }, layout), true),
+        other => (other.to_json(), false),
+    })
 }
 
 /// The body of a response behind a header of this many bytes.

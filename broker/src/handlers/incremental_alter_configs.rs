@@ -47,7 +47,11 @@ pub(super) async fn handle(
             false
         }
         Err((error, message)) => {
-            rows.push((key(resource), row(resource, error.code(), Some(&message))));
+            // Kafka's brokers deny a change of loggers without a message.
+            let is_silent = !is_on_controller
+                && resource.resource_type == BROKER_LOGGER
+                && error == ResponseError::ClusterAuthorizationFailed;
+            rows.push((key(resource), row(resource, error.code(), (!is_silent).then_some(&message))));
             false
         }
     });

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Read, Write},
-    net::TcpStream,
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use kafka_protocol::{
     messages::{ApiKey, RequestHeader, ResponseHeader},
     protocol::{Decodable, Encodable, HeaderVersion, Request},
 };
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use serde_json::{Value, json};
 
 use super::{requests::wait_for_replicas, roles, text};
@@ -76,6 +77,12 @@ impl Connection {
     /// answer to another node than the request before.
     pub(crate) fn open_all(addresses: &[String]) -> io::Result<Self> {
         let streams = addresses.iter().map(|address| connect(address)).collect::<io::Result<_>>()?;
+        Ok(Self { streams, at: 0, correlation_id: 0, client_id: "compat" })
+    }
+
+    /// As `open_all`, from another loopback address.
+    pub(crate) fn open_all_from(host: Ipv4Addr, addresses: &[String]) -> io::Result<Self> {
+        let streams = addresses.iter().map(|address| connect_from(host, address)).collect::<io::Result<_>>()?;
         Ok(Self { streams, at: 0, correlation_id: 0, client_id: "compat" })
     }
 
@@ -230,7 +237,17 @@ impl Connection {
 }
 
 fn connect(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address)?;
+    prepare(TcpStream::connect(address)?)
+}
+
+fn connect_from(host: Ipv4Addr, address: &str) -> io::Result<TcpStream> {
+    let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    net::bind(&socket, &SocketAddr::from((host, 0)))?;
+    net::connect(&socket, &address.parse::<SocketAddr>().map_err(io::Error::other)?)?;
+    prepare(socket.into())
+}
+
+fn prepare(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     Ok(stream)

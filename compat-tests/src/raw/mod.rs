@@ -1,5 +1,6 @@
 //! A small blocking client that sends one frame and reads one frame, and can send wrong ones too.
 
+pub(crate) mod acls;
 pub(crate) mod batch;
 pub(crate) mod connection;
 pub(crate) mod fields;

@@ -11,6 +11,7 @@
 //! twice: what changes from one run of Kafka to the next needs a normalising line in `compat-tests/deviations`.
 
 mod api_versions;
+mod authorization;
 pub(crate) mod cli;
 mod cluster_apis;
 pub(crate) mod configs;
@@ -140,6 +141,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         transactions::clients::SCENARIOS,
         security::SCENARIOS,
         old_produce::SCENARIOS,
+        authorization::SCENARIOS,
         old_fetch::SCENARIOS,
         old_apis::SCENARIOS,
         kcat::SCENARIOS,

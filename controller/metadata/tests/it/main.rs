@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod alter_partition;
 #[cfg(test)]
+mod authorizer;
+#[cfg(test)]
 mod configs;
 #[cfg(test)]
 mod directories;

@@ -1,0 +1,79 @@
+//! The table of permissions against the recordings of Apache Kafka and against its page; the authorizer's settings.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use milena::config::ServerConfig;
+use milena::handlers::APIS;
+use milena_protocol::principal::Principal;
+
+fn in_workspace(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// Another broker served its APIs for transactions without authorization. Here an API is either open in Kafka too, or a scenario
+/// compares its permissions with Kafka's in every version.
+#[test]
+fn cve_2023_50976_every_version_of_every_api_is_guarded_as_in_kafka() {
+    const OPEN: [&str; 7] = [
+        "ApiVersions",
+        "SaslHandshake",
+        "SaslAuthenticate",
+        "RenewDelegationToken",
+        "ExpireDelegationToken",
+        "GetTelemetrySubscriptions",
+        "PushTelemetry",
+    ];
+    // Kafka serves the first two only with ZooKeeper. The others have the bytes of version 1.
+    const NOT_RECORDED: [&str; 4] =
+        ["OffsetCommit:v0", "OffsetFetch:v0", "CreateDelegationToken:v0", "DescribeDelegationToken:v0"];
+    let files =
+        fs::read_dir(in_workspace("compat-tests/recorded/authorization")).unwrap().map(|file| file.unwrap().path());
+    let files = files.chain([in_workspace("compat-tests/recorded/old_apis/authorization.json")]);
+    let recorded: String = files.map(|file| fs::read_to_string(file).unwrap()).collect();
+    for api in APIS {
+        assert_eq!(api.permissions.is_empty(), OPEN.contains(&api.name), "{}", api.name);
+        for version in (api.min..=api.max).filter(|_| !api.permissions.is_empty()) {
+            let step = format!("{}:v{version}", api.name);
+            let is_recorded = ['"', ':'].iter().any(|before| recorded.contains(&format!("{before}{step}\"")));
+            assert!(
+                is_recorded || NOT_RECORDED.contains(&&*step),
+                "no scenario under authorization/ has a step {step}"
+            );
+        }
+    }
+}
+
+/// Kafka's documentation named another permission for ConsumerGroupDescribe than its code checked.
+#[test]
+fn cve_2026_41115_the_page_names_the_permissions_that_are_checked() {
+    let mut table = String::from("| API | permissions |\n|---|---|\n");
+    let path = in_workspace("docs/authorization.md");
+    let page = fs::read_to_string(&path).unwrap();
+    let (text, written) = page.split_at(page.find(&table).expect("the page ends with the table"));
+    for api in APIS.iter().filter(|api| !api.permissions.is_empty()) {
+        let named =
+            api.permissions.iter().map(|(operation, on)| format!("{operation} on {}", on.trim_start_matches("On")));
+        writeln!(table, "| {} | {} |", api.name, named.collect::<Vec<_>>().join(", ")).unwrap();
+    }
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        fs::write(&path, format!("{text}{table}")).unwrap();
+    } else {
+        assert_eq!(written, table, "run UPDATE_DOCS=1 cargo test -p milena --test authorization");
+    }
+}
+
+#[test]
+fn the_old_class_is_understood_and_semicolons_separate_super_users() {
+    let with = |users| {
+        ServerConfig::from_properties([
+            ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer"),
+            ("super.users", users),
+        ])
+    };
+    let authorizer = with("User:admin; User:CN=a,O=b;").unwrap().authorizer.unwrap();
+    assert_eq!(authorizer.super_users, ["admin", "CN=a,O=b"].map(Principal::user).into());
+    assert!(!authorizer.allow_everyone_if_no_acl_found);
+    assert!(with("admin").unwrap_err().to_string().ends_with("principalType:principalName but got admin"));
+}

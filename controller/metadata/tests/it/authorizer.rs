@@ -1,0 +1,91 @@
+//! The authorizer on images that records made. Recorded scenarios compare patterns and operations with Apache Kafka.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::authorizer::{Action, Authorizer};
+use milena_metadata::record::AccessControlEntryRecord;
+use milena_metadata::{MetadataImage, Record};
+use milena_protocol::principal::Principal;
+use proptest::prelude::*;
+use uuid::Uuid;
+
+fn alice_reads(name: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic,
+        resource_name: name.into(),
+        pattern_type: PatternType::Literal,
+        principal: "User:alice".into(),
+        host: "*".into(),
+        operation: AclOperation::Read,
+        permission: Permission::Allow,
+    }
+}
+
+fn image_with(acl: Acl) -> MetadataImage {
+    MetadataImage::from_records(&[Record::AccessControlEntry(AccessControlEntryRecord { id: Uuid::max(), acl })], 0, 0)
+}
+
+fn may_alice_read(authorizer: &Authorizer, image: &MetadataImage, host: &str, topic: &str) -> bool {
+    let (principal, host) = (&Principal::user("alice"), host.parse().unwrap());
+    let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+    authorizer.decide(image, action, topic).allows()
+}
+
+#[test]
+fn a_host_is_an_address_as_java_writes_it() {
+    for (written, peer, matches) in [
+        ("10.0.0.1", "10.0.0.1", true),
+        ("10.0.0.1", "10.0.0.10", false),
+        ("10.0.0.1", "::ffff:10.0.0.1", true),
+        ("2001:db8:0:0:0:0:0:a", "2001:db8::a", true),
+        ("2001:db8::a", "2001:db8::a", false),
+        ("localhost", "127.0.0.1", false),
+    ] {
+        let image = image_with(Acl { host: written.into(), ..alice_reads("a") });
+        assert_eq!(may_alice_read(&Authorizer::default(), &image, peer, "a"), matches, "{written} {peer}");
+    }
+}
+
+#[test]
+fn a_deny_does_not_stop_a_super_user() {
+    let image = image_with(Acl { permission: Permission::Deny, ..alice_reads("*") });
+    for (user, is_allowed) in [("alice", true), ("*", false)] {
+        let authorizer = Authorizer { super_users: [Principal::user(user)].into(), ..Authorizer::default() };
+        assert_eq!(may_alice_read(&authorizer, &image, "::1", "a"), is_allowed, "{user}");
+    }
+}
+
+fn any_acl() -> impl Strategy<Value = Acl> {
+    (r"[ab]{1,2}|\*", "User:(alice|bob)", any::<[bool; 2]>()).prop_map(|(name, user, [is_prefix, denies])| Acl {
+        pattern_type: if is_prefix { PatternType::Prefixed } else { PatternType::Literal },
+        principal: user.into(),
+        permission: if denies { Permission::Deny } else { Permission::Allow },
+        ..alice_reads(&name)
+    })
+}
+
+proptest! {
+    /// Kafka once forgot the other ACLs of a resource when one of them was removed. Each step here adds an ACL, or removes it.
+    #[test]
+    fn cve_2024_27309_decisions_follow_the_remaining_acls(steps in prop::collection::vec(any_acl(), 1..30), is_open: bool) {
+        let authorizer = Authorizer { allow_everyone_if_no_acl_found: is_open, ..Authorizer::default() };
+        let (mut image, mut model) = (MetadataImage::empty(), BTreeMap::new());
+        for (offset, acl) in (1..).zip(steps.iter().chain(&steps).cloned()) {
+            let record = if let Some(id) = model.remove(&acl) {
+                Record::RemoveAccessControlEntry { id }
+            } else {
+                let id = Uuid::from_u128(offset as u128);
+                model.insert(acl.clone(), id);
+                Record::AccessControlEntry(AccessControlEntryRecord { id, acl })
+            };
+            image = image.apply(&[record], offset, 0).0;
+            for topic in ["a", "ab", "abb", "b", "c"] {
+                let covering: Vec<&Acl> = model.keys().filter(|acl| acl.covers(topic)).collect();
+                let has = |permission| covering.iter().any(|acl| &*acl.principal == "User:alice" && acl.permission == permission);
+                let expected = is_open && covering.is_empty() || has(Permission::Allow) && !has(Permission::Deny);
+                prop_assert_eq!(may_alice_read(&authorizer, &image, "::1", topic), expected, "{}", topic);
+            }
+        }
+    }
+}
