@@ -11,6 +11,7 @@ pub mod cli;
 mod client_metrics;
 pub mod config;
 pub mod coordinators;
+mod current_acls;
 mod departed;
 mod descriptors;
 pub mod env;
@@ -52,7 +53,7 @@ pub struct Broker {
     stop_following: watch::Sender<bool>,
     server: JoinHandle<()>,
     follower: JoinHandle<()>,
-    /// What a broker does beside answering; nothing on a node that is only a controller.
+    /// What the node does beside answering.
     duties: JoinSet<()>,
     addresses: Vec<std::net::SocketAddr>,
 }

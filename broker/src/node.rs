@@ -1,7 +1,7 @@
 //! The broker's parts as its handlers see them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
@@ -62,6 +62,8 @@ pub struct Node {
     pub followers: FollowerSessions,
     /// Leaders that have just gone.
     pub(crate) departed: Departed,
+    /// Whether the ACLs are at least as new as this process.
+    pub(crate) has_current_acls: AtomicBool,
     /// The log of denied and allowed operations.
     pub(crate) authorizer_log: AuthorizerLog,
     /// Limits for single replicas.

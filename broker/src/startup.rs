@@ -154,6 +154,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         fetch_sessions: Mutex::new(fetch_sessions),
         followers: FollowerSessions::default(),
         departed: Departed::default(),
+        has_current_acls: is_broker.into(),
         authorizer_log: AuthorizerLog::default(),
         replication_quotas,
         quotas,
@@ -177,6 +178,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         duties.spawn(crate::maintenance::run(Arc::clone(&node), disk, stopped.clone()));
         duties.spawn(reports::report(Arc::clone(&node), stopped.clone()));
         duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
+    } else if node.config.authorizer.is_some() {
+        duties.spawn(crate::current_acls::catch_up(Arc::clone(&node), stopped.clone()));
     }
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
     listeners.extend(of_controller);

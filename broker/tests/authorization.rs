@@ -1,11 +1,17 @@
-//! The table of permissions against the recordings of Apache Kafka and against its page; the authorizer's settings.
+//! The table of permissions against the recordings of Apache Kafka and against its page; settings; a controller's start.
+
+#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 use std::fmt::Write as _;
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use milena::Broker;
 use milena::config::ServerConfig;
-use milena::handlers::APIS;
+use milena::handlers::context::{ConnectionInfo, ConnectionState, EndpointType};
+use milena::handlers::{APIS, Reply, dispatch};
 use milena_protocol::principal::Principal;
 
 fn in_workspace(path: &str) -> PathBuf {
@@ -76,4 +82,58 @@ fn the_old_class_is_understood_and_semicolons_separate_super_users() {
     assert_eq!(authorizer.super_users, ["admin", "CN=a,O=b"].map(Principal::user).into());
     assert!(!authorizer.allow_everyone_if_no_acl_found);
     assert!(with("admin").unwrap_err().to_string().ends_with("principalType:principalName but got admin"));
+}
+
+/// Whether a controller answers DescribeAcls of this user without an error.
+async fn admits(controller: &Broker, user: &str) -> bool {
+    let address = "127.0.0.1:1".parse().unwrap();
+    let connection = ConnectionInfo {
+        listener: "CONTROLLER".into(),
+        endpoint_type: EndpointType::Controller,
+        peer: address,
+        local: address,
+        principal: Principal::user(user),
+        by_token: false,
+        seat: None,
+        state: ConnectionState::default(),
+    };
+    // The header of version 1, and a filter for all ACLs.
+    let frame = [0, 29, 0, 1, 0, 0, 0, 0, 0, 0, 1, 255, 255, 1, 255, 255, 255, 255, 1, 1];
+    let Reply::Answer(answer) = dispatch(controller.node(), &connection, frame[..].into()).await else {
+        panic!("no answer")
+    };
+    answer[12..14] == [0, 0]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_admits_only_super_users_until_it_has_caught_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap());
+    let start = async |id: usize| {
+        let config = ServerConfig::from_properties([
+            ("process.roles", "controller"),
+            ("node.id", &id.to_string()),
+            ("controller.quorum.voters", &format!("0@{},1@{}", addresses[0], addresses[1])),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", &format!("CONTROLLER://{}", addresses[id])),
+            ("log.dirs", &format!("{}/{id}", dir.path().display())),
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("allow.everyone.if.no.acl.found", "true"),
+            ("super.users", "User:ANONYMOUS"),
+        ]);
+        Box::pin(Broker::start(config.unwrap())).await.unwrap()
+    };
+    let (first, second) = tokio::join!(start(0), start(1));
+    let caught_up = async {
+        while !admits(&first, "alice").await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_mins(2), caught_up).await.unwrap();
+    tokio::join!(first.shutdown(), second.shutdown());
+
+    let alone = start(0).await;
+    assert!(!admits(&alone, "alice").await);
+    assert!(admits(&alone, "ANONYMOUS").await);
+    alone.shutdown().await;
 }

@@ -8,11 +8,13 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use milena_metadata::authorizer::{Action, Requester, operations_of};
+use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operations_of};
+use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
 
@@ -71,8 +73,8 @@ impl<R: Resource> On<R> {
     pub(super) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
         let node = context.node;
         let Some(authorizer) = &node.config.authorizer else { return Ok(()) };
-        let (image, action) = (node.image(), self.action(context));
-        let rule = authorizer.decide(&image, action, name);
+        let (image, action) = (current_image(context, authorizer), self.action(context));
+        let rule = image.as_ref().map_or(Rule::NotReady, |image| authorizer.decide(image, action, name));
         node.authorizer_log.write(&*node.clock, context.api_name(), action, name, rule);
         if rule.allows() { Ok(()) } else { Err(R::DENIED) }
     }
@@ -81,14 +83,15 @@ impl<R: Resource> On<R> {
     #[must_use]
     pub(super) fn allows(self, context: &Context<'_>, name: &str) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
-        authorizer.decide(&context.node.image(), self.action(context), name).allows()
+        current_image(context, authorizer)
+            .is_some_and(|image| authorizer.decide(&image, self.action(context), name).allows())
     }
 
     /// Whether the operation is allowed on at least one resource.
     #[must_use]
     pub(super) fn allows_any(self, context: &Context<'_>) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
-        authorizer.allows_any(&context.node.image(), self.action(context))
+        current_image(context, authorizer).is_some_and(|image| authorizer.allows_any(&image, self.action(context)))
     }
 
     /// All operations that the client may do on a resource, as a bit set of their codes (KIP-430).
@@ -132,6 +135,12 @@ impl OnCluster {
     pub(super) fn authorized_operations(self, context: &Context<'_>) -> i32 {
         self.check(context).map_or(0, |()| On::<Cluster>::authorized_operations(context, CLUSTER_NAME))
     }
+}
+
+/// The image to decide by; `None` if its ACLs matter and may be outdated.
+fn current_image(context: &Context<'_>, authorizer: &Authorizer) -> Option<Arc<MetadataImage>> {
+    let is_current = context.node.has_current_acls.load(Ordering::Acquire);
+    (is_current || authorizer.is_super_user(&context.connection.principal)).then(|| context.node.image())
 }
 
 /// The client, for a coordinator that decides later which topics it may see. `None` without an authorizer.

@@ -52,6 +52,8 @@ pub enum Rule<'a> {
     DefaultAllow,
     /// No ACL allows the action.
     DefaultDeny,
+    /// The node has not caught up with the ACLs since its start.
+    NotReady,
 }
 
 /// A peer with its authorizer, for decisions that are made after the peer's request is answered.
@@ -128,7 +130,7 @@ impl Rule<'_> {
         match self {
             Self::SuperUser | Self::DefaultAllow => true,
             Self::MatchingAcl(acl) => acl.permission == Permission::Allow,
-            Self::DefaultDeny => false,
+            Self::DefaultDeny | Self::NotReady => false,
         }
     }
 }

@@ -1,0 +1,33 @@
+//! Keeps a controller from authorizing by outdated ACLs after its start.
+//!
+//! A broker catches up with the metadata before it accepts connections. A node that is only a controller answers earlier, so
+//! that a quorum without a leader can be examined. As in Kafka, it admits only super users until it has caught up.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use milena_metadata::decide::Operation;
+use tokio::sync::watch;
+
+use crate::node::Node;
+
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Sets [`Node::has_current_acls`] when the node has all metadata that was committed before its start.
+pub(crate) async fn catch_up(node: Arc<Node>, mut stopped: watch::Receiver<bool>) {
+    // Any operation will do that changes nothing: its answer waits for the active controller's offset.
+    let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
+    let operation = Operation::ListPartitionReassignments { version: 0, request };
+    let caught_up = async {
+        while node.submit(operation.clone(), ATTEMPT_TIMEOUT).await.is_err() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        () = caught_up => node.has_current_acls.store(true, Ordering::Release),
+        _ = stopped.changed() => {}
+    }
+}
