@@ -31,6 +31,14 @@ const SETTINGS: &str = "default.replication.factor=3\n\
     transaction.state.log.replication.factor=3\n\
     transaction.state.log.min.isr=2\n";
 
+/// With an authorizer, only super users can form a quorum. Anonymous clients must not be among them.
+const NODES_AS_SUPER_USERS: &str = "super.users=User:node\n\
+    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
+    sasl.mechanism.controller.protocol=PLAIN\n\
+    sasl.enabled.mechanisms=PLAIN\n\
+    listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+    username=\"node\" password=\"secret\" user_node=\"secret\";\n";
+
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 /// A cluster of three Milenas.
@@ -50,6 +58,10 @@ impl ThreeMilenas {
         for (id, node) in (1..).zip(&nodes) {
             let controllers = controllers.join(",");
             node.add_settings(&format!("{SETTINGS}node.id={id}\ncontroller.quorum.bootstrap.servers={controllers}\n"))?;
+            let has = |key: &str| config.iter().any(|(name, _)| *name == key);
+            if has("authorizer.class.name") && !has("super.users") {
+                node.add_settings(NODES_AS_SUPER_USERS)?;
+            }
         }
         let (scratch, program) = (nodes[0].scratch_dir(), Program::milena(tools));
         let cluster = Self { nodes, placement, scratch, program, clients: AtomicUsize::new(0) };
