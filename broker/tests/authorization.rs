@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use milena::Broker;
 use milena::config::ServerConfig;
-use milena::handlers::context::{ConnectionInfo, ConnectionState, EndpointType};
+use milena::handlers::connection_state::ConnectionState;
+use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{APIS, Reply, dispatch};
 use milena_protocol::principal::Principal;
 
