@@ -234,6 +234,27 @@ fn a_crash_while_the_disk_is_full_loses_nothing() {
     }
 }
 
+/// A leader with a full disk became a follower and had to truncate. That took its log dir offline, and the broker ended.
+#[test]
+fn a_truncation_on_a_full_disk_waits_for_room() {
+    type Truncation = fn(&mut Log, Offset) -> Result<(), StorageError>;
+    let truncations: [Truncation; 2] =
+        [|log, offset| log.truncate_to(offset, 0).map(drop), |log, offset| log.truncate_fully_and_start_at(offset, 0)];
+    for truncate in truncations {
+        let disk = SimDisk::new(1);
+        let mut scenario = Scenario::start(&disk);
+        (0..STEPS).for_each(|step| assert_eq!(scenario.step(step), Outcome::Done));
+        let offset = scenario.log.log_end_offset() - 1;
+        disk.fail_after(0, Fault::Full);
+        assert!(matches!(truncate(&mut scenario.log, offset), Err(StorageError::Disk(error)) if error.is_full()));
+        assert!(!scenario.log.is_offline());
+        scenario.check("refused");
+        disk.heal();
+        truncate(&mut scenario.log, offset).unwrap();
+        assert!(scenario.log.log_end_offset() <= offset);
+    }
+}
+
 /// A start on a disk that is still full: everything is served, and retention can make room.
 #[test]
 fn a_log_opens_on_a_full_disk() {

@@ -194,11 +194,19 @@ impl Log {
             self.truncate_fully_and_start_at(offset, now)?;
             return Ok(true);
         }
+        self.check_room_for_cut()?;
         let result = self.cut(offset, now);
         if result.is_err() {
             self.is_offline = true;
         }
         result.map(|()| true)
+    }
+
+    /// Writes the files for which a truncation needs room. A full disk then refuses the truncation while the log is intact; an
+    /// error in the middle of it takes the log offline.
+    fn check_room_for_cut(&mut self) -> Result<(), DiskError> {
+        let written = self.active().write_indexes().and_then(|()| self.write_leader_epochs());
+        written.map_err(|error| self.broken_unless_full(error))
     }
 
     fn cut(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
@@ -269,6 +277,7 @@ impl Log {
     /// Those of the disk.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
+        self.check_room_for_cut()?;
         let result = self.restart_at(offset, now);
         if result.is_err() {
             self.is_offline = true;
