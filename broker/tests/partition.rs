@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
-use milena::replica::partition::{AckWait, Appended, FetchSpec, Isolation, Partition, PartitionError, Refusal};
+use milena::replica::partition::{
+    AckWait, Appended, FetchSpec, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
+};
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
 use milena_partition::Settings;
@@ -33,6 +35,7 @@ const OTHER: i32 = 2;
 struct Fixture {
     disk: SimDisk,
     directories: Directories,
+    host: Arc<Host>,
     partition: Arc<Partition>,
 }
 
@@ -71,7 +74,7 @@ impl Fixture {
         let host = Host::new(LOCAL, 1, directories.shared(), clock, Arc::default());
         let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms: i64::MAX };
         let partition = Partition::new(&host, Uuid::from_u128(1), 0, log, settings);
-        Self { disk, directories, partition }
+        Self { disk, directories, host, partition }
     }
 }
 
@@ -277,4 +280,49 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     };
     assert!(matches!(fetch(1), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
     assert!(fetch(2).unwrap().diverging.is_some());
+}
+
+/// The next leader refused the batch that came during the handover, and accepted the producer's next one.
+#[tokio::test(start_paused = true)]
+async fn the_next_leader_appends_a_batch_that_came_during_the_handover() {
+    let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, OTHER, 1, &[LOCAL, OTHER]);
+    let handover = host.handovers.begin();
+    let (appended, ()) = tokio::join!(partition.append(batch("early"), AppendOrigin::Client, 1, NOW), async {
+        elect(partition, LOCAL, 2, &[LOCAL, OTHER]);
+        drop(handover);
+    });
+    assert_eq!(appended.unwrap().info.last_offset, 0);
+}
+
+/// The refusal left before the metadata named the next leader, and the producer backed off.
+#[tokio::test(start_paused = true)]
+async fn the_last_leader_refuses_when_the_handover_is_over() {
+    let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
+    let wait = append(partition, "late", -1).wait.unwrap();
+    let handover = host.handovers.begin();
+    elect(partition, OTHER, 2, &[OTHER]);
+    assert!(!is_over(&wait));
+    drop(handover);
+    assert!(is_over(&wait));
+    assert!(matches!(wait.done().await, Err(PartitionError::Refused(Refusal::NotLeader))));
+}
+
+/// KAFKA-18723: the leader's file may be truncated and written again while the kernel sends it.
+#[test]
+fn a_follower_fetches_again_after_a_wrong_checksum() {
+    let Fixture { partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, OTHER, 1, &[LOCAL, OTHER]);
+    let answer_with = |records: &[u8]| {
+        let (_, fetch) = partition.next_fetch().unwrap();
+        assert_eq!(fetch.fetch_offset, 0);
+        let answer = LeadersAnswer::Records { records, high_watermark: 0, log_start_offset: 0 };
+        run(partition.on_fetch_answer(&fetch, answer, NOW, || Ok(())))
+    };
+    let mut torn = batch("value");
+    *torn.last_mut().unwrap() ^= 1;
+    assert!(answer_with(&torn).is_err());
+    answer_with(&batch("value")).unwrap();
+    assert_eq!(partition.reader().log_end_offset(), 1);
 }

@@ -209,7 +209,7 @@ impl Replicas {
     /// Acts on one change, then publishes it. The disk's part of it runs on threads of its own.
     pub async fn apply(&self, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
         // Partitions give up their leadership before the image names the next leader.
-        let _handover = self.host.handovers.begin();
+        let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
         let moved_away = crate::env::blocking(|| {
             for topic in delta.topics.deleted.values() {
                 self.delete(topic);

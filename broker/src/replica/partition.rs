@@ -101,19 +101,12 @@ impl AckWait {
         };
         // Without its partition nobody leads it here.
         _ = self.published.wait_for(is_over).await;
-        match outcome.unwrap_or(Err(Refusal::NotLeader)) {
-            Ok(()) => Ok(()),
-            Err(refusal) => Err(after_handovers(refusal, &self.handovers).await.into()),
+        let outcome = outcome.unwrap_or(Err(Refusal::NotLeader));
+        if outcome == Err(Refusal::NotLeader) {
+            Box::pin(self.handovers.finished()).await;
         }
+        Ok(outcome?)
     }
-}
-
-/// Returns the refusal of an append as soon as its answer can name the next leader.
-async fn after_handovers(refusal: Refusal, handovers: &Handovers) -> Refusal {
-    if refusal == Refusal::NotLeader {
-        Box::pin(handovers.finished()).await;
-    }
-    refusal
 }
 
 /// A partition on this broker.
@@ -319,16 +312,17 @@ impl Partition {
         let prepared =
             self.checks.run(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
         let mut log = self.log.lock().await;
-        if self.is_offline() {
-            return Err(Refusal::Offline.into());
-        }
-        let checked = self.core.lock().check_append(term, acks);
-        let leader_epoch = match checked {
-            Ok(leader_epoch) => leader_epoch,
-            Err(refusal) => {
+        let check =
+            || if self.is_offline() { Err(Refusal::Offline) } else { self.core.lock().check_append(term, acks) };
+        let leader_epoch = match check() {
+            Err(Refusal::NotLeader) => {
                 drop(log);
-                return Err(after_handovers(refusal, &self.host.handovers).await.into());
+                Box::pin(self.host.handovers.finished()).await;
+                // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
+                log = self.log.lock().await;
+                check()?
             }
+            checked => checked?,
         };
         let info = self.append_prepared(&mut log, prepared, leader_epoch)?;
         self.last_append_ms.store(now, Ordering::Relaxed);
