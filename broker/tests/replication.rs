@@ -24,7 +24,8 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, CreateTopicsRequest,
     CreateTopicsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, ProduceResponse, describe_quorum_request,
+    MetadataResponse, ProduceRequest, ProduceResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    describe_quorum_request,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_metadata::image::ConfigResourceType;
@@ -555,4 +556,20 @@ fn a_client_is_not_told_that_its_broker_was_deposed_as_controller() {
     let answer: CreateTopicsResponse = client.try_to_receive(ApiKey::CreateTopics, 7).unwrap();
     // The next controller may find the topic that the deposed one has made.
     assert!([0, TOPIC_ALREADY_EXISTS].contains(&answer.topics[0].error_code), "{:?}", answer.topics[0]);
+}
+
+#[test]
+fn an_unregistered_broker_registers_again_and_gets_its_leadership_back() {
+    let mut cluster = Cluster::start_with("leader.imbalance.check.interval.seconds=1");
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.stop(1);
+    assert_ne!(cluster.until_in_sync(&[2, 3]).leader_id.0, 1);
+    let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(1));
+    eventually("the registration is gone", || {
+        let answer: UnregisterBrokerResponse = cluster.ask_any(ApiKey::UnregisterBroker, 0, &request)?;
+        (answer.error_code == ResponseError::BrokerIdNotRegistered.code()).then_some(())
+    });
+    cluster.run(1);
+    eventually("the preferred replica leads", || cluster.partition().filter(|partition| partition.leader_id.0 == 1));
 }

@@ -266,3 +266,12 @@ fn copies_of_a_partition_or_of_a_log_dir_are_refused() {
     node.log_dirs.pop();
     node.start().end(Signal::TERM);
 }
+
+/// Format version 1 did not bind the controller's port, so two such nodes could share a machine.
+#[test]
+fn a_lone_node_starts_although_the_controllers_port_is_taken() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", taken.local_addr().unwrap());
+    let running = Node { overrides: vec![listeners.leak()], ..Node::new(1) }.start();
+    assert!(running.said.contains("WARN The controller's listener stays closed"), "{}", running.said);
+}
