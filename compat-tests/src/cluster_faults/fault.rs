@@ -1,7 +1,9 @@
 //! What happens to the nodes. A seed chooses; what it hits is decided when it happens.
 
 use std::{
-    fmt, fs, thread,
+    fmt, fs,
+    process::Command,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -12,6 +14,8 @@ use super::{
     nodes::{NODES, Nodes, ids},
 };
 use crate::Outcome;
+
+const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(4);
 
 /// Trouble that a client need not notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +34,13 @@ pub(crate) enum Fault {
     KillAll,
     /// `kill -9`, and the node comes back with an empty disk.
     Wipe(NodeId),
+    /// A node starts from a backup, is refused, and comes back with an empty disk.
+    OldBackup(NodeId),
+    /// The others stop one after the other. This node then loses what it had not synced, and is back before the replica that
+    /// has everything.
+    LastReplicaStanding(NodeId),
+    /// The first node stands still until others lead. When it goes on, the second one is killed.
+    TwoLeaderChanges(NodeId, NodeId),
     /// A disk has no room for a while.
     FullDisk(NodeId),
     /// A disk stands still again and again.
@@ -59,12 +70,19 @@ impl Fault {
             Self::RollingRestart,
             Self::KillAll,
             Self::Wipe(one),
+            Self::OldBackup(one),
+            Self::TwoLeaderChanges(one, another),
         ];
         if network.is_cuttable() {
             faults.extend([Self::Apart(one, another), Self::Alone(one), Self::OneWay(one, another)]);
         }
         if nodes.have_disks() {
-            faults.extend([Self::FullDisk(one), Self::SlowDisk(one), Self::FailingDisk(one)]);
+            faults.extend([
+                Self::FullDisk(one),
+                Self::SlowDisk(one),
+                Self::FailingDisk(one),
+                Self::LastReplicaStanding(one),
+            ]);
         }
         if nodes.survive_power_cuts() {
             faults.push(Self::PowerCut);
@@ -74,7 +92,10 @@ impl Fault {
 
     /// Whether it may cost records that are not on all replicas yet: they were promised to survive one node only.
     pub(crate) fn needs_whole(self) -> bool {
-        matches!(self, Self::KillAll | Self::Wipe(_) | Self::FailingDisk(_))
+        matches!(
+            self,
+            Self::KillAll | Self::Wipe(_) | Self::FailingDisk(_) | Self::OldBackup(_) | Self::LastReplicaStanding(_)
+        )
     }
 
     /// Breaks something and mends it. The cluster may need more time to recover than this takes.
@@ -100,11 +121,15 @@ impl Fault {
             }
             Self::Wipe(id) => {
                 nodes.kill(id)?;
-                let data = nodes.data_dir(id);
-                fs::remove_dir_all(&data)?;
-                fs::create_dir(&data)?;
-                nodes.launch(id)?;
-                nodes.until_it_answers(id)
+                start_empty(nodes, id)
+            }
+            Self::OldBackup(id) => old_backup(nodes, id),
+            Self::LastReplicaStanding(id) => last_replica_standing(nodes, id, random),
+            Self::TwoLeaderChanges(first, second) => {
+                nodes.node(first).freeze()?;
+                thread::sleep(LONGER_THAN_A_SESSION);
+                nodes.node(first).thaw()?;
+                kill(nodes, second, Duration::ZERO)
             }
             Self::FullDisk(id) => {
                 nodes.disk(id)?.fill()?;
@@ -166,6 +191,9 @@ impl fmt::Display for Fault {
             Self::RollingRestart => write!(f, "rolling restart"),
             Self::KillAll => write!(f, "kill all"),
             Self::Wipe(id) => write!(f, "wipe {id}"),
+            Self::OldBackup(id) => write!(f, "backup of {id} restored"),
+            Self::LastReplicaStanding(id) => write!(f, "{id} is the last replica"),
+            Self::TwoLeaderChanges(first, second) => write!(f, "stop {first} and kill {second}"),
             Self::FullDisk(id) => write!(f, "disk of {id} full"),
             Self::SlowDisk(id) => write!(f, "disk of {id} slow"),
             Self::FailingDisk(id) => write!(f, "disk of {id} fails"),
@@ -187,6 +215,48 @@ fn kill(nodes: &mut Nodes<'_>, id: NodeId, away: Duration) -> Outcome {
     thread::sleep(away);
     nodes.launch(id)?;
     nodes.until_it_answers(id)
+}
+
+fn start_empty(nodes: &mut Nodes<'_>, id: NodeId) -> Outcome {
+    let data = nodes.data_dir(id);
+    fs::remove_dir_all(&data)?;
+    fs::create_dir(&data)?;
+    nodes.launch(id)?;
+    nodes.until_it_answers(id)
+}
+
+fn old_backup(nodes: &mut Nodes<'_>, id: NodeId) -> Outcome {
+    let data = nodes.data_dir(id);
+    let backup = data.with_extension("backup");
+    nodes.stop(id)?;
+    if !Command::new("cp").arg("--archive").args([&data, &backup]).status()?.success() {
+        return Err("the backup failed".into());
+    }
+    nodes.launch(id)?;
+    nodes.until_it_answers(id)?;
+    nodes.stop(id)?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(&backup, &data)?;
+    nodes.launch(id)?;
+    match nodes.wait(id)? {
+        1 => start_empty(nodes, id),
+        code => Err(format!("node {id} started from a backup and ended with {code}").into()),
+    }
+}
+
+fn last_replica_standing(nodes: &mut Nodes<'_>, last: NodeId, random: &mut SmallRng) -> Outcome {
+    let (behind, eligible) = (last % NODES + 1, (last + 1) % NODES + 1);
+    nodes.stop(behind)?;
+    thread::sleep(a_while(random));
+    nodes.stop(eligible)?;
+    nodes.node(last).freeze()?;
+    nodes.disk(last)?.cut_power()?;
+    nodes.kill(last)?;
+    nodes.disk(last)?.power_on()?;
+    [last, behind].into_iter().try_for_each(|id| nodes.launch(id))?;
+    thread::sleep(a_while(random));
+    nodes.launch(eligible)?;
+    ids().try_for_each(|id| nodes.until_it_answers(id))
 }
 
 fn cut(network: &Network, ways: &[(NodeId, NodeId)], random: &mut SmallRng) -> Outcome {
