@@ -237,8 +237,9 @@ impl Writer {
             records.push(Record::Cluster(self.found_cluster()));
         }
         if !records.is_empty() && self.propose(term, encode_all(&records).into()).await.is_err() {
-            // Nothing can be decided before it; try again when the quorum has changed.
-            return watch.changed().await;
+            // Nothing can be decided before it; this node may lead without hearing a majority.
+            sleep(CUT_OFF_PAUSE).await;
+            return true;
         }
         // A node that has lost the broker role may still be registered as one.
         let own_broker = self.peers.incarnation_id.map(|_| self.node_id);
