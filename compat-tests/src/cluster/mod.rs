@@ -25,6 +25,9 @@ pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// Settings in `server.properties`, beside those that every cluster here has.
 pub(crate) type Config = &'static [(&'static str, &'static str)];
 
+/// The folder of keystores and truststores for tests; `(stores)` in a setting.
+pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tls/testdata");
+
 /// Which Apache Kafka a scenario is compared with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Release {

@@ -102,7 +102,7 @@ impl Node {
         let text = format!(
             "listeners={listeners}\nadvertised.listeners={listeners}\nlog.dirs={}\n{}",
             data.display(),
-            settings.replace("(dir)", &dir.path().to_string_lossy())
+            settings.replace("(dir)", &dir.path().to_string_lossy()).replace("(stores)", super::STORES)
         );
         fs::write(dir.path().join("server.properties"), text)?;
         Ok(Self { dir, address, controller, listeners: BTreeMap::new(), child: None })

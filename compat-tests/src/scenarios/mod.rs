@@ -40,6 +40,7 @@ mod sasl;
 mod security;
 mod shippers;
 mod streams;
+mod tls;
 mod tools;
 mod topics;
 pub(crate) mod transactions;
@@ -144,6 +145,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         authorization::SCENARIOS,
         old_fetch::SCENARIOS,
         old_apis::SCENARIOS,
+        tls::SCENARIOS,
         kcat::SCENARIOS,
         rdkafka_client::SCENARIOS,
         java_clients::SCENARIOS,
