@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     shell::{Outcome, print_line, run, run_reading, say},
-    side_by_side::{self, Ended, Job},
+    side_by_side::{self, Background, Ended, Job},
     tally::Tally,
     times::{Lines, Times, human},
 };
@@ -78,6 +78,17 @@ impl Gate {
             self.times.entry(&ended.name, ended.took);
             self.tally.check(&ended.name, ended.failure.is_none());
         });
+    }
+
+    /// Waits for the programs in the background: each is a check, and may tell of tests.
+    pub(crate) fn join(&mut self, background: Background) {
+        for ended in background.ended() {
+            show(&ended, |line, _| {
+                self.tally.read(line);
+                true
+            });
+            self.tally.check(&ended.name, ended.failure.is_none());
+        }
     }
 
     /// Counts a failure that no program told of.

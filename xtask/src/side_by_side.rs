@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::shell::{Outcome, say};
+use crate::shell::{Outcome, say, workspace};
 
 /// After so long without a program that ended, a line says which ones are running.
 const QUIET_FOR: Duration = Duration::from_mins(1);
@@ -65,6 +65,28 @@ pub(crate) fn run(jobs: Vec<Job>, at_once: usize, mut on_end: impl FnMut(Ended))
             }
         }
     });
+}
+
+/// Jobs that run one after the other on the CPU time that other programs leave.
+pub(crate) struct Background(mpsc::Receiver<Event>);
+
+impl Background {
+    pub(crate) fn start(jobs: Vec<Job>) -> Self {
+        let (sender, events) = mpsc::channel();
+        thread::spawn(move || {
+            for Job { name, command } in jobs {
+                let mut nice = Command::new("nice");
+                nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
+                run_one(Job { name, command: nice }, &sender);
+            }
+        });
+        Self(events)
+    }
+
+    /// Waits for each job in turn.
+    pub(crate) fn ended(self) -> impl Iterator<Item = Ended> {
+        self.0.into_iter().filter_map(|event| if let Event::Ended(ended) = event { Some(ended) } else { None })
+    }
 }
 
 fn next(waiting: &Mutex<VecDeque<Job>>) -> Option<Job> {

@@ -11,7 +11,7 @@ use crate::{
     gate::{Entry, Gate},
     package,
     shell::{Outcome, cargo, output_of, run, say, workspace},
-    side_by_side::Job,
+    side_by_side::{Background, Job},
     tools::{Tools, install_debian_packages},
 };
 
@@ -81,13 +81,12 @@ pub(crate) fn test_fast() -> Outcome<bool> {
 /// Everything.
 pub(crate) fn test() -> Outcome<bool> {
     let mut gate = Gate::default();
-    gate.section("tools, lints and builds");
+    gate.section("tools and builds");
     install_debian_packages()?;
     gate.check(FORMAT, &mut format());
     let mut tools = Command::new(std::env::current_exe()?);
     tools.arg("tools");
     let jobs = vec![
-        job(LINTS, lints()),
         job("build of the broker", cargo(BUILD_BROKER)),
         job("tools", tools),
         job(TESTS, Built::command(&EVERYTHING)),
@@ -103,22 +102,33 @@ pub(crate) fn test() -> Outcome<bool> {
     let compat = |arguments: &[&str]| compat_command(&compat, arguments);
 
     unit_tests(&mut gate, &built, Ignored::Included)?;
-    gate.section("simulated replication");
-    let jobs = vec![
-        job("every invariant holds", simulate_command(GATE_SEEDS, 0, None)),
-        job("planted bugs are found", simulate_command(GATE_SEEDS, 0, Some("all"))),
-    ];
-    gate.checks_side_by_side(jobs, 2, |_, _| true);
+    let mut nodes = Command::new(built.program("simulate-nodes")?);
+    nodes.args(["--seeds", GATE_NODE_SEEDS]);
+    let mut planted = Command::new(workspace().join("target/debug/examples/simulate_nodes_with_planted_bugs"));
+    planted.args(["--planted", "--seeds", GATE_NODE_SEEDS]);
+    // These only compute, and the tests below often wait.
+    let background = Background::start(vec![
+        job(LINTS, lints()),
+        job("simulated replication", simulate_command(GATE_SEEDS, 0, None)),
+        job("simulated replication with planted bugs", simulate_command(GATE_SEEDS, 0, Some("all"))),
+        job("simulated nodes", nodes),
+        job("simulated nodes with planted bugs", planted),
+    ]);
     gate.section("compatibility tests: the answers of Apache Kafka");
     gate.tests(&mut compat(&["run"]))?;
     gate.section("compatibility tests: Milena's command line tools print what Kafka's do");
     gate.tests(&mut compat(&["run", "--own-tools"]))?;
     gate.section("compatibility tests on three nodes");
     gate.tests(&mut compat(&["run", "--three-nodes", "--skip", NOT_ON_THREE_NODES]))?;
-    gate.section("files of the ZooKeeper era, and the guides");
-    let jobs = vec![job("meetings in ZooKeeper", compat(&["zookeeper"])), job("guides", compat(&["guides"]))];
+    gate.section("three nodes that break, the image, the package, ZooKeeper and the guides");
+    // Not beside the disk trouble: their copies of the mounts would keep a disk that has lost its power.
+    let jobs = vec![
+        job("three nodes that break", compat(&["cluster-faults"])),
+        job("the image and the package", container_tests(&built, &broker())?),
+        job("meetings in ZooKeeper", compat(&["zookeeper"])),
+        job("guides", compat(&["guides"])),
+    ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);
-    container_tests(&mut gate, &built, &broker(), None)?;
     gate.section("crashes, disk trouble and planted bugs");
     let jobs = vec![
         job("disk trouble", compat(&["faults"])),
@@ -128,19 +138,8 @@ pub(crate) fn test() -> Outcome<bool> {
     ];
     // The first one needs a core, the next two mostly wait.
     gate.tests_side_by_side(jobs, 3, Entry::Test);
-    gate.section("three nodes that break");
-    // Not beside the disk trouble: its copy of the mounts would keep a disk that has lost its power. It mostly waits.
-    let mut nodes = Command::new("nice");
-    nodes.arg(built.program("simulate-nodes")?).args(["--seeds", GATE_NODE_SEEDS]);
-    let mut planted = Command::new("nice");
-    planted.arg(workspace().join("target/debug/examples/simulate_nodes_with_planted_bugs"));
-    planted.args(["--planted", "--seeds", GATE_NODE_SEEDS]);
-    let jobs = vec![
-        job("real nodes", compat(&["cluster-faults"])),
-        job("simulated nodes", nodes),
-        job("simulated nodes with planted bugs", planted),
-    ];
-    gate.tests_side_by_side(jobs, 2, Entry::Test);
+    gate.section("the rest of the lints and simulations");
+    gate.join(background);
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
@@ -176,15 +175,17 @@ pub(crate) fn containers_from_git(only: Option<&str>) -> Outcome<bool> {
 fn containers_alone(binary: &Path, only: Option<&str>) -> Outcome<bool> {
     Tools::install()?;
     let mut gate = Gate::default();
-    container_tests(&mut gate, &Built::build(&["build", "--workspace", "--bin", "containers"])?, binary, only)?;
+    gate.section("the image and the package");
+    let built = Built::build(&["build", "--workspace", "--bin", "containers"])?;
+    gate.tests(container_tests(&built, binary)?.args(option("--only", only)))?;
     Ok(gate.finish(true))
 }
 
-fn container_tests(gate: &mut Gate, built: &Built, binary: &Path, only: Option<&str>) -> Outcome {
-    gate.section("the image and the package");
+/// Builds the package, and returns the command that tests it and the image.
+fn container_tests(built: &Built, binary: &Path) -> Outcome<Command> {
     let mut command = compat_command(&built.program("containers")?, &[]);
     command.env("MILENA_BIN", binary).arg("--package").arg(package::build(binary)?);
-    gate.tests(command.args(option("--only", only)))
+    Ok(command)
 }
 
 /// Any number of rounds of a crash test.
