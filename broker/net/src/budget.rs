@@ -449,11 +449,11 @@ mod tests {
         assert!(send(&mut budget, stalled[0], MIB));
         assert!(send(&mut budget, stalled[1], MIB));
         assert_eq!(budget.take(honest, MIB), None);
-        assert_eq!(budget.expire(seconds(100)), []);
-        assert_eq!(budget.expire(seconds(104)), []);
+        assert!(budget.expire(seconds(100)).is_empty());
+        assert!(budget.expire(seconds(104)).is_empty());
         assert_eq!(budget.expire(seconds(105)), stalled);
         assert_eq!(budget.leave(stalled[0]), [honest]);
-        assert_eq!(budget.leave(stalled[1]), []);
+        assert!(budget.leave(stalled[1]).is_empty());
         assert!(budget.take(honest, MIB).is_some());
     }
 
@@ -468,11 +468,11 @@ mod tests {
         budget.at_work(working_id);
         assert_eq!(budget.take(waiting_id, MIB), None);
         for second in 0..8 {
-            assert_eq!(budget.expire(seconds(second)), []);
+            assert!(budget.expire(seconds(second)).is_empty());
             moving.note(MIB / 8);
         }
         // It is complete, but whoever it waits for now does not come.
-        assert_eq!(budget.expire(seconds(11)), []);
+        assert!(budget.expire(seconds(11)).is_empty());
         assert_eq!(budget.expire(seconds(16)), [moving_id]);
     }
 
@@ -482,12 +482,12 @@ mod tests {
         let slow = budget.enter(Activity::default());
         budget.take(slow, MIB).unwrap();
         for second in 0..100 {
-            assert_eq!(budget.expire(seconds(second)), []);
+            assert!(budget.expire(seconds(second)).is_empty());
         }
         budget.answering(slow, 2 * MIB);
         assert!(budget.answers_are_full());
         budget.wait_to_be_answered();
-        assert_eq!(budget.expire(seconds(100)), []);
+        assert!(budget.expire(seconds(100)).is_empty());
         assert_eq!(budget.expire(seconds(105)), [slow]);
         budget.answered(slow, 2 * MIB);
         assert!(!budget.answers_are_full());

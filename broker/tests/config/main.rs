@@ -233,7 +233,7 @@ fn refuses_listeners_as_kafka_does() {
 #[test]
 fn a_listener_with_tls_needs_a_certificate() {
     let text = format!("{COMPLETE}listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT");
-    assert!(with_file(text, "").unwrap_err().to_string().contains("it has no certificate"));
+    assert!(with_file(text, "").unwrap_err().contains("it has no certificate"));
 }
 
 #[test]
@@ -495,7 +495,7 @@ fn a_file_of_the_zookeeper_era_starts_combined_with_warnings() {
     );
     let zookeeper = config.quorum.zookeeper.unwrap();
     assert_eq!((&*zookeeper.connect, zookeeper.connection_timeout.as_millis()), ("zk:2181", 6000));
-    let with_roles = with_file(&format!("{text}process.roles=broker,controller"), "").unwrap();
+    let with_roles = with_file(format!("{text}process.roles=broker,controller"), "").unwrap();
     assert_eq!(with_roles.config.quorum.zookeeper, None);
     assert!(with_roles.warnings.iter().any(|warning| warning.starts_with("zookeeper.connect")));
     for key in ["port", "advertised.host.name", "log.message.format.version", "my.own.key"] {
