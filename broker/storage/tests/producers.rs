@@ -41,6 +41,23 @@ fn the_last_five_batches_of_a_producer_are_known_after_any_restart() {
     }
 }
 
+/// Two segments were rolled between a batch and its retry. After a restart the retry was refused as out of order.
+#[test]
+fn a_batch_before_a_short_segment_is_known_after_a_restart() {
+    let disk = SimDisk::new(1);
+    let mut opener = Opener::sim(&disk);
+    opener.config = LogConfig { segment_bytes: 400, ..LogConfig::default() };
+    let mut log = opener.open();
+    append_batch(&mut log, idempotent(9, 2, 0, &["x"])).unwrap();
+    append_batch(&mut log, idempotent(9, 2, 1, &[&"x".repeat(300)])).unwrap();
+    append_batch(&mut log, idempotent(9, 2, 2, &["x"])).unwrap();
+    assert_eq!(log.segments(), 3);
+    log.close(NOW).unwrap();
+    drop(log);
+    opener.clean_shutdown = true;
+    assert!(append_batch(&mut opener.open(), idempotent(9, 2, 0, &["x"])).unwrap().duplicate);
+}
+
 /// A batch out of order made the log read the last two segments, and forget what it knew of the producer from before them.
 #[test]
 fn a_batch_out_of_order_takes_nothing_from_the_last_five() {

@@ -147,7 +147,7 @@ impl Process {
         Ok(wait.filter(|_| append.acks != -1 || !world.has(Planted::AcknowledgeBeforeReplication)))
     }
 
-    /// A log that was opened again or truncated reads its last two segments to recognise a batch: at least one full segment.
+    /// A log that was opened again or truncated reads its last segments to recognise a batch: at least one full segment.
     fn is_far_back(&self, offset: Offset) -> bool {
         let behind = self.log.reader().bytes_between(offset, self.log.log_end_offset());
         // Out of range: it is deleted.

@@ -21,6 +21,9 @@ use crate::transaction_index::AbortedTransaction;
 use crate::validate::{self, ValidateConfig, Validated, ValidationError};
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard};
 
+/// How far before the active segment a repeated batch is looked for at least, unless `segment.bytes` is less.
+const HISTORY_BYTES: u64 = 16 << 20;
+
 /// A batch that has been validated, or the reason why it is refused. Making it needs no append lock.
 #[derive(Debug)]
 pub struct Prepared {
@@ -273,15 +276,24 @@ impl Log {
         }
     }
 
-    /// Read the last batches of every producer from the headers of the last two segments: a `.snapshot` keeps only the newest one. Done once, when a sequence does not
-    /// fit.
+    /// Read the last batches of every producer from the headers of the last segments: a `.snapshot` keeps only the newest one.
+    /// Done once, when a sequence does not fit.
     fn complete_history(&mut self) -> Result<(), ReadError> {
-        let from = self.segments.len().saturating_sub(2);
-        let last_two = self.segments.get(from..).unwrap_or_default();
-        let first = last_two.first().map_or(self.log_end_offset, |segment| segment.base_offset());
+        let mut from = self.segments.len().saturating_sub(1);
+        // A segment that was rolled by time may hold a single batch.
+        let mut missing_bytes = (self.config.segment_bytes as u64).min(HISTORY_BYTES);
+        for segment in self.segments.iter().rev().skip(1) {
+            from -= 1;
+            missing_bytes = missing_bytes.saturating_sub(segment.size());
+            if missing_bytes == 0 {
+                break;
+            }
+        }
+        let newest = self.segments.get(from..).unwrap_or_default();
+        let first = newest.first().map_or(self.log_end_offset, |segment| segment.base_offset());
         let mut histories: BTreeMap<ProducerId, Vec<BatchMetadata>> = BTreeMap::new();
         let producers = &self.producers;
-        replay::replay(last_two, first.max(self.log_start_offset), self.log_end_offset, |header, _| {
+        replay::replay(newest, first.max(self.log_start_offset), self.log_end_offset, |header, _| {
             let known = producers.producer(header.producer_id);
             if header.attributes.is_control() || known.is_none_or(|entry| entry.producer_epoch != header.producer_epoch)
             {
