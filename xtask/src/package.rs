@@ -1,4 +1,4 @@
-//! `cargo xtask package`: the Debian package, from a binary and the files in `packaging`.
+//! `cargo xtask package`: the Debian package, from a binary and the files in `xtask/packaging`.
 
 use std::{
     fs,
@@ -10,13 +10,13 @@ use crate::shell::{Outcome, output_of, run, say, workspace};
 
 /// Files of the workspace, their places in the package, and their modes.
 const FILES: [(&str, &str, &str); 7] = [
-    ("packaging/server.properties", "etc/milena/server.properties", "644"),
-    ("packaging/milena.service", "lib/systemd/system/milena.service", "644"),
+    ("xtask/packaging/server.properties", "etc/milena/server.properties", "644"),
+    ("xtask/packaging/milena.service", "lib/systemd/system/milena.service", "644"),
     ("LICENSE", "usr/share/doc/milena/copyright", "644"),
-    ("packaging/debian/conffiles", "DEBIAN/conffiles", "644"),
-    ("packaging/debian/postinst", "DEBIAN/postinst", "755"),
-    ("packaging/debian/prerm", "DEBIAN/prerm", "755"),
-    ("packaging/debian/postrm", "DEBIAN/postrm", "755"),
+    ("xtask/packaging/debian/conffiles", "DEBIAN/conffiles", "644"),
+    ("xtask/packaging/debian/postinst", "DEBIAN/postinst", "755"),
+    ("xtask/packaging/debian/prerm", "DEBIAN/prerm", "755"),
+    ("xtask/packaging/debian/postrm", "DEBIAN/postrm", "755"),
 ];
 
 /// Builds the package in `target/package` and returns its path.
@@ -36,7 +36,7 @@ pub(crate) fn build(binary: &Path) -> Outcome<PathBuf> {
     let version = env!("CARGO_PKG_VERSION");
     let architecture = output_of(Command::new("dpkg").arg("--print-architecture")).ok_or("dpkg is not installed")?;
     let libc = output_of(Command::new("getconf").arg("GNU_LIBC_VERSION")).ok_or("the C library is not glibc")?;
-    let control = fs::read_to_string(workspace().join("packaging/debian/control"))?
+    let control = fs::read_to_string(workspace().join("xtask/packaging/debian/control"))?
         .replace("@VERSION@", version)
         .replace("@ARCHITECTURE@", &architecture)
         .replace("@LIBC@", libc.trim_start_matches("glibc "))
