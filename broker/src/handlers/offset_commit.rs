@@ -29,7 +29,7 @@ const TOPIC_IDS: i16 = 10;
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
     match decode(context, body) {
         Ok((request, timestamps)) => {
-            answer_later(context, commit(context, request, timestamps, read_group, read_topic).await)
+            answer_later(context, Box::pin(commit(context, request, timestamps, read_group, read_topic)).await)
         }
         Err(reply) => reply,
     }

@@ -148,7 +148,9 @@ enum Event {
 impl Connection {
     async fn serve(&mut self) -> End {
         // Boxed, so that the state of an exchange takes no memory afterwards.
-        if let Err(end) = Box::pin(self.authenticate(None)).await {
+        if self.node.sasl.server(&self.info.listener).is_some()
+            && let Err(end) = Box::pin(self.authenticate(None)).await
+        {
             return end;
         }
         loop {
