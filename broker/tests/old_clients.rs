@@ -301,6 +301,11 @@ fn batch(codec: Codec, values: &[&[u8]]) -> BytesMut {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_old_version_of_every_api_is_answered_whole() {
+    const DESCRIBE_ACLS: i16 = 29;
+    const CREATE_ACLS: i16 = 30;
+    const DELETE_ACLS: i16 = 31;
+    /// `User:a` may read topic `t` from any host.
+    const ACL: &[u8] = b"\x02\0\x01t\0\x06User:a\0\x01*\x03\x03";
     let dir = tempfile::tempdir().unwrap();
     with_broker(dir.path(), |mut client| {
         let old =
@@ -314,6 +319,9 @@ async fn every_old_version_of_every_api_is_answered_whole() {
                     // Neither silence nor days.
                     PRODUCE => body[..6].copy_from_slice(&[0xff, 0xff, 0, 0, 1, 0]),
                     FETCH => body[4..8].copy_from_slice(&[0, 0, 0, 5]),
+                    // As in Kafka, an ACL with the code for UNKNOWN closes the connection.
+                    DESCRIBE_ACLS => body = ACL.to_vec(),
+                    CREATE_ACLS | DELETE_ACLS => body = [&[0, 0, 0, 1], ACL].concat(),
                     _ => {}
                 }
                 client.ask(key, version, &body);
