@@ -257,6 +257,7 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
          node.id={id}\n\
          listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
          advertised.listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL\n\
          controller.listener.names=CONTROLLER\n\
          controller.quorum.{quorum}\n\
          log.dirs={}\n\
