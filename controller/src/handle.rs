@@ -163,7 +163,12 @@ impl Controller {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let handle = runtime.handle().clone();
             let thread = std::thread::Builder::new().name("controller".to_owned());
-            (handle, Some(thread.spawn(move || runtime.block_on(running))?))
+            let run = move || {
+                runtime.block_on(running);
+                // A drop would wait for lookups of host names. That of a stopped container may take ten seconds.
+                runtime.shutdown_background();
+            };
+            (handle, Some(thread.spawn(run)?))
         } else {
             tokio::spawn(running);
             (Handle::current(), None)
