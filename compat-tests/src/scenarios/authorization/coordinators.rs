@@ -92,6 +92,11 @@ pub(super) fn guard_transactions(context: &mut Context<'_>) -> Outcome {
     let (name, id) = ("guarded-by-transaction", "guarded-transaction");
     let topic = Topic { name, id: context.create_topic(name, 1, &[])? };
     until_coordinated(context, id)?;
+    // Refused rows have producer id 0, which must not be this producer's.
+    context.until("a producer id", |context| {
+        let request = init(&Producer::new(id)).with_transactional_id(None);
+        Ok((context.demand(4, &request)?.error_code == 0).then_some(()))
+    })?;
     let producer = begin(context, id, "producer")?;
     let mut matrix = PermissionMatrix::new(context)?;
     matrix.ask("FindCoordinator", 1..=6, |version| coordinator_of(version, id, 1))?;
