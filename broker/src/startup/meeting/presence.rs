@@ -131,7 +131,11 @@ impl Presence {
         point.prepare(Duration::ZERO).await?;
         loop {
             let copy = self.roster();
-            let roster = point.refresh(&copy, &self.me).await?;
+            // The copy restores a roster that ZooKeeper has lost. It may be older than the last voter.
+            let mut restored = copy.clone();
+            let voters = controller.quorum().voters;
+            restored.voters.extend(voters.iter().map(|voter| voter.node.id).filter(|id| !copy.voters.contains(id)));
+            let roster = point.refresh(&restored, &self.me).await?;
             // A node without a session may have moved and told only the quorum.
             let running = point.running().await?;
             let others = roster.others(self.me.node_id).filter(|member| running.contains(&member.node_id));
