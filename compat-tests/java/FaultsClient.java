@@ -83,6 +83,11 @@ public class FaultsClient {
                     }
                     System.out.println("acknowledged " + name + " " + number + " " + place.offset());
                 });
+                if (number == 0) {
+                    // As in Kafka, a leader takes any first sequence number. If it refused the first batch and took the second,
+                    // the first would be out of order for ever.
+                    producer.flush();
+                }
             }
             producer.flush();
         }

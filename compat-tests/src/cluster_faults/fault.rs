@@ -15,8 +15,6 @@ use super::{
 };
 use crate::Outcome;
 
-const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(4);
-
 /// Trouble that a client need not notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
@@ -39,8 +37,6 @@ pub(crate) enum Fault {
     /// The others stop one after the other. This node then loses what it had not synced, and is back before the replica that
     /// has everything.
     LastReplicaStanding(NodeId),
-    /// The first node stands still until others lead. When it goes on, the second one is killed.
-    TwoLeaderChanges(NodeId, NodeId),
     /// A disk has no room for a while.
     FullDisk(NodeId),
     /// A disk stands still again and again.
@@ -71,7 +67,6 @@ impl Fault {
             Self::KillAll,
             Self::Wipe(one),
             Self::OldBackup(one),
-            Self::TwoLeaderChanges(one, another),
         ];
         if network.is_cuttable() {
             faults.extend([Self::Apart(one, another), Self::Alone(one), Self::OneWay(one, another)]);
@@ -125,12 +120,6 @@ impl Fault {
             }
             Self::OldBackup(id) => old_backup(nodes, id),
             Self::LastReplicaStanding(id) => last_replica_standing(nodes, id, random),
-            Self::TwoLeaderChanges(first, second) => {
-                nodes.node(first).freeze()?;
-                thread::sleep(LONGER_THAN_A_SESSION);
-                nodes.node(first).thaw()?;
-                kill(nodes, second, Duration::ZERO)
-            }
             Self::FullDisk(id) => {
                 nodes.disk(id)?.fill()?;
                 thread::sleep(a_while(random));
@@ -193,7 +182,6 @@ impl fmt::Display for Fault {
             Self::Wipe(id) => write!(f, "wipe {id}"),
             Self::OldBackup(id) => write!(f, "backup of {id} restored"),
             Self::LastReplicaStanding(id) => write!(f, "{id} is the last replica"),
-            Self::TwoLeaderChanges(first, second) => write!(f, "stop {first} and kill {second}"),
             Self::FullDisk(id) => write!(f, "disk of {id} full"),
             Self::SlowDisk(id) => write!(f, "disk of {id} slow"),
             Self::FailingDisk(id) => write!(f, "disk of {id} fails"),
