@@ -271,6 +271,10 @@ fn send_error(bench: &mut Bench<'_>) -> Outcome {
 /// Reading under these injections gives an error, or records as they were written; after a restart all are there.
 fn wrong_read(bench: &mut Bench<'_>, what: &[&str]) -> Outcome {
     let mut two = TwoDirs::start(bench, &[], &[])?;
+    // Records that a process has just written may be sent without any read.
+    two.broker.kill()?;
+    two.broker.start()?;
+    two.broker.until_ready(TOPIC, PARTITIONS)?;
     two.load.check(&two.broker.bootstrap(), From::TheStart)?;
     let bootstrap = two.broker.bootstrap();
     {
