@@ -496,7 +496,8 @@ fn refuse_kafka(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
 fn raft_config(config: &ControllerConfig) -> Config {
     Config {
         cluster_name: config.cluster_id.clone().unwrap_or_default(),
-        heartbeat_interval: 50,
+        // Also the time within which the answer to a heartbeat counts.
+        heartbeat_interval: 100,
         election_timeout_min: 200,
         election_timeout_max: 400,
         // A voter that lost its disk and was formatted as before is sent the log anew; it gives no vote until it has that (`catching_up`).

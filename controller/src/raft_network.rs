@@ -139,7 +139,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         // A heartbeat must not wait for long, but a large entry may take longer than the time between two of them.
-        let patience = if request.entries.is_empty() { option.soft_ttl() } else { APPEND_TIMEOUT };
+        let patience = if request.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
         let (previous, committed) = (request.prev_log_id.map(from_raft_id), request.leader_commit.map(from_raft_id));
         let last = request.entries.last().map(|entry| from_raft_id(entry.log_id)).or(previous);
         let vote = from_raft_vote(&request.vote);

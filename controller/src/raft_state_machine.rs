@@ -193,6 +193,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, snapshot: Snapshot) -> io::Result<()> {
         let last = snapshot.last;
         let image = image_of(&snapshot).map_err(io::Error::other)?;
+        tracing::info!("Snapshot of the metadata at offset {} received from the leader", image.offset);
         self.store.write(move || snapshot).await?;
         let delta = MetadataDelta::between(&self.published.image(), &image);
         self.applied = meta.last_log_id;

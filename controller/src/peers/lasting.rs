@@ -1,4 +1,4 @@
-//! Raft's connections with TLS or SASL, which outlast the calls that use them.
+//! Raft's connections, which outlast the calls that use them.
 //!
 //! Raft gives up on a heartbeat or a vote sooner than a handshake may take, and makes new clients for each election. If
 //! each of these cost a handshake, distant or busy nodes would never keep a leader. So an opening or a call goes on when
@@ -40,9 +40,6 @@ struct Spare {
 
 /// An unused connection to `node`, or the next one that becomes ready. Cancel-safe.
 pub(crate) async fn open(peers: &Arc<Peers>, node: NodeId, time: Duration) -> Result<Link, LinkError> {
-    if peers.connector.is_plain() {
-        return Link::open(peers, node, time).await;
-    }
     timeout(time, next_ready(peers, node)).await.unwrap_or_else(|_| Err(LinkError::NotSent("no answer in time".into())))
 }
 
@@ -54,9 +51,6 @@ pub(crate) async fn call(
     request: Request,
     time: Duration,
 ) -> Result<(Link, Answer), LinkError> {
-    if peers.connector.is_plain() {
-        return link.call(&request, time).await.map(|answer| (link, answer));
-    }
     let (peers, (caller, called)) = (Arc::clone(peers), oneshot::channel());
     tokio::spawn(async move {
         let answer = link.call(&request, time.max(PATIENCE)).await;
@@ -68,11 +62,8 @@ pub(crate) async fn call(
     answered.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
 }
 
-/// Takes a connection that has no answer under way. A plain one is closed.
+/// Takes a connection that has no answer under way.
 pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
-    if peers.connector.is_plain() {
-        return;
-    }
     let mut nodes = peers.lasting.nodes.lock();
     nodes.retain(|_, spare| {
         spare.links.retain_mut(Link::is_idle);
