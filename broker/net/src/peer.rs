@@ -87,6 +87,10 @@ impl PeerStream {
     /// # Errors
     /// The stream broke, or a length is not allowed ([`io::ErrorKind::InvalidData`]).
     pub async fn receive(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
+        if self.received.is_empty() {
+            // Takes back the room of earlier frames now. In the middle of a frame, that would copy what has arrived.
+            _ = self.received.try_reclaim(self.received.capacity() + 1);
+        }
         loop {
             let announced = match self.received.first_chunk() {
                 Some(length) => {

@@ -4,6 +4,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
@@ -11,8 +12,12 @@ use std::sync::Arc;
 
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
+use rustix::fs::{FallocateFlags, FsWord};
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, os_lock};
+
+const EXT4: FsWord = 0xEF53;
+const MIB: u64 = 1024 * 1024;
 
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,7 +114,14 @@ impl DiskFile for OsFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, position)
+        self.0.write_all_at(bytes, position)?;
+        if let Some(ahead) = to_allocate(position..position + bytes.len() as u64)
+            && rustix::fs::fstatfs(&self.0).is_ok_and(|system| system.f_type == EXT4)
+        {
+            // Without it, the next writes find their blocks themselves, or report that there are none.
+            let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, ahead.start, ahead.end - ahead.start);
+        }
+        Ok(())
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
@@ -139,5 +151,27 @@ impl DiskFile for OsFile {
             }
         }
         Ok(filled)
+    }
+}
+
+/// The blocks to allocate after a write. ext4 otherwise reserves them one by one, which is a quarter of the cost of an append.
+///
+/// A file grows in steps of at most an eighth of its size and 16 MiB, so that little room stays unused.
+fn to_allocate(written: Range<u64>) -> Option<Range<u64>> {
+    let step = (1 << (written.end / 8).checked_ilog2()?).min(16 * MIB);
+    let begins_a_step = step >= MIB && written.start / step < written.end / step;
+    begins_a_step.then(|| written.end..(written.end / step + 1) * step)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_files_get_blocks_ahead_and_only_once() {
+        let around = |position| to_allocate(position - 1..position + 1);
+        assert_eq!([to_allocate(0..0), around(4 * MIB), around(65 * MIB)], [None, None, None]);
+        assert_eq!(around(8 * MIB), Some(8 * MIB + 1..9 * MIB));
+        assert_eq!(around(1024 * MIB), Some(1024 * MIB + 1..1040 * MIB));
     }
 }
