@@ -15,6 +15,7 @@ pub mod host;
 pub mod in_sync_changes;
 mod missing;
 pub mod moving;
+mod opening;
 mod parallel;
 pub mod partition;
 mod placement;
@@ -28,8 +29,8 @@ use arc_swap::ArcSwap;
 use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition::Settings;
-use milena_protocol::{Timestamp, TopicPartition};
-use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
+use milena_protocol::Timestamp;
+use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -314,48 +315,6 @@ impl Replicas {
         gone
     }
 
-    /// Writes the checkpoints of a log dir without partitions that are gone, before a new one is created there. Entries go by
-    /// name: after a crash, a partition of an old name would begin where the old one did, and lose what it holds. False if they
-    /// cannot be written.
-    fn forget_removed(&self, log_dir: usize) -> bool {
-        let mut outdated = self.outdated.lock();
-        if outdated.contains(&log_dir) && self.directories.write_checkpoints(log_dir, &self.all()) {
-            outdated.remove(&log_dir);
-        }
-        !outdated.contains(&log_dir)
-    }
-
-    /// Whether something could not be opened or created for want of room.
-    pub fn waits_for_room(&self) -> bool {
-        !self.waiting_for_room.lock().is_empty()
-    }
-
-    /// Tries again to open or create what a full disk had no room for. Blocks; never while [`Replicas::apply`] runs.
-    pub fn retry_for_room(&self, now: Timestamp) {
-        // Deletions make room, and are not waited for in order.
-        let waiting = self.waiting_for_room.lock().clone();
-        let image = self.image();
-        for (key, lies_in) in waiting {
-            let (topic_id, index) = key;
-            let topic = image.topics.by_id(topic_id);
-            let known = topic.and_then(|topic| Some((topic, topic.partitions.get(&index)?)));
-            let Some((topic, registration)) = known.filter(|(_, it)| it.replicas.contains(&self.host.id)) else {
-                self.waiting_for_room.lock().remove(&key);
-                continue;
-            };
-            let config = self.settings.log_config(&image, &topic.name);
-            let opened = match lies_in {
-                None => self.create_partition(&image, topic, index, &config, now),
-                Some(log_dir) => self.open_or_wait(&image, topic, index, (log_dir, Opening::Existing), &config, now),
-            };
-            let Some(partition) = opened else { continue };
-            self.waiting_for_room.lock().remove(&key);
-            lead_or_follow(&partition, registration, &image);
-            self.take_in(topic_id, BTreeMap::from([(index, partition)]));
-        }
-        self.host.following.wake();
-    }
-
     fn take_in(&self, topic_id: Uuid, opened: BTreeMap<i32, Arc<Partition>>) {
         let known = self.topics.load().get(&topic_id).cloned().unwrap_or_default();
         let all: BTreeMap<_, _> =
@@ -398,168 +357,12 @@ impl Replicas {
         });
     }
 
-    /// Creates the log of a new partition in the first log dir that takes it; `None` if none does.
-    fn create_partition(
-        &self,
-        image: &MetadataImage,
-        topic: &TopicImage,
-        index: i32,
-        config: &Arc<LogConfig>,
-        now: Timestamp,
-    ) -> Option<Arc<Partition>> {
-        let mut tried = Vec::new();
-        let mut is_full = false;
-        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-        while let Some(log_dir) = self.directories.choose(&name, &tried) {
-            if !self.forget_removed(log_dir) {
-                is_full = true;
-                self.directories.forget(log_dir);
-                tried.push(log_dir);
-                continue;
-            }
-            match self.open_partition(image, topic, index, (log_dir, Opening::New), config, now) {
-                Ok(partition) => {
-                    tracing::info!(
-                        target: "kafka.log.LogManager",
-                        "Created log for partition {} in {}", partition.topic_partition,
-                        self.directories.path(log_dir).join(partition.topic_partition.to_string()).display()
-                    );
-                    return Some(partition);
-                }
-                Err(error) => is_full |= self.on_failure(topic, index, &error),
-            }
-            self.directories.forget(log_dir);
-            tried.push(log_dir);
-        }
-        if tried.is_empty() {
-            tracing::error!(target: "kafka.log.LogManager", "no log dir is online for {name}");
-        }
-        if is_full {
-            self.waiting_for_room.lock().insert((topic.id, index), None);
-        }
-        None
-    }
-
-    /// Opens or creates a log in this log dir; `None` if that cannot be done now.
-    fn open_or_wait(
-        &self,
-        image: &MetadataImage,
-        topic: &TopicImage,
-        index: i32,
-        (log_dir, opening): (usize, Opening),
-        config: &Arc<LogConfig>,
-        now: Timestamp,
-    ) -> Option<Arc<Partition>> {
-        match self.open_partition(image, topic, index, (log_dir, opening), config, now) {
-            Ok(partition) => Some(partition),
-            Err(error) => {
-                if self.on_failure(topic, index, &error) {
-                    let lies_in = (opening == Opening::Existing).then_some(log_dir);
-                    self.waiting_for_room.lock().insert((topic.id, index), lies_in);
-                }
-                None
-            }
-        }
-    }
-
-    /// A log could not be opened or created. Answers whether it lacks only room.
-    fn on_failure(&self, topic: &TopicImage, index: i32, error: &StorageError) -> bool {
-        let name = &topic.name;
-        match error {
-            StorageError::Disk(error) if error.is_full() => {
-                // It is tried every second: the first time is enough to say so.
-                if !self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
-                    tracing::error!(
-                        target: "kafka.log.LogManager",
-                        "{name}-{index} is offline until there is room on its disk: {error}"
-                    );
-                }
-                true
-            }
-            error => {
-                tracing::error!(target: "kafka.log.LogManager", "{name}-{index} stays offline: {error}");
-                false
-            }
-        }
-    }
-
-    fn open_partition(
-        &self,
-        image: &MetadataImage,
-        topic: &TopicImage,
-        index: i32,
-        (log_dir, opening): (usize, Opening),
-        config: &Arc<LogConfig>,
-        now: Timestamp,
-    ) -> Result<Arc<Partition>, StorageError> {
-        let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-        let load = LoadLog {
-            topic_partition: topic_partition.clone(),
-            topic_id: Some(topic.id),
-            config: Arc::clone(config),
-            now,
-            producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
-        };
-        let opened = match opening {
-            Opening::Existing => self.directories.open_log(log_dir, load)?,
-            Opening::New => self.directories.create_log(log_dir, load)?,
-        };
-        let replication = self.replication(image, &topic.name, config);
-        Ok(Partition::new(&self.host, topic.id, log_dir, opened, replication))
-    }
-
     fn replication(&self, image: &MetadataImage, topic: &str, config: &LogConfig) -> Settings {
         Settings {
             min_in_sync_replicas: self.settings.min_in_sync(image, topic),
             flush_messages: config.flush_messages,
             replica_lag_time_max_ms: self.settings.replica_lag_time_max_ms(),
         }
-    }
-
-    fn load(&self, now: Timestamp) {
-        let image = self.image();
-        self.directories.begin();
-        let found = self.find_logs(&image);
-        let work = self.places(&image, &found);
-        let outdated = self.outdated(&work);
-        let configs: BTreeMap<Uuid, Arc<LogConfig>> =
-            image.topics.iter().map(|topic| (topic.id, self.settings.log_config(&image, &topic.name))).collect();
-        let opened = Mutex::new(Vec::new());
-        let open = |log_dir: usize, part: &[Place]| {
-            for (topic, index, opening) in part {
-                let config = configs.get(&topic.id).map_or_else(Arc::default, Arc::clone);
-                let found = self.open_or_wait(&image, topic, *index, (log_dir, *opening), &config, now);
-                opened.lock().extend(found);
-            }
-        };
-        let parts = work.iter().flat_map(|(log_dir, partitions)| {
-            let threads = self.directories.recovery_threads().min(partitions.len()).max(1);
-            partitions.chunks(partitions.len().div_ceil(threads)).map(move |part| (*log_dir, part))
-        });
-        side_by_side(parts.map(|(log_dir, part)| -> Box<dyn FnOnce() + Send> {
-            Box::new({
-                let open = &open;
-                move || open(log_dir, part)
-            })
-        }));
-        let opened = opened.into_inner();
-        in_parallel(&opened, |partition| {
-            let registration = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
-            if let Some(registration) = registration {
-                lead_or_follow(partition, registration, &image);
-            }
-        });
-        self.host.following.wake();
-        let mut topics: HashMap<Uuid, BTreeMap<i32, Arc<Partition>>> = HashMap::new();
-        for partition in opened {
-            topics.entry(partition.topic_id).or_default().insert(partition.topic_partition.partition, partition);
-        }
-        self.topics.store(Arc::new(topics.into_iter().map(|(id, partitions)| (id, Arc::new(partitions))).collect()));
-        self.outdated.lock().extend(outdated.iter().copied());
-        for log_dir in outdated {
-            self.forget_removed(log_dir);
-        }
-        self.resume_moves(found.moving);
     }
 
     /// Flushes and closes every log, writes the checkpoints and the clean shutdown marks.
