@@ -67,7 +67,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
-    let found = log_dirs::open(&config, &disk, &descriptors).await?;
+    let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env.clock)?);
     let usable = directories.iter().filter(|directory| !directory.health.is_offline());

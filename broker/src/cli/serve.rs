@@ -83,6 +83,7 @@ async fn serve(
         }
     };
     let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let node_id = broker.node().id;
     let ended = async {
         match early {
             Some(ended) => ended,

@@ -23,9 +23,11 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
     if set.get("broker.id").is_some_and(|id| id.trim() == "-1") {
         set.remove("broker.id");
         let node_id = set.get("node.id").map_or("1", |id| id.trim());
-        warnings.push(format!(
-            "broker.id=-1 asked ZooKeeper for a number: this node takes node.id={node_id}; write that instead"
-        ));
+        if !set.contains_key("zookeeper.connect") {
+            warnings.push(format!(
+                "broker.id=-1 asked ZooKeeper for a number: this node takes node.id={node_id}; write that instead"
+            ));
+        }
     }
     match (set.get("node.id").map(|id| id.trim()), set.get("broker.id").map(|id| id.trim())) {
         (Some(node), Some(broker)) if node != broker => {

@@ -88,6 +88,13 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// Gives a node whose file names no id the one that was generated for it.
+    pub(crate) fn take_node_id(&mut self, id: i32) {
+        self.node_id = id;
+        Arc::make_mut(&mut self.static_config)
+            .extend(["node.id", "broker.id"].map(|key| (key.to_owned(), id.to_string())));
+    }
+
     /// Whether the cluster has other nodes, as far as the configuration tells.
     pub fn is_one_of_several(&self) -> bool {
         let ProcessRoles { broker, controller } = self.process_roles;

@@ -35,13 +35,14 @@ pub(super) struct Opened {
 /// Opens the log dirs, and formats the new ones. One of several that cannot be used is left out, as in Kafka,
 /// unless the metadata log is to be in it.
 pub(super) async fn open(
-    config: &ServerConfig,
+    config: &mut ServerConfig,
     disk: &Arc<dyn Disk>,
     descriptors: &Arc<Descriptors>,
 ) -> Result<Opened, StartError> {
     let mut dirs = Vec::with_capacity(config.log_dirs.len());
     let mut unusable = Vec::new();
-    let opened = config.log_dirs.iter().try_for_each(|path| {
+    let paths = config.log_dirs.clone();
+    let opened = paths.iter().try_for_each(|path| {
         match LogDir::open(Arc::clone(disk), Arc::clone(descriptors), path) {
             Ok(dir) => dirs.push(dir),
             Err(error) if may_be_left_out(config, path, &error) => unusable.push((path, error)),
@@ -49,6 +50,15 @@ pub(super) async fn open(
         }
         Ok(())
     });
+    if config.quorum.zookeeper.as_ref().is_some_and(|zookeeper| zookeeper.generates_id)
+        && let Some(id) = dirs
+            .iter()
+            .filter_map(LogDir::meta_properties)
+            .filter(|meta| meta.version > 0)
+            .find_map(|meta| meta.node_id)
+    {
+        config.take_node_id(id);
+    }
     let checked = opened
         .and_then(
             |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },

@@ -40,7 +40,7 @@ pub(super) struct Meeting {
 impl Meeting {
     /// Finds out whether this node takes part in a meeting. Its log dirs are locked, and new ones are still untouched.
     pub(super) async fn find(
-        config: &ServerConfig,
+        config: &mut ServerConfig,
         disk: &Arc<dyn Disk>,
         is_formatted: bool,
     ) -> Result<Option<Self>, StartError> {
@@ -64,7 +64,7 @@ impl Meeting {
         }
         let Some(zookeeper) = zookeeper else { return Ok(None) };
         tracing::info!(target: LOG, "This new node looks for the others in ZooKeeper at {}", zookeeper.connect);
-        let point = match reach(zookeeper).await {
+        let mut point = match reach(zookeeper).await {
             Ok(point) => point,
             Err(error @ Error::KafkaRuns { .. }) => return Err(error.into()),
             Err(source) if zookeeper.names_several() => {
@@ -80,7 +80,13 @@ impl Meeting {
             }
         };
         let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
-        point.close().await;
+        if zookeeper.generates_id {
+            // The session is left to expire: it reserves the id until this node has claimed it.
+            config.take_node_id(point.generate_id().await?);
+            tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
+        } else {
+            point.close().await;
+        }
         let note = Note { own_ip, port: None, roster: None, has_had_log: false };
         file.write(&note)?;
         Ok(Some(Self { file, note }))

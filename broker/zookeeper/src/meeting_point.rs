@@ -4,10 +4,11 @@
 //! |---|---|---|
 //! | `/milena/roster` | persistent | the [`Roster`] as JSON |
 //! | `/milena/running/<node id>` | ephemeral | `directory.id` of the node that runs under this id |
+//! | `/milena/generated/<node id>` | ephemeral | nothing: a new node without a `broker.id` has taken this one |
 //!
 //! A node changes the roster only while it holds its ephemeral znode. So a second node with the same id never passes for a replaced disk.
 
-use std::time::Duration;
+use std::{ops::RangeFrom, time::Duration};
 
 use milena_net::PeerStream;
 use tokio::time::{Instant, sleep};
@@ -24,6 +25,10 @@ use crate::{
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a missing roster is awaited. ZooKeeper may have lost it, and running members restore it within about a second.
 const RESTORE_TIME: Duration = Duration::from_secs(2);
+/// How long the members may be silent before a node without an id takes them for gone. Longer than their sessions last.
+const RETURN_TIME: Duration = Duration::from_secs(12);
+/// Where Kafka begins to generate ids, above those that people choose.
+const GENERATED_IDS: RangeFrom<i32> = 1001..;
 const SAY_AGAIN: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -87,6 +92,46 @@ impl MeetingPoint {
             }
             sleep(LOOK_AGAIN).await;
         }
+    }
+
+    /// An id for a new node that has none: 1, as a lone node has it, or else a generated one. It is reserved until this session
+    /// ends. The id of a member is taken only if the whole cluster is gone, so that the new nodes can found another one.
+    pub async fn generate_id(&mut self) -> Result<i32, Error> {
+        let is_gone = self.is_cluster_gone().await?;
+        let mut ids = std::iter::once(1).chain(GENERATED_IDS);
+        loop {
+            let id = ids.next().expect("the range has no end");
+            let path = format!("{}/milena/generated/{id}", self.ensemble.chroot);
+            if self.session.create(&path, &[], Lifetime::Ephemeral).await? && !self.running().await?.contains(&id) {
+                let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
+                if is_gone || !is_listed {
+                    return Ok(id);
+                }
+            }
+        }
+    }
+
+    /// Waits until a member answers, or until it is plain that none will.
+    async fn is_cluster_gone(&mut self) -> Result<bool, Error> {
+        let began = Instant::now();
+        loop {
+            let members = self.members().await?;
+            if began.elapsed() >= if members.is_empty() { RESTORE_TIME } else { RETURN_TIME } {
+                return Ok(!members.is_empty());
+            }
+            for Member { node_id, controller, .. } in members {
+                if self.running().await?.contains(&node_id)
+                    && PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await.is_ok()
+                {
+                    return Ok(false);
+                }
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn members(&mut self) -> Result<Vec<Member>, Error> {
+        Ok(self.read().await?.0.map(|roster| roster.members).unwrap_or_default())
     }
 
     /// Enters a new node into the roster, as the founder or beside a member that runs. Waits for such a member without a limit.

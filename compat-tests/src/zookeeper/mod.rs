@@ -13,10 +13,11 @@ use setup::{Place, ZooKeeper, count_voters, one_cluster, require, until, until_l
 
 type Case = fn(&Place<'_>) -> Outcome;
 
-/// The first three mostly wait for sessions to expire.
+/// The first four mostly wait for sessions to expire.
 const CASES: &[(&str, Case)] = &[
     ("beside-apache-kafka", beside_apache_kafka),
     ("id-twice", id_twice),
+    ("generated-ids", generated_ids),
     ("new-disks", new_disks),
     ("three-or-five-vote", three_or_five_vote),
     ("every-order", every_order),
@@ -126,6 +127,24 @@ fn new_disks(place: &Place<'_>) -> Outcome {
     one_cluster(&mut nodes, 3)?;
     drop(nodes);
     require(place.start_all(&mut place.nodes(3)?, 3)? != founded, "a new cluster after all disks are gone")
+}
+
+fn generated_ids(place: &Place<'_>) -> Outcome {
+    let without_ids = || -> Outcome<Vec<Node>> {
+        let nodes = place.nodes(4)?;
+        nodes.iter().try_for_each(|node| node.add_settings("broker.id=-1\n"))?;
+        Ok(nodes)
+    };
+    let mut nodes = without_ids()?;
+    let founded = place.start_all(&mut nodes[..3], 3)?;
+    // A node that is stopped keeps its id.
+    nodes[0].stop()?;
+    place.start(&mut nodes[3])?;
+    until_logged(&nodes[3], "has no broker.id, and takes 1003")?;
+    place.launch(&mut nodes[0])?;
+    require(one_cluster(&mut nodes, 3)? == founded, "the same cluster")?;
+    drop(nodes);
+    require(place.start_all(&mut without_ids()?, 3)? != founded, "a new cluster after all disks are gone")
 }
 
 fn id_twice(place: &Place<'_>) -> Outcome {
