@@ -27,7 +27,7 @@ cp -rL --parents /usr/share/doc/*/copyright /usr/share/common-licenses .
 # The folders of the five images. Testcontainers writes scripts into some, and edits those of Confluent.
 writable=(
     bitnami/kafka{,/data,/config} etc/confluent/docker etc/kafka{,/secrets} home/appuser kafka mnt/shared/config
-    opt/kafka{,/config,/logs} tmp/{kafka-logs,kraft-combined-logs} var/lib/kafka{,/data} var/log/kafka
+    opt/kafka{,/config,/logs} tmp/{kafka-logs,kraft-combined-logs} usr/sbin var/lib/kafka{,/data} var/log/kafka
 )
 mkdir -p "${writable[@]}" opt/bitnami/scripts/kafka
 chown 1000:0 "${writable[@]}" etc/confluent/docker/*

@@ -82,7 +82,14 @@ fn replicate_internal_topics(setup: &mut Setup) {
             setup.set_default("transaction.state.log.min.isr", "2");
         }
     }
-    let may_have_others = setup.key("zookeeper.connect").is_some() || setup.list("process.roles") == ["broker"];
+    if let Some(factor) =
+        setup.key("offsets.topic.replication.factor").filter(|_| setup.file.is_none()).map(str::to_owned)
+    {
+        setup.set_default("transaction.state.log.replication.factor", &factor);
+    }
+    let may_have_others = setup.key("zookeeper.connect").is_some()
+        || setup.list("controller.quorum.bootstrap.servers").len() > 1
+        || setup.list("process.roles") == ["broker"];
     if may_have_others && setup.file.is_none() && setup.key("offsets.topic.replication.factor").is_none() {
         let warning = "offsets and transactions get one replica by default: with several brokers, set \
                        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR and KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR";

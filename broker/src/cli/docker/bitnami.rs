@@ -94,6 +94,7 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
         return Ok(());
     }
     setup.set_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    complete_broker_login(setup, &secured)?;
     for listener in secured {
         let is_named = |key: &str| setup.list(key).iter().any(|name| name.eq_ignore_ascii_case(&listener));
         let enabled = of_listener(&listener, "sasl.enabled.mechanisms");
@@ -117,10 +118,37 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
             }
             if let Some(scram) = ScramMechanism::from_name(mechanism) {
                 let logs_in = setup.key("sasl.mechanism.inter.broker.protocol") == Some(mechanism);
-                let users = own.iter().filter(|_| logs_in).chain(&clients);
+                let is_meant = !has_own_users || setup.variable(BROKER.1).is_some();
+                let users = own.iter().filter(|_| logs_in && is_meant).chain(&clients);
                 setup.extras.scram_users.extend(users.map(|user| (scram, user.clone())));
             }
         }
+    }
+    Ok(())
+}
+
+/// Brokers that have only the clients' listener log in there as the first client. A client's password also holds for the
+/// brokers' user of the same name: the default password must not replace it.
+fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), String> {
+    if setup.variable(CLIENTS.1).is_none() {
+        return Ok(());
+    }
+    let clients = accounts(setup, CLIENTS)?;
+    let is_unnamed = setup.key("inter.broker.listener.name").or(setup.key("security.inter.broker.protocol")).is_none();
+    if let ([listener], Some(first)) = (secured, clients.first())
+        && is_unnamed
+        && listener != "PLAINTEXT"
+        && setup.list("listeners").len() == 1
+        && setup.key("controller.listener.names").is_none()
+    {
+        setup.set("inter.broker.listener.name", listener);
+        setup.variables.entry(BROKER.0.to_owned()).or_insert_with(|| first.name.clone());
+    }
+    let name = setup.variable(BROKER.0).unwrap_or(BROKER.2);
+    if let Some(client) = clients.iter().find(|client| client.name == name)
+        && setup.variable(BROKER.1).is_none()
+    {
+        setup.variables.insert(BROKER.1.to_owned(), client.password.clone());
     }
     Ok(())
 }

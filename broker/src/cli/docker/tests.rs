@@ -100,7 +100,7 @@ fn bitnamis_certificates_ask_for_those_of_clients() {
 
 #[test]
 fn bitnamis_users_become_jaas_text_and_scram_users() {
-    let users = "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_CLIENT_USERS=a,b";
+    let users = "KAFKA_CFG_LISTENERS=SASL_SSL://:1,PLAINTEXT://:2 & KAFKA_CLIENT_USERS=a,b";
     let expected = "listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
                     required user_a=\"x\" user_b=\"y\\\"\";";
     let setup = check(&format!("{users} & KAFKA_CLIENT_PASSWORDS=x;y\""), &[], &[expected]);
@@ -118,4 +118,30 @@ fn bitnamis_default_user_is_not_added_to_other_users() {
         let setup = check(variables, &[], &["listener.name.sasl_ssl.plain.sasl.jaas.config="]);
         assert!(setup.extras.scram_users.is_empty());
     }
+}
+
+#[test]
+fn bitnamis_default_password_opens_no_account_beside_configured_ones() {
+    let between = "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL";
+    for more in [
+        "KAFKA_CLIENT_USERS=a",
+        between,
+        &format!("{between} & KAFKA_CLIENT_USERS=a & KAFKA_OPTS=-Djava.security.auth.login.config=/jaas"),
+    ] {
+        let variables = format!(
+            "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256 & \
+             KAFKA_CLIENT_PASSWORDS=x & {more}"
+        );
+        let setup = check(&variables, &[], &["inter.broker.listener.name=SASL_SSL"]);
+        assert!(!setup.key("listener.name.sasl_ssl.plain.sasl.jaas.config").unwrap_or_default().contains("bitnami"));
+        assert!(setup.extras.scram_users.iter().all(|(_, user)| user.password == "x"), "{more}");
+    }
+}
+
+#[test]
+fn transactions_get_as_many_replicas_as_offsets() {
+    let offsets = "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2";
+    check(offsets, &[], &["transaction.state.log.replication.factor=2"]);
+    let both = format!("{offsets} & KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=1");
+    check(&both, &[], &["transaction.state.log.replication.factor=1"]);
 }
