@@ -40,6 +40,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Whether the SASL session lasts for another request.
+    pub(super) fn is_usable(&self) -> bool {
+        !self.stream.is_expiring()
+    }
+
     /// What the server says about itself.
     pub(super) async fn api_versions(&mut self, time: Duration) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest::default()

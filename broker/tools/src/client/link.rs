@@ -78,7 +78,7 @@ impl Link {
     }
 
     async fn take(&mut self) -> Result<Connection, Error> {
-        match self.connection.take() {
+        match self.connection.take().filter(Connection::is_usable) {
             Some(connection) => Ok(connection),
             None => Box::pin(Connection::open(&self.address, &self.settings)).await,
         }

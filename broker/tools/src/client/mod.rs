@@ -279,6 +279,7 @@ impl Client {
     }
 
     async fn connection(&mut self, to: To) -> Result<(Address, Connection), Error> {
+        self.connections.retain(|_, connection| connection.is_usable());
         let id = match to {
             To::Any => return self.any_connection().await,
             To::Controller => Box::pin(self.cluster()).await?.controller.ok_or_else(|| {

@@ -120,6 +120,12 @@ impl Options {
         Ok(options)
     }
 
+    /// As [`parse`](Self::parse), for the tools that Kafka builds on argparse4j: their `--help` succeeds.
+    pub(crate) fn parse_with_commands(purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
+        let is_help = arguments.iter().any(|word| word == "--help" || word == "-h");
+        Self::parse(purpose, known, arguments).map_err(|end| if is_help { End::said(end.stderr) } else { end })
+    }
+
     fn read(&mut self, arguments: &[String]) -> Result<(), End> {
         let mut arguments = arguments.iter().peekable();
         while let Some(argument) = arguments.next() {

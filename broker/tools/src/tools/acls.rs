@@ -51,7 +51,12 @@ const OPTIONS: &[Opt] = &[
 ];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let options = Options::parse("This tool helps to manage acls on kafka.", OPTIONS, arguments)?;
+    // Before Kafka 4, `--authorizer-properties zookeeper.connect=HOST` named the cluster.
+    let arguments = arguments.iter().filter(|word| *word != "--authorizer-properties").map(|word| {
+        let ensemble = word.trim_start_matches("--authorizer-properties=").strip_prefix("zookeeper.connect=");
+        ensemble.map_or_else(|| word.clone(), |ensemble| format!("--zookeeper={ensemble}"))
+    });
+    let options = Options::parse("This tool helps to manage acls on kafka.", OPTIONS, &arguments.collect::<Vec<_>>())?;
     let action = check_options(&options)?;
     let mut client = shell.client_of_either(&options)?;
     let outcome = match action {

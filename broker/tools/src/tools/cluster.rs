@@ -19,7 +19,7 @@ const OPTIONS: [Opt; 6] = [
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "The Kafka cluster tool. Commands: cluster-id, unregister, list-endpoints";
-    let mut options = Options::parse(purpose, &OPTIONS, arguments)?;
+    let mut options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
     shell.rename(&mut options, &[("config", "command-config")], Deprecation::USUAL)?;
     let command = options.command(&["cluster-id", "unregister", "list-endpoints"])?;
     let mut client = shell.client_of_either(&options)?;

@@ -34,7 +34,7 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = format!("This tool manages feature flags in Kafka. Commands: {}", COMMANDS.join(", "));
-    let options = Options::parse(&purpose, &OPTIONS, arguments)?;
+    let options = Options::parse_with_commands(&purpose, &OPTIONS, arguments)?;
     let command = options.command(&COMMANDS)?;
     match command {
         "version-mapping" => shell.say(mapping(options.value("release-version")?.unwrap_or(LATEST.name))?),

@@ -30,7 +30,7 @@ const OPTIONS: [Opt; 9] = [
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool describes kraft metadata quorum status. Commands: describe, add-controller, remove-controller";
-    let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    let options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
     let command = options.command(&["describe", "add-controller", "remove-controller"])?;
     let mut client = shell.client_of_either(&options)?;
     match command {

@@ -57,6 +57,17 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         let message = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
         return Err(options.usage(message));
     };
+    if action == "alter" && options.names_ensemble && (options.has("config") || options.has("delete-config")) {
+        Box::pin(super::configs::run(&as_for_configs(&options)?, shell)).await?;
+        if !options.has("partitions") {
+            return Ok(());
+        }
+    } else if options.has("delete-config") {
+        shell.complain(
+            "delete-config option is no longer supported and deprecated since version 4.0. The config will be fully \
+             removed in future releases.",
+        );
+    }
     check_options(&options, action)?;
     let mut client = shell.client(&options)?;
     let done = match action {
@@ -69,11 +80,18 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     done.map_err(|end| End::failed_aloud(format!("Error while executing topic command : {}", end.stderr)))
 }
 
-fn check_options(options: &Options, action: &str) -> Result<(), End> {
-    if options.has("delete-config") {
-        let message = "delete-config option is no longer supported: use kafka-configs.sh --alter --delete-config";
-        return Err(End::failed(message));
+/// With `--zookeeper`, Kafka before 3.0 changed configs here. These arguments of `kafka-configs` do the same.
+fn as_for_configs(options: &Options) -> Result<Vec<String>, End> {
+    let mut arguments = vec!["--alter".to_owned(), format!("--topic={}", options.required("topic")?)];
+    for name in ["zookeeper", "command-config", "delete-config"] {
+        arguments.extend(options.values(name).into_iter().map(|value| format!("--{name}={value}")));
     }
+    let added: Vec<String> = options.values("config").into_iter().map(|pair| pair.replacen('=', "=[", 1) + "]").collect();
+    arguments.extend((!added.is_empty()).then(|| format!("--add-config={}", added.join(","))));
+    Ok(arguments)
+}
+
+fn check_options(options: &Options, action: &str) -> Result<(), End> {
     if !options.has("bootstrap-server") {
         return Err(End::failed("--bootstrap-server must be specified"));
     }
@@ -84,6 +102,12 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
         options.required("topic")?;
     }
     if action == "alter" {
+        if options.has("config") && !options.names_ensemble {
+            return Err(options.usage(
+                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\" (To alter topic \
+                 configurations, the kafka-configs tool can be used.)",
+            ));
+        }
         options.required("partitions")?;
     }
     for (option, actions) in [
@@ -280,6 +304,15 @@ mod tests {
     fn options(line: &str) -> Options {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         Options::parse("", &OPTIONS, &words).unwrap()
+    }
+
+    #[test]
+    fn configs_are_altered_only_in_the_old_way() {
+        let line = "--alter --topic t --partitions 2 --config a=b,c --config d=e";
+        let refused = check_options(&options(&format!("{line} --bootstrap-server h")), "alter").unwrap_err();
+        assert!(refused.stderr.contains("the kafka-configs tool can be used"));
+        let arguments = as_for_configs(&options(&format!("{line} --zookeeper z --delete-config f"))).unwrap();
+        assert_eq!(arguments.join(" "), "--alter --topic=t --zookeeper=z --delete-config=f --add-config=a=[b,c],d=[e]");
     }
 
     #[test]
