@@ -112,6 +112,12 @@ enum Task {
     ClusterFaults(cluster_faults::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
     Failover(failover::Options),
+    /// How long three nodes need to create many partitions, and to lead them again after a kill.
+    ManyPartitions {
+        /// Thousands of partitions.
+        #[arg(default_value_t = 10)]
+        thousands: u32,
+    },
     /// Disk trouble on the real disk: failing system calls, a full disk, power cuts, damaged files.
     Faults {
         /// Only those with this in their names (`*` for anything, commas between several).
@@ -221,6 +227,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
+        Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {
             let seed = seed.unwrap_or_else(|| u64::from(SmallRng::from_os_rng().random::<u32>()));
             Ok(faults::run(&faults::Plan { only, seed, rounds, log }, &tools))

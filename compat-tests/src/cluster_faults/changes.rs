@@ -2,18 +2,25 @@
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DeleteTopicsRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use rand::{Rng, rngs::SmallRng, seq::SliceRandom as _};
 
 use super::{
     PARTITIONS,
-    nodes::{Nodes, ids, until},
+    network::NodeId,
+    nodes::{Nodes, ids, others, until},
 };
-use crate::{Outcome, raw::topic_name};
+use crate::{
+    Outcome,
+    raw::{text, topic_name},
+};
 
 /// A topic that is deleted and created again.
 const COMES_AND_GOES: &str = "comes-and-goes";
+const BROKER_RESOURCE: i8 = 4;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
@@ -25,6 +32,24 @@ pub(crate) fn make(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) ->
         2 => create_again(nodes).map(|()| Some("create a topic again")),
         _ => Ok(None),
     }
+}
+
+/// Makes one broker the leader of all partitions of these topics.
+pub(super) fn let_lead(nodes: &Nodes<'_>, topics: &[&str], leader: NodeId) -> Outcome {
+    let [second, third] = others(leader);
+    assign(nodes, topics, &[leader, second, third].map(|id| id as i32))?;
+    elect_preferred(nodes)
+}
+
+/// Sets a dynamic config of all brokers.
+pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value: &str) -> Outcome {
+    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    until(&format!("{key} is set"), || match &nodes.ask(asked, 1, &request)?.responses[..] {
+        [row] if row.error_code == 0 => Ok(()),
+        rows => Err(format!("{rows:?}").into()),
+    })
 }
 
 /// Takes one replica of each partition away, and gives a new one to the node that lost it.

@@ -10,8 +10,10 @@ use std::{
 use rand::{Rng, rngs::SmallRng, seq::IndexedRandom as _};
 
 use super::{
+    leaders,
     network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids},
+    nodes::{NODES, Nodes, ids, others},
+    prepared, quorum,
 };
 use crate::Outcome;
 
@@ -34,9 +36,22 @@ pub(crate) enum Fault {
     Wipe(NodeId),
     /// A node starts from a backup, is refused, and comes back with an empty disk.
     OldBackup(NodeId),
-    /// The others stop one after the other. This node then loses what it had not synced, and is back before the replica that
-    /// has everything.
+    /// See [`leaders::last_replica_standing`].
     LastReplicaStanding(NodeId),
+    /// See [`leaders::late_answer`].
+    LateAnswer,
+    /// See [`leaders::min_isr_lowered`].
+    MinIsrLowered(NodeId),
+    /// See [`prepared`].
+    KillCoordinators,
+    /// See [`quorum::bridge`].
+    Bridge,
+    /// See [`quorum::majority_wiped`].
+    MajorityWiped(NodeId),
+    /// See [`quorum::snapshot_during_change`].
+    SnapshotDuringChange(NodeId),
+    /// The other two brokers come back with empty disks.
+    WipeOthers(NodeId),
     /// A disk has no room for a while.
     FullDisk(NodeId),
     /// A disk stands still again and again.
@@ -54,48 +69,103 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) fn choose(random: &mut SmallRng, nodes: &Nodes<'_>, network: &Network) -> Self {
+    /// One of each kind. Those of one family are far from each other.
+    pub(crate) fn kinds(random: &mut SmallRng) -> Vec<Self> {
         let one = random.random_range(ids());
-        // One of the others.
-        let another = (one + random.random_range(0..NODES - 1)) % NODES + 1;
-        let mut faults = vec![
+        let another = others(one)[random.random_range(0..2)];
+        vec![
             Self::Kill(one),
+            Self::LateAnswer,
+            Self::FullDisk(one),
+            Self::Bridge,
             Self::KillController,
-            Self::KillAndWait(one),
-            Self::StandStill(one),
-            Self::RollingRestart,
-            Self::KillAll,
             Self::Wipe(one),
+            Self::Apart(one, another),
+            Self::KillCoordinators,
+            Self::StandStill(one),
+            Self::SlowDisk(one),
+            Self::MajorityWiped(one),
+            Self::KillAndWait(one),
+            Self::MinIsrLowered(one),
+            Self::Alone(one),
+            Self::FailingDisk(one),
+            Self::RollingRestart,
+            Self::SnapshotDuringChange(one),
             Self::OldBackup(one),
-        ];
-        if network.is_cuttable() {
-            faults.extend([Self::Apart(one, another), Self::Alone(one), Self::OneWay(one, another)]);
-        }
-        if nodes.have_disks() {
-            faults.extend([
-                Self::FullDisk(one),
-                Self::SlowDisk(one),
-                Self::FailingDisk(one),
-                Self::LastReplicaStanding(one),
-            ]);
-        }
-        if nodes.survive_power_cuts() {
-            faults.push(Self::PowerCut);
-        }
+            Self::LastReplicaStanding(one),
+            Self::KillAll,
+            Self::OneWay(one, another),
+            Self::WipeOthers(one),
+            Self::PowerCut,
+        ]
+    }
+
+    pub(crate) fn choose(random: &mut SmallRng, nodes: &Nodes<'_>, network: &Network) -> Self {
+        let mut faults = Self::kinds(random);
+        faults.retain(|fault| fault.is_possible(nodes, network));
         *faults.choose(random).expect("there are faults")
     }
 
-    /// Whether it may cost records that are not on all replicas yet: they were promised to survive one node only.
+    /// How many voters it needs, if that matters. With five, the quorum goes on without two of the brokers.
+    pub(crate) fn voters(self) -> Option<usize> {
+        match self {
+            Self::LateAnswer | Self::MajorityWiped(_) => Some(NODES),
+            Self::Bridge
+            | Self::KillCoordinators
+            | Self::MinIsrLowered(_)
+            | Self::SnapshotDuringChange(_)
+            | Self::WipeOthers(_) => Some(NODES + 2),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_possible(self, nodes: &Nodes<'_>, network: &Network) -> bool {
+        let has_the_means = match self {
+            Self::Apart(..) | Self::Alone(_) | Self::OneWay(..) | Self::LateAnswer | Self::Bridge => {
+                network.is_cuttable()
+            }
+            Self::FullDisk(_) | Self::SlowDisk(_) | Self::FailingDisk(_) | Self::LastReplicaStanding(_) => {
+                nodes.have_disks()
+            }
+            Self::PowerCut => nodes.survive_power_cuts(),
+            _ => true,
+        };
+        has_the_means && self.voters().is_none_or(|voters| voters == network.nodes().count())
+    }
+
+    /// Whether all replicas must be in sync before: it leads through certain states, or it may cost records that were promised
+    /// to survive one node only.
     pub(crate) fn needs_whole(self) -> bool {
-        matches!(
-            self,
-            Self::KillAll | Self::Wipe(_) | Self::FailingDisk(_) | Self::OldBackup(_) | Self::LastReplicaStanding(_)
-        )
+        self.voters().is_some()
+            || matches!(
+                self,
+                Self::KillAll
+                    | Self::Wipe(_)
+                    | Self::FailingDisk(_)
+                    | Self::OldBackup(_)
+                    | Self::LastReplicaStanding(_)
+            )
     }
 
     /// Breaks something and mends it. The cluster may need more time to recover than this takes.
-    pub(crate) fn strike(self, nodes: &mut Nodes<'_>, network: &Network, random: &mut SmallRng) -> Outcome {
+    pub(crate) fn strike(
+        self,
+        nodes: &mut Nodes<'_>,
+        network: &Network,
+        topics: &[&str],
+        random: &mut SmallRng,
+    ) -> Outcome {
         match self {
+            Self::LateAnswer => leaders::late_answer(nodes, network, topics, random),
+            Self::MinIsrLowered(id) => leaders::min_isr_lowered(nodes, id, topics[0], random),
+            Self::KillCoordinators => prepared::kill_coordinators(nodes, random),
+            Self::Bridge => quorum::bridge(nodes, network, random),
+            Self::MajorityWiped(id) => quorum::majority_wiped(nodes, id),
+            Self::SnapshotDuringChange(id) => quorum::snapshot_during_change(nodes, id, random),
+            Self::WipeOthers(id) => {
+                others(id).into_iter().try_for_each(|id| nodes.kill(id).and_then(|()| nodes.wipe(id)))?;
+                nodes.start_together(&others(id))
+            }
             Self::Kill(id) => kill(nodes, id, Duration::ZERO),
             Self::KillController => kill(nodes, nodes.active_controller()?, Duration::ZERO),
             Self::KillAndWait(id) => kill(nodes, id, a_while(random)),
@@ -119,7 +189,7 @@ impl Fault {
                 start_empty(nodes, id)
             }
             Self::OldBackup(id) => old_backup(nodes, id),
-            Self::LastReplicaStanding(id) => last_replica_standing(nodes, id, random),
+            Self::LastReplicaStanding(id) => leaders::last_replica_standing(nodes, id, random),
             Self::FullDisk(id) => {
                 nodes.disk(id)?.fill()?;
                 thread::sleep(a_while(random));
@@ -162,7 +232,7 @@ impl Fault {
             }
             Self::Apart(one, other) => cut(network, &[(one, other), (other, one)], random),
             Self::Alone(one) => {
-                let others = ids().filter(|other| *other != one);
+                let others = network.nodes().filter(|other| *other != one);
                 cut(network, &others.flat_map(|other| [(one, other), (other, one)]).collect::<Vec<_>>(), random)
             }
             Self::OneWay(one, other) => cut(network, &[(one, other)], random),
@@ -182,6 +252,13 @@ impl fmt::Display for Fault {
             Self::Wipe(id) => write!(f, "wipe {id}"),
             Self::OldBackup(id) => write!(f, "backup of {id} restored"),
             Self::LastReplicaStanding(id) => write!(f, "{id} is the last replica"),
+            Self::LateAnswer => write!(f, "two leader changes within a fetch"),
+            Self::MinIsrLowered(id) => write!(f, "{id} acknowledges alone"),
+            Self::KillCoordinators => write!(f, "kill two coordinators of a commit"),
+            Self::Bridge => write!(f, "the controller reaches one voter of four"),
+            Self::MajorityWiped(id) => write!(f, "only {id} has its disk for a while"),
+            Self::SnapshotDuringChange(id) => write!(f, "a snapshot and a new voter beside {id}"),
+            Self::WipeOthers(id) => write!(f, "wipe the brokers beside {id}"),
             Self::FullDisk(id) => write!(f, "disk of {id} full"),
             Self::SlowDisk(id) => write!(f, "disk of {id} slow"),
             Self::FailingDisk(id) => write!(f, "disk of {id} fails"),
@@ -194,23 +271,19 @@ impl fmt::Display for Fault {
 }
 
 /// Shorter and longer than the session of a broker, which is 3 seconds.
-fn a_while(random: &mut SmallRng) -> Duration {
+pub(super) fn a_while(random: &mut SmallRng) -> Duration {
     Duration::from_millis(random.random_range(500..5_000))
 }
 
 fn kill(nodes: &mut Nodes<'_>, id: NodeId, away: Duration) -> Outcome {
     nodes.kill(id)?;
     thread::sleep(away);
-    nodes.launch(id)?;
-    nodes.until_it_answers(id)
+    nodes.start_together(&[id])
 }
 
 fn start_empty(nodes: &mut Nodes<'_>, id: NodeId) -> Outcome {
-    let data = nodes.data_dir(id);
-    fs::remove_dir_all(&data)?;
-    fs::create_dir(&data)?;
-    nodes.launch(id)?;
-    nodes.until_it_answers(id)
+    nodes.wipe(id)?;
+    nodes.start_together(&[id])
 }
 
 fn old_backup(nodes: &mut Nodes<'_>, id: NodeId) -> Outcome {
@@ -230,21 +303,6 @@ fn old_backup(nodes: &mut Nodes<'_>, id: NodeId) -> Outcome {
         1 => start_empty(nodes, id),
         code => Err(format!("node {id} started from a backup and ended with {code}").into()),
     }
-}
-
-fn last_replica_standing(nodes: &mut Nodes<'_>, last: NodeId, random: &mut SmallRng) -> Outcome {
-    let (behind, eligible) = (last % NODES + 1, (last + 1) % NODES + 1);
-    nodes.stop(behind)?;
-    thread::sleep(a_while(random));
-    nodes.stop(eligible)?;
-    nodes.node(last).freeze()?;
-    nodes.disk(last)?.cut_power()?;
-    nodes.kill(last)?;
-    nodes.disk(last)?.power_on()?;
-    [last, behind].into_iter().try_for_each(|id| nodes.launch(id))?;
-    thread::sleep(a_while(random));
-    nodes.launch(eligible)?;
-    ids().try_for_each(|id| nodes.until_it_answers(id))
 }
 
 fn cut(network: &Network, ways: &[(NodeId, NodeId)], random: &mut SmallRng) -> Outcome {

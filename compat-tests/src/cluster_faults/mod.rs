@@ -1,4 +1,4 @@
-//! Three nodes with networks and disks of their own, real clients, and faults that a seed chooses.
+//! Three brokers with networks and disks of their own, three or five voters, real clients, and faults that a seed chooses.
 //!
 //! Each round has a cluster of its own, so that `--seed` runs one again. Clients produce and consume all the while. At the
 //! end everything must be whole again, and the checkers of `compat crash` and `compat crash-groups` judge what the clients
@@ -8,9 +8,12 @@ mod changes;
 mod clients;
 mod fault;
 mod java;
+mod leaders;
 pub(crate) mod network;
 pub(crate) mod nodes;
+mod prepared;
 mod progress;
+mod quorum;
 mod records;
 mod scratch;
 
@@ -124,17 +127,22 @@ fn round(seed: u64, options: &Options, tools: &Tools) -> bool {
 
 /// One cluster from its first start to its last. `story` is told what happens.
 fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>) -> Outcome {
-    let network = if options.apart { Network::cuttable(NODES) } else { Network::loopback(NODES) }?;
     let mut random = SmallRng::seed_from_u64(seed);
+    // Successive seeds begin with each kind of fault in turn.
+    let kinds = Fault::kinds(&mut random);
+    let first = kinds[seed as usize % kinds.len()];
+    let voters = first.voters().unwrap_or(NODES);
+    let network = if options.apart { Network::cuttable(voters) } else { Network::loopback(voters) }?;
     let mut config = crash_groups::CONFIG.to_vec();
-    config.extend(random.random::<bool>().then_some(SYNCED));
+    config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
+    config.extend((voters > NODES).then_some(quorum::FREQUENT_SNAPSHOTS));
     let mut nodes = Nodes::start(&network, Program::milena(tools), &config)?;
     let clients = if options.groups {
         Clients::groups(&nodes, &mut random)
     } else {
         Clients::records(&nodes, tools, &mut random)
     };
-    let outcome = clients.and_then(|clients| live(&mut nodes, &network, clients, &mut random, story));
+    let outcome = clients.and_then(|clients| live(&mut nodes, &network, clients, first, &mut random, story));
     outcome.map_err(|error| {
         let kept = results().join(format!("seed-{seed}"));
         match nodes.keep(&kept) {
@@ -148,24 +156,28 @@ fn live(
     nodes: &mut Nodes<'_>,
     network: &Network,
     mut clients: Clients,
+    first: Fault,
     random: &mut SmallRng,
     story: &mut Vec<String>,
 ) -> Outcome {
+    let mut first = first.is_possible(nodes, network).then_some(first);
     for _ in 0..random.random_range(FAULTS) {
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
-        let fault = Fault::choose(random, nodes, network);
+        let fault = first.take().unwrap_or_else(|| Fault::choose(random, nodes, network));
         story.extend(changes::make(nodes, clients.topics(), random)?.map(str::to_owned));
         // Most come before all has recovered from the one before.
         if fault.needs_whole() || random.random_range(0..3) == 0 {
             nodes.until_whole(clients.all_topics())?;
         }
         story.push(fault.to_string());
-        fault.strike(nodes, network, random)?;
+        fault.strike(nodes, network, clients.topics(), random)?;
         clients.change(random)?;
     }
     nodes.until_whole(clients.all_topics())?;
     let topics = clients.topics();
     story.push(clients.finish(nodes, random)?);
+    // The session of a broker that was cut off may have ended only now.
+    nodes.until_whole(topics)?;
     nodes::ids().try_for_each(|id| nodes.stop(id))?;
     topics.iter().try_for_each(|topic| nodes.compare_logs(topic, PARTITIONS))
 }

@@ -48,6 +48,14 @@ impl Network {
         Ok(Self::Loopback((0..nodes).map(|_| Ok((free_port()?, free_port()?))).collect::<Outcome<_>>()?))
     }
 
+    /// The ids of all nodes.
+    pub(crate) fn nodes(&self) -> std::ops::RangeInclusive<NodeId> {
+        match self {
+            Self::Cuttable(holders) => 1..=holders.len(),
+            Self::Loopback(ports) => 1..=ports.len(),
+        }
+    }
+
     /// `host:port` of a node for clients.
     pub(crate) fn address(&self, node: NodeId) -> String {
         match self {

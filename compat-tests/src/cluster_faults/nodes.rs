@@ -1,4 +1,4 @@
-//! Three combined nodes as processes, and what any of them says about the cluster.
+//! Three combined nodes as processes, perhaps with further controllers, and what any of them says about the cluster.
 
 use std::{
     fmt::Write as _,
@@ -65,15 +65,21 @@ pub(crate) struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     /// Starts a new cluster and waits until every node serves clients. Each has a disk of its own if it has a network of its own.
     pub(crate) fn start(network: &'a Network, program: Program, config: &[(&str, &str)]) -> Outcome<Self> {
-        let voters: Vec<String> = ids().map(|id| format!("{id}@{}", network.controller(id))).collect();
+        let voters: Vec<String> = network.nodes().map(|id| format!("{id}@{}", network.controller(id))).collect();
         let mut settings = format!("controller.quorum.voters={}\n{SETTINGS}", voters.join(","));
         for (key, value) in config {
             writeln!(settings, "{key}={value}")?;
         }
-        let nodes = ids().map(|id| {
+        let nodes = network.nodes().map(|id| {
             Node::create_at(network.address(id), network.controller(id), &format!("node.id={id}\n{settings}"))
         });
         let all = nodes.collect::<Outcome<Vec<_>>>()?;
+        for node in &all[NODES..] {
+            let listener = format!("CONTROLLER://{}", node.controller());
+            node.add_settings(&format!(
+                "process.roles=controller\nlisteners={listener}\nadvertised.listeners={listener}\n"
+            ))?;
+        }
         let disks = if network.is_cuttable() { disks()? } else { Vec::new() };
         for (node, disk) in all.iter().zip(&disks) {
             node.add_settings(&format!("log.dirs={}\n", disk.log_dir()?.display()))?;
@@ -84,14 +90,13 @@ impl<'a> Nodes<'a> {
         }
         let is_synced = config.contains(&SYNCED);
         let mut cluster = Self { network, program, all, disks, is_synced };
-        ids().try_for_each(|id| cluster.launch(id))?;
-        ids().try_for_each(|id| cluster.node_mut(id).until_it_answers())?;
+        cluster.start_together(&network.nodes().collect::<Vec<_>>())?;
         Ok(cluster)
     }
 
     /// The addresses of all nodes, for clients.
     pub(crate) fn bootstrap(&self) -> String {
-        self.all.iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
+        self.all[..NODES].iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
     }
 
     pub(crate) fn node(&self, id: NodeId) -> &Node {
@@ -128,6 +133,18 @@ impl<'a> Nodes<'a> {
         node.launch(&mut command)
     }
 
+    /// Starts nodes, and waits until all brokers serve clients.
+    pub(crate) fn start_together(&mut self, nodes: &[NodeId]) -> Outcome {
+        nodes.iter().try_for_each(|id| self.launch(*id))?;
+        ids().try_for_each(|id| self.until_it_answers(id))
+    }
+
+    /// Empties the log dir of a node that does not run.
+    pub(crate) fn wipe(&self, id: NodeId) -> Outcome {
+        fs::remove_dir_all(self.data_dir(id))?;
+        Ok(fs::create_dir(self.data_dir(id))?)
+    }
+
     /// Waits until a node serves clients after its start.
     pub(crate) fn until_it_answers(&mut self, id: NodeId) -> Outcome {
         self.node_mut(id).until_it_answers()
@@ -155,7 +172,7 @@ impl<'a> Nodes<'a> {
     /// Kills all nodes and copies their logs and data to a new directory.
     pub(crate) fn keep(&mut self, kept: &Path) -> Outcome {
         let _ = fs::remove_dir_all(kept);
-        for id in ids() {
+        for id in self.network.nodes() {
             // It may be gone already.
             let _ = self.kill(id);
             let to = kept.join(format!("node-{id}"));
@@ -186,34 +203,34 @@ impl<'a> Nodes<'a> {
             .with_name(topic_name(name))
             .with_num_partitions(partitions)
             .with_replication_factor(NODES as i16);
+        self.create(topic)?;
+        self.until_whole(&[name])
+    }
+
+    pub(crate) fn create(&self, topic: CreatableTopic) -> Outcome {
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-        until(&format!("{name} is created"), || {
+        until("a topic is created", || {
             let response = self.ask(1, 7, &request)?;
             let row = response.topics.first().ok_or("CreateTopics answered no row")?;
             // Created before, though its answer was lost.
-            if matches!(row.error_code, 0 | 36) {
-                Ok(())
-            } else {
-                Err(format!("CreateTopics of {name}: {row:?}").into())
-            }
-        })?;
-        self.until_whole(&[name])
+            if matches!(row.error_code, 0 | 36) { Ok(()) } else { Err(format!("{row:?}").into()) }
+        })
     }
 
     /// The active controller, as some node knows it.
     pub(crate) fn active_controller(&self) -> Outcome<NodeId> {
+        until("there is an active controller", || {
+            ids().find_map(|id| self.controller_known_to(id)).ok_or_else(|| "no node knows one".into())
+        })
+    }
+
+    pub(crate) fn controller_known_to(&self, id: NodeId) -> Option<NodeId> {
         let partition = PartitionData::default().with_partition_index(0);
         let topic =
             TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(vec![partition]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        until("there is an active controller", || {
-            let leader = ids().find_map(|id| {
-                let response = self.ask(id, 1, &request).ok()?;
-                let leader = response.topics.first()?.partitions.first().filter(|row| row.error_code == 0)?.leader_id;
-                usize::try_from(leader.0).ok().filter(|leader| ids().contains(leader))
-            });
-            leader.ok_or_else(|| "no node knows one".into())
-        })
+        let response = self.ask(id, 1, &DescribeQuorumRequest::default().with_topics(vec![topic])).ok()?;
+        let leader = response.topics.first()?.partitions.first().filter(|row| row.error_code == 0)?.leader_id;
+        usize::try_from(leader.0).ok().filter(|leader| self.network.nodes().contains(leader))
     }
 
     /// The partitions of a topic as a node sees them, in order.
@@ -289,7 +306,12 @@ fn bytes_of_log(dir: &Path) -> Outcome<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The ids of all nodes.
+/// The other two brokers.
+pub(crate) fn others(id: NodeId) -> [NodeId; 2] {
+    [id % NODES + 1, (id + 1) % NODES + 1]
+}
+
+/// The ids of all brokers.
 pub(crate) fn ids() -> std::ops::RangeInclusive<NodeId> {
     1..=NODES
 }

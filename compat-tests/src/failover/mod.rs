@@ -5,6 +5,7 @@
 
 mod clients;
 mod librdkafka;
+pub(crate) mod many;
 mod report;
 mod topics;
 

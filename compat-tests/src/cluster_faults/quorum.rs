@@ -1,0 +1,84 @@
+//! Faults that aim at the metadata quorum.
+
+use std::{fs, thread, time::Duration};
+
+use rand::{Rng, rngs::SmallRng, seq::SliceRandom as _};
+
+use super::{
+    changes,
+    network::{Network, NodeId},
+    nodes::{Nodes, ids, others, until},
+};
+use crate::{Outcome, raw::requests::metadata};
+
+/// With this, the metadata log keeps only the last few changes.
+pub(super) const FREQUENT_SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.bytes.between.snapshots", "4096");
+
+/// Longer than new nodes wait for the other voters before they form a cluster.
+const FORMATION: Duration = Duration::from_secs(5);
+
+/// Of five voters one is cut off, and the leader reaches only one other. The three that reach each other must elect one
+/// of them, although the bridge among them still hears the old leader.
+pub(super) fn bridge(nodes: &Nodes<'_>, network: &Network, random: &mut SmallRng) -> Outcome {
+    let leader = nodes.active_controller()?;
+    let mut rest: Vec<NodeId> = network.nodes().filter(|id| *id != leader).collect();
+    rest.shuffle(random);
+    let (lost, majority) = (rest[0], &rest[1..]);
+    let of_lost = majority.iter().chain([&leader]).map(|id| (lost, *id));
+    for (one, other) in of_lost.chain(majority[1..].iter().map(|id| (leader, *id))) {
+        network.cut(one, other)?;
+        network.cut(other, one)?;
+    }
+    let broker = ids().find(|id| majority.contains(id)).ok_or("the majority has no broker")?;
+    until("the majority elects a leader", || match nodes.controller_known_to(broker) {
+        Some(elected) if majority.contains(&elected) => Ok(()),
+        other => Err(format!("{other:?} leads, and {majority:?} are the majority").into()),
+    })?;
+    network.heal()
+}
+
+/// Two of three voters come back with empty disks. They must not form a new cluster. Then they get their disks back.
+pub(super) fn majority_wiped(nodes: &mut Nodes<'_>, survivor: NodeId) -> Outcome {
+    let wiped = others(survivor);
+    wiped.into_iter().try_for_each(|id| nodes.kill(id))?;
+    for id in wiped {
+        let data = nodes.data_dir(id);
+        fs::rename(&data, data.with_extension("aside"))?;
+        nodes.launch(id)?;
+    }
+    thread::sleep(FORMATION);
+    if let Some(answer) = wiped.into_iter().find_map(|id| nodes.ask(id, 9, &metadata(&[])).ok()) {
+        return Err(format!("a node with an empty disk serves without a majority: {answer:?}").into());
+    }
+    for id in wiped {
+        nodes.kill(id)?;
+        let data = nodes.data_dir(id);
+        fs::remove_dir_all(&data)?;
+        fs::rename(data.with_extension("aside"), &data)?;
+    }
+    nodes.start_together(&wiped)
+}
+
+/// A voter has missed more than the log keeps. It returns while the quorum replaces the disk of another one, and both are
+/// killed at changing moments of that.
+pub(super) fn snapshot_during_change(nodes: &mut Nodes<'_>, survivor: NodeId, random: &mut SmallRng) -> Outcome {
+    let both @ [lagging, wiped] = others(survivor);
+    let snapshots = |nodes: &Nodes<'_>| nodes.node(lagging).log().matches("received from the leader").count();
+    let before = snapshots(nodes);
+    nodes.kill(lagging)?;
+    for change in 0..20 {
+        let limits: Vec<String> = (0..60).map(|host| format!("192.0.2.{host}:{change}")).collect();
+        changes::set_for_brokers(nodes, survivor, "max.connections.per.ip.overrides", &limits.join(","))?;
+    }
+    nodes.kill(wiped)?;
+    nodes.wipe(wiped)?;
+    for step in 0..6 {
+        both.into_iter().try_for_each(|id| nodes.launch(id))?;
+        for id in both {
+            thread::sleep(Duration::from_millis(random.random_range(0..20 << step)));
+            nodes.kill(id)?;
+        }
+    }
+    nodes.start_together(&both)?;
+    if snapshots(nodes) > before { Ok(()) } else { Err(format!("node {lagging} needed no snapshot").into()) }
+}
