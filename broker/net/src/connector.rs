@@ -2,13 +2,14 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use milena_sasl::{ClientExchange, ClientStep, Login, Opening};
+use milena_sasl::{ClientError, ClientExchange, ClientStep, Login, Opening};
 use milena_tls::Tls;
 use tokio::time::{Instant, timeout};
 
 use crate::PeerStream;
+use crate::identity_provider::{now_ms, renew_token};
 use crate::tls::HANDSHAKE_TIMEOUT;
 
 /// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
@@ -37,20 +38,18 @@ pub struct SaslClient {
 }
 
 impl Connector {
-    /// Whether a connection is ready as soon as it is accepted.
-    pub fn is_plain(&self) -> bool {
-        self.tls.is_none() && self.sasl.is_none()
-    }
-
     /// Opens a connection that is ready for requests. The server must accept it within `accept_timeout`, and then has ten
     /// seconds for TLS and SASL.
     ///
     /// # Errors
     /// As [`PeerStream::connect`]. [`io::ErrorKind::PermissionDenied`] with a [`TlsFailure`](crate::TlsFailure) or a
-    /// [`milena_sasl::ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
+    /// [`ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
     pub async fn connect(&self, host: &str, port: u16, accept_timeout: Duration) -> io::Result<PeerStream> {
+        if let Some(provider) = self.sasl.as_ref().and_then(|sasl| sasl.login.provider()) {
+            renew_token(provider).await.map_err(|reason| denied(ClientError::Failed(reason)))?;
+        }
         let mut stream = PeerStream::connect(host, port, accept_timeout).await?;
-        if !self.is_plain() {
+        if self.tls.is_some() || self.sasl.is_some() {
             timeout(HANDSHAKE_TIMEOUT, Box::pin(self.secure(&mut stream, host))).await??;
         }
         Ok(stream)
@@ -61,12 +60,12 @@ impl Connector {
             stream.start_tls(tls, host).await?;
         }
         let Some(SaslClient { login, client_id, opening }) = &self.sasl else { return Ok(()) };
-        let (began, now) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        let (mut exchange, mut frame) = ClientExchange::start(login, client_id, *opening, now.as_millis() as i64);
+        let began = Instant::now();
+        let (mut exchange, mut frame) = ClientExchange::start(login, client_id, *opening, now_ms());
         loop {
             stream.send(&frame).await?;
             let answer = stream.receive(SASL_ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            match exchange.receive(answer).map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))? {
+            match exchange.receive(answer).map_err(denied)? {
                 ClientStep::Send(next) => frame = next,
                 ClientStep::Done { lifetime } => {
                     stream.usable_until = lifetime.and_then(|time| began.checked_add(time.mul_f64(USABLE_LIFETIME)));
@@ -75,4 +74,8 @@ impl Connector {
             }
         }
     }
+}
+
+fn denied(error: ClientError) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, error)
 }

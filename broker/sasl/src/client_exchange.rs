@@ -95,6 +95,7 @@ impl ClientExchange {
         let (first_message, awaited) = match &login.proof {
             Proof::Plain { user, password } => (plain::message(user, password), Awaited::Acceptance),
             Proof::UnsignedToken(template) => (oauth::message(&template.token(now_ms)), Awaited::Acceptance),
+            Proof::ProvidedToken(provider) => (provider.message(), Awaited::Acceptance),
             Proof::Scram(account) => {
                 let nonce = random_text();
                 (account.first_message(&nonce), Awaited::ScramChallenge { account: account.clone(), nonce })

@@ -1,9 +1,11 @@
 //! The SASL configuration of a client: a tool, or a node that connects to another one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::jaas::{JaasFile, Modules};
 use crate::mechanism::Mechanism;
+use crate::oauth::Provider;
 use crate::oauth::unsigned::Template;
 use crate::scram::client::Account;
 use crate::secret::Secret;
@@ -21,6 +23,7 @@ pub(crate) enum Proof {
     Plain { user: String, password: Secret },
     Scram(Account),
     UnsignedToken(Template),
+    ProvidedToken(Arc<Provider>),
 }
 
 impl Login {
@@ -38,6 +41,11 @@ impl Login {
         file: Option<&JaasFile>,
     ) -> Result<Self, ConfigError> {
         Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file))
+    }
+
+    /// Where its token comes from, if it needs one before an exchange.
+    pub fn provider(&self) -> Option<&Arc<Provider>> {
+        if let Proof::ProvidedToken(provider) = &self.proof { Some(provider) } else { None }
     }
 
     fn new(
@@ -61,10 +69,7 @@ impl Login {
                 Proof::Scram(Account { hash, user: user?, password: password?, is_token })
             }
             Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {
-                return Err(ConfigError(format!(
-                    "this program cannot get tokens from an identity provider: set {mechanism_key} to PLAIN, \
-                     SCRAM-SHA-256 or SCRAM-SHA-512, or use a certificate"
-                )));
+                Proof::ProvidedToken(Arc::new(Provider::configure(settings, &modules)?))
             }
             Mechanism::OAuthBearer => Proof::UnsignedToken(Template::configure(&modules)?),
         };

@@ -22,7 +22,7 @@ use milena_tools::client::Settings;
 use tokio::time::{Instant, sleep};
 
 use super::{fail, say};
-use crate::{brokers, config::properties};
+use crate::brokers;
 use plan::{Broker, Replicated};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +93,7 @@ fn connector(arguments: &Arguments) -> io::Result<Connector> {
     let Some(file) = &arguments.command_config else { return Ok(Connector::default()) };
     let failed = |reason: String| io::Error::other(format!("{}: {reason}", file.display()));
     let text = fs::read(file).map_err(|error| failed(error.to_string()))?;
-    let keys = properties::parse(&text).map_err(|error| failed(error.to_string()))?;
+    let keys = super::tools::client_properties(&text).map_err(failed)?;
     Ok(Settings::read(&keys).map_err(|error| failed(error.message))?.connector)
 }
 

@@ -1,12 +1,12 @@
 //! Kafka's other command line tools (`milena-tools`): `milena topics …` is `kafka-topics.sh …`, and so is a link to this
 //! binary of that name.
 
-use std::{ffi::OsString, fs, io, os::unix::fs::symlink, path::Path, process::ExitCode};
+use std::{collections::BTreeMap, ffi::OsString, fs, io, os::unix::fs::symlink, path::Path, process::ExitCode};
 
 use milena_tools::{TOOLS, tool_named};
 
 use super::{fail, say};
-use crate::config::properties;
+use crate::config::{properties, providers};
 
 /// Scripts that are commands of their own, with these commands.
 pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
@@ -38,7 +38,16 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
 
 /// Runs a tool.
 pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
-    milena_tools::run(tool, arguments, |bytes| properties::parse(bytes).map_err(|error| error.to_string()))
+    milena_tools::run(tool, arguments, client_properties)
+}
+
+/// Reads the properties file of a client.
+pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    let mut keys = properties::parse(bytes).map_err(|error| error.to_string())?;
+    let as_text = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+    let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
+    providers::resolve(&mut keys, &environment).map_err(|error| error.to_string())?;
+    Ok(keys)
 }
 
 /// The part of `milena help` about tools.

@@ -242,10 +242,10 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
     if values.boolean(TIERED_STORAGE) {
         return refused(TIERED_STORAGE, "true", "tiered storage is not served");
     }
-    if let Some((key, _)) =
-        set.iter().find(|(_, value)| value.contains("${") && !values.list("config.providers").is_empty())
-    {
-        return refused(key, "[hidden]", "config.providers are not served, so the reference would not be replaced");
+    let refers =
+        |value: &str| values.list("config.providers").iter().any(|name| value.contains(&format!("${{{name}:")));
+    if let Some((key, _)) = set.iter().find(|(_, value)| refers(value)) {
+        return refused(key, "[hidden]", "config.providers replace only the references that a broker starts with");
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::{
     BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, TlsListeners, environment, file, forgiven,
     key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
-    rules,
+    providers, rules,
     shipped::{self, Unset},
     values::Values,
     zookeeper::ZooKeeperConfig,
@@ -99,6 +99,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     if let Some(file) = sources.file.as_ref().filter(|_| set.is_empty()) {
         return Err(ConfigError::EmptyFile(file.clone()));
     }
+    providers::resolve(&mut set, &sources.environment).map_err(|error| origins.locate(error, &set))?;
     let name = sources.file.as_ref().map(|file| file.display().to_string());
     warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));

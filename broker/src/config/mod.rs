@@ -27,6 +27,7 @@ mod load;
 mod log_config;
 mod origins;
 pub mod properties;
+pub(crate) mod providers;
 pub(crate) mod readvertised;
 mod roles;
 mod rules;

@@ -1,21 +1,14 @@
 //! Which of the keys about SASL have an effect. `milena-sasl` reads them.
 
 /// The beginnings of keys without effect, by the reason that is given.
-const WITHOUT_EFFECT: [(&str, &[&str]); 3] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     ("Kerberos is not served", &["sasl.kerberos."]),
     ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
     (
-        "this broker gets no tokens from an identity provider",
-        &[
-            "sasl.login.",
-            "sasl.client.",
-            "sasl.oauthbearer.assertion.",
-            "sasl.oauthbearer.client.",
-            "sasl.oauthbearer.jwt.retriever.",
-            "sasl.oauthbearer.scope",
-            "sasl.oauthbearer.token.",
-        ],
+        "this broker has its own times for asking an identity provider",
+        &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh.", "sasl.login.retry."],
     ),
+    ("an identity provider is asked with a client secret", &["sasl.oauthbearer.assertion."]),
 ];
 
 /// The key about SASL that a name stands for, behind the prefixes of a listener and a mechanism.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_controller::{Access, ControllerConfig, ListenAddress};
 use milena_net::{Connector, SaslClient};
+use milena_protocol::principal::Principal;
 use milena_sasl::Opening;
 use tokio::sync::mpsc;
 
@@ -53,14 +54,27 @@ pub(super) fn of_controller(
         };
         let secured_by = (access.tls.is_some(), access.sasl.is_some());
         assert_eq!(secured_by, (protocol.uses_tls(), protocol.uses_sasl()), "{name} must be served as {protocol}");
-        let is_anonymous = access.tls.as_ref().is_some_and(|(tls, _)| !tls.settings().requires_client_certificate());
-        if is_anonymous && access.sasl.is_none() && access.authorizer.is_none() {
-            tracing::warn!("The listener {name} lets anybody speak as a node: set ssl.client.auth=required");
+        if is_open(&access) && (protocol.uses_tls() || clients_authenticate(config)) {
+            tracing::warn!(
+                "The listener {name} lets anybody speak as a node: use SASL or ssl.client.auth=required on it"
+            );
         }
         controller.listeners.push(ListenAddress { hosts: hosts(bind), port: *port, access });
         entrances.push(BoundListener::of_controller(name, arriving));
     }
     Ok(entrances)
+}
+
+fn is_open(access: &Access) -> bool {
+    access.sasl.is_none()
+        && access.tls.as_ref().is_none_or(|(tls, _)| !tls.settings().requires_client_certificate())
+        && access.authorizer.as_ref().is_none_or(|authorizer| authorizer.is_super_user(&Principal::anonymous()))
+}
+
+fn clients_authenticate(config: &ServerConfig) -> bool {
+    let needs_certificate =
+        |name| config.tls.get(name).is_some_and(|it| it.tls.settings().requires_client_certificate());
+    config.listeners.iter().any(|listener| listener.protocol.uses_sasl() || needs_certificate(&listener.name))
 }
 
 fn connector(

@@ -323,7 +323,7 @@ fn empty_list_items_are_dropped() {
 }
 
 #[test]
-fn without_any_configuration_the_shipped_values_hold_on_loopback() {
+fn cve_2026_82266_without_any_configuration_the_shipped_values_hold_on_loopback() {
     let Loaded { config, warnings, .. } = load(&sources("", "")).unwrap();
     assert_eq!(listeners(&config), [("PLAINTEXT", Bind::Loopback, 9092, endpoint("localhost", 9092))]);
     assert_eq!(config.node_id, 1);

@@ -1,10 +1,11 @@
 //! Nodes that authenticate each other.
 
+use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 use std::{io, thread};
 
-use crate::node::{ADMIN, AUTHORIZER, MUTUAL, Node, nodes, tool, until};
+use crate::node::{ADMIN, AUTHORIZER, MUTUAL, Node, fails, nodes, tool, until};
 
 /// Sessions are short, so that replication has to renew them.
 pub(crate) const SASL: &str = "listener.security.protocol.map=BROKER:SASL_SSL,CONTROLLER:SASL_SSL | \
@@ -24,10 +25,10 @@ pub(crate) fn login(password: &str) -> String {
 }
 
 /// Records reach all replicas, also after the leader of the quorum was killed and has come back.
-fn outlives_its_leader(security: &str, client: &str) {
+fn outlives_its_leader(security: &str, client: &str) -> [Node; 3] {
     let mut nodes = nodes::<3>();
     for node in &mut nodes {
-        node.start(&[security, AUTHORIZER]);
+        node.start(&[AUTHORIZER, security]);
     }
     nodes.iter().for_each(Node::serves);
     let leader = nodes[0].leader(client).unwrap();
@@ -40,11 +41,12 @@ fn outlives_its_leader(security: &str, client: &str) {
     run("replicate --replication-factor 3", "");
     nodes[leader].kill();
     run("console-producer --topic t --message-send-max-retries 1000", &records);
-    nodes[leader].start(&[security, AUTHORIZER]).serves();
+    nodes[leader].start(&[AUTHORIZER, security]).serves();
     until("all replicas are in sync", || run("topics --describe --under-replicated-partitions", "").is_empty());
     let read =
         run("console-consumer --topic t --partition 0 --offset earliest --max-messages 6 --timeout-ms 60000", "");
     assert!(read == records.repeat(2), "{} bytes were read", read.len());
+    nodes
 }
 
 #[test]
@@ -55,6 +57,62 @@ fn a_cluster_with_mutual_tls_outlives_its_leader() {
 #[test]
 fn a_cluster_with_sasl_ssl_outlives_its_leader() {
     outlives_its_leader(SASL, &login("right"));
+}
+
+/// The address of an identity provider that gives tokens to the client `broker` with the secret `right`.
+fn identity_provider() -> SocketAddr {
+    let tokens = include_str!("../../../compat-tests/oauth/tokens.txt");
+    let body =
+        format!(r#"{{"access_token":"{}"}}"#, tokens.lines().find_map(|line| line.strip_prefix("RS256 ")).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let (mut request, mut byte) = (String::new(), [0]);
+            while !request.ends_with("grant_type=client_credentials") && socket.read_exact(&mut byte).is_ok() {
+                request.push(byte[0].into());
+            }
+            let status = if request.contains("Basic YnJva2VyOnJpZ2h0") { "200 OK" } else { "401 Unauthorized" };
+            let _ = write!(socket, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        }
+    });
+    address
+}
+
+/// The client secret comes from a file, through `config.providers`.
+#[test]
+fn nodes_and_tools_get_their_tokens_from_an_identity_provider() {
+    let secrets = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secrets, "secret=right\nguess=wrong").unwrap();
+    let classes = "org.apache.kafka.common.security.oauthbearer.OAuthBearer";
+    let jaas = format!(
+        "sasl.jaas.config={classes}LoginModule required clientId=broker clientSecret='${{file:{}:secret}}';",
+        secrets.path().display()
+    );
+    let common = format!(
+        "sasl.oauthbearer.token.endpoint.url=http://{}/token | sasl.login.callback.handler.class={classes}LoginCallbackHandler | \
+         config.providers=file | config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider",
+        identity_provider()
+    );
+    let node = format!(
+        "{} | {common} | listener.name.broker.oauthbearer.{jaas} | listener.name.controller.oauthbearer.{jaas} | \
+         sasl.oauthbearer.jwks.endpoint.url=file:../../../compat-tests/oauth/jwks.json | super.users=User:alice | \
+         sasl.oauthbearer.expected.issuer=provider | sasl.oauthbearer.expected.audience=kafka",
+        SASL.replace("=PLAIN", "=OAUTHBEARER")
+    );
+    let client = format!("security.protocol=SASL_SSL | sasl.mechanism=OAUTHBEARER | {common} | {jaas}");
+    let nodes = outlives_its_leader(&node, &client);
+    fails(nodes[0].tool(&client.replace(":secret", ":guess"), "topics --list"), "gives no token: http status: 401");
+}
+
+/// Without acknowledgements, a producer would not notice that the broker has closed its session.
+#[test]
+fn a_tool_outlasts_its_sessions() {
+    let [mut node] = nodes();
+    node.start(&[SASL]).serves();
+    let run = |line: &str| node.tool(&login("right"), line).unwrap();
+    run("producer-perf-test --topic t --num-records 30 --record-size 1 --throughput 10 --command-property acks=0");
+    until("all records are there", || run("get-offsets --topic t") == "t:0:30\n");
 }
 
 /// The settings of a broker that joins `controller`.
@@ -125,13 +183,18 @@ fn slow_to_open(target: String) -> SocketAddr {
 
 #[test]
 fn a_leader_is_elected_although_a_handshake_takes_longer_than_a_vote_may() {
+    elect_over_slow_connections(MUTUAL);
+    elect_over_slow_connections("listener.security.protocol.map=BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT");
+}
+
+fn elect_over_slow_connections(security: &str) {
     let mut nodes = nodes::<2>();
     let [first, second] = nodes.each_ref().map(|node| slow_to_open(node.controller.clone()));
     // The second time there is a quorum, which has to vote.
     for _ in 0..2 {
         nodes.iter_mut().for_each(Node::kill);
         for node in &mut nodes {
-            node.start(&[MUTUAL, &format!("controller.quorum.voters=0@{first},1@{second}")]);
+            node.start(&[security, &format!("controller.quorum.voters=0@{first},1@{second}")]);
         }
         nodes.iter().for_each(Node::serves);
     }

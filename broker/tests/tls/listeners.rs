@@ -56,9 +56,9 @@ fn a_replaced_file_counts_for_the_next_connection() {
     node.logs("The earlier keystore and truststore stay in use");
 }
 
-/// Also CVE-2024-31141 and CVE-2023-24619: a path in a config shows nothing of its file, and passwords show nowhere.
+/// A path in a config shows nothing of its file, and passwords show nowhere.
 #[test]
-fn stores_are_changed_by_kafka_configs() {
+fn cve_2024_31141_and_cve_2023_24619_stores_are_changed_by_kafka_configs() {
     let [mut node] = nodes();
     node.start(&[MUTUAL]).serves();
     let alter = |keys: &str| {

@@ -2,7 +2,6 @@
 //!
 //! The type of a key decides which algorithms it verifies. `none` and HMAC match no key.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
@@ -10,24 +9,22 @@ use std::time::Duration;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
+use super::Endpoint;
 use super::jwt::{Jwt, decode};
 use crate::jaas::Modules;
-use crate::mechanism::Mechanism;
-use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings};
 
 /// The keys of one listener. The owner of the listener fetches them and calls [`replace`](Self::replace).
 #[derive(Debug)]
 pub struct Jwks {
     /// Where they are published.
-    pub url: String,
+    pub endpoint: Endpoint,
     /// How often to fetch them.
     pub refresh: Duration,
     /// The first pause after a failed fetch.
     pub backoff: Duration,
     /// The longest such pause.
     pub backoff_max: Duration,
-    ssl_options: BTreeMap<String, Secret>,
     keys: RwLock<Vec<Key>>,
     has_missed: AtomicBool,
 }
@@ -36,19 +33,13 @@ impl Jwks {
     pub(super) fn configure(url: &str, settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
         let duration = |key, default| settings.number(key, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
         Ok(Self {
-            url: url.to_owned(),
+            endpoint: Endpoint::new(url, modules),
             refresh: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
             backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
             backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
-            ssl_options: modules.with_prefix(Mechanism::OAuthBearer, "ssl."),
             keys: RwLock::default(),
             has_missed: AtomicBool::new(false),
         })
-    }
-
-    /// The `ssl.*` options of the login module, which are for the connection to the provider.
-    pub fn ssl_options(&self) -> BTreeMap<String, String> {
-        self.ssl_options.iter().map(|(name, value)| (format!("ssl.{name}"), value.expose().to_owned())).collect()
     }
 
     /// Takes the keys of a document and returns how many are usable. After an error the old keys stay.

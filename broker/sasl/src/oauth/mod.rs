@@ -8,13 +8,17 @@
 //!
 //! Kafka accepts unsigned tokens if no handler is configured. Here its development handler must be named for that.
 
+mod endpoint;
 mod jwks;
 mod jwt;
+mod provider;
 mod signed;
 pub(crate) mod unsigned;
 
+pub use endpoint::Endpoint;
 pub use jwks::Jwks;
 pub(crate) use jwt::Rejection;
+pub use provider::{Need, Provider};
 
 use crate::jaas::Modules;
 use crate::mechanism::{Identity, Refusal, split_gs2_header};

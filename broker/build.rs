@@ -1,0 +1,17 @@
+//! Packs the relocations of the binary where the C library reads that form. It saves half a megabyte.
+
+use std::{env, process::Command};
+
+const FIRST_GLIBC_MINOR: u32 = 36;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    if env::var("HOST") == env::var("TARGET") && glibc_minor() >= Some(FIRST_GLIBC_MINOR) {
+        println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
+}
+
+fn glibc_minor() -> Option<u32> {
+    let version = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout;
+    String::from_utf8(version).ok()?.trim().strip_prefix("glibc 2.")?.parse().ok()
+}

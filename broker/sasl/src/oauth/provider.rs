@@ -1,0 +1,146 @@
+//! The token that a client gets from an identity provider, by the client credentials grant (RFC 6749), or from a file.
+//!
+//! Source: `OAuthBearerLoginCallbackHandler`, `ClientCredentialsJwtRetriever`.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::Value;
+
+use super::Endpoint;
+use super::jwt::Jwt;
+use crate::jaas::Modules;
+use crate::mechanism::Mechanism::OAuthBearer;
+use crate::secret::Secret;
+use crate::settings::{ConfigError, Settings};
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
+const RETRIEVERS: [&str; 3] = [
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
+    "org.apache.kafka.common.security.oauthbearer.ClientCredentialsJwtRetriever",
+    "org.apache.kafka.common.security.oauthbearer.FileJwtRetriever",
+];
+/// Between two requests to a provider that gives no token.
+const RETRY_MS: i64 = 1_000;
+
+/// Where a login's tokens come from, and the current one. Its owner fetches them and calls [`take`](Self::take).
+#[derive(Debug)]
+pub struct Provider {
+    /// Where tokens are issued.
+    pub endpoint: Endpoint,
+    /// The `Authorization` header and the form of a request. A file needs none.
+    request: Option<(Secret, String)>,
+    extensions: BTreeMap<String, Secret>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    token: Secret,
+    expiry_ms: i64,
+    next_fetch_ms: i64,
+    failure: Option<String>,
+}
+
+/// Whether a new token must be fetched for an authentication.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The current one is good.
+    Nothing,
+    /// The current one is still good, but four fifths of its time are over.
+    Soon,
+    /// There is no valid one.
+    Now,
+    /// There is no valid one, and a fetch has just failed for this reason.
+    Failed(String),
+}
+
+impl Provider {
+    pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
+        if let Some(class) = settings.text(RETRIEVER).filter(|class| !RETRIEVERS.contains(class)) {
+            return Err(ConfigError(format!("{RETRIEVER}={class} is not supported: use a client secret or a file")));
+        }
+        let missing = |key: &str| ConfigError(format!("a token from an identity provider needs {key}"));
+        let endpoint = Endpoint::new(settings.text(URL).ok_or_else(|| missing(URL))?, modules);
+        let is_encoded = settings.number("sasl.oauthbearer.header.urlencode", false)?;
+        let value = |key: &str, option: &str| {
+            let value = settings.text(key).or_else(|| modules.option(OAuthBearer, option));
+            let value = value.ok_or_else(|| missing(&format!("{key}, or the JAAS option {option}")))?.trim();
+            Ok::<_, ConfigError>(if is_encoded { url_encoded(value) } else { value.to_owned() })
+        };
+        let mut request = None;
+        if endpoint.path().is_none() {
+            let id = value("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
+            let secret = value("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
+            let scope = value("sasl.oauthbearer.scope", "scope").map(|scope| format!("&scope={scope}"));
+            let authorization = Secret::new(&format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))));
+            request = Some((authorization, format!("grant_type=client_credentials{}", scope.unwrap_or_default())));
+        }
+        let extensions = modules.with_prefix(OAuthBearer, "extension_");
+        Ok(Self { endpoint, request, extensions, state: Mutex::default() })
+    }
+
+    /// The `Authorization` header and the form to post.
+    pub fn request(&self) -> Option<(&str, &str)> {
+        self.request.as_ref().map(|(authorization, form)| (authorization.expose(), form.as_str()))
+    }
+
+    /// What to do before an authentication at `now_ms`.
+    pub fn need(&self, now_ms: i64) -> Need {
+        let mut state = self.state();
+        let is_due = now_ms >= state.next_fetch_ms;
+        if now_ms >= state.expiry_ms {
+            state.failure.clone().filter(|_| !is_due).map_or(Need::Now, Need::Failed)
+        } else if is_due {
+            state.next_fetch_ms = now_ms + RETRY_MS;
+            Need::Soon
+        } else {
+            Need::Nothing
+        }
+    }
+
+    /// Takes the outcome of a fetch. After an error the old token stays.
+    pub fn take(&self, fetched: Result<Vec<u8>, String>, now_ms: i64) -> Result<(), String> {
+        match fetched.and_then(|answer| self.read(&answer).map_err(str::to_owned)) {
+            Ok((token, expiry_ms)) => {
+                let next_fetch_ms = expiry_ms.saturating_sub(expiry_ms.saturating_sub(now_ms) / 5);
+                *self.state() = State { token, expiry_ms, next_fetch_ms, failure: None };
+                Ok(())
+            }
+            Err(reason) => {
+                let mut state = self.state();
+                state.next_fetch_ms = now_ms + RETRY_MS;
+                Err(state.failure.insert(format!("{URL} gives no token: {reason}")).clone())
+            }
+        }
+    }
+
+    /// The client's first message.
+    pub(crate) fn message(&self) -> String {
+        let extensions = self.extensions.iter().map(|(name, value)| format!("{name}={}", value.expose()));
+        let parts: Vec<String> = std::iter::once(self.state().token.expose().to_owned()).chain(extensions).collect();
+        super::message(&parts.join("\x01"))
+    }
+
+    /// The token in an answer or a file, and its expiry.
+    fn read(&self, answer: &[u8]) -> Result<(Secret, i64), &'static str> {
+        let json: Value = serde_json::from_slice(answer).unwrap_or_default();
+        let token = match self.request {
+            Some(_) => json["access_token"].as_str().or(json["id_token"].as_str()),
+            None => str::from_utf8(answer).ok(),
+        };
+        let token = token.ok_or("the answer has no access_token")?.trim();
+        let expiry_ms = Jwt::parse(token).and_then(|jwt| jwt.time_ms("exp")).map_err(|rejection| rejection.reason)?;
+        Ok((Secret::new(token), expiry_ms.ok_or("the token has no expiry")?))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn url_encoded(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
+}
