@@ -2,6 +2,9 @@
 //!
 //! A client that loses the leader of a partition asks another broker for the metadata at once. If the answer names the dead leader again, the client takes
 //! its time: Java clients ask again after up to a second, because nothing has changed. The answer therefore waits until another broker leads, but never long.
+//!
+//! The answer also goes on naming the broker for a moment, as Kafka's does for a whole session. librdkafka forgets a new leader if the
+//! same answer drops the old one from the list of brokers, and asks again only a second later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +14,9 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long after a departure answers wait. A proven death and its elections take a tenth of this.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+/// How much longer answers name the broker. librdkafka asks once a second while it lacks a leader.
+const STILL_NAMED: Duration = Duration::from_secs(1);
 
 /// See the module.
 #[derive(Debug)]
@@ -34,6 +40,11 @@ impl Departed {
     /// The broker is there.
     pub(crate) fn remove(&self, broker: i32) {
         self.until.send_if_modified(|until| until.remove(&broker).is_some());
+    }
+
+    /// The brokers that answers still name.
+    pub(crate) fn recent(&self, now: Instant) -> Vec<i32> {
+        self.until.borrow().iter().filter(|(_, until)| now < **until + STILL_NAMED).map(|(broker, _)| *broker).collect()
     }
 
     /// Waits as long as a broker that has just departed `leads` something by the metadata, which changes with `metadata`. Cancel-safe.
@@ -83,6 +94,8 @@ mod tests {
         departed.add(LEADER);
         replaced().await;
         assert_eq!(start.elapsed(), PATIENCE, "nobody takes over");
+        assert_eq!(departed.recent(Instant::now()), [LEADER, LEADER + 1]);
+        assert!(departed.recent(Instant::now() + STILL_NAMED).is_empty());
 
         let pause = PATIENCE / 5;
         departed.add(LEADER);

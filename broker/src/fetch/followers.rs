@@ -30,6 +30,9 @@ pub const HAS_READERS: i32 = 0x4D4C;
 /// The tag of a request whose sender lets consumers read from its replicas; older releases do not.
 pub const SERVES_CONSUMERS: i32 = 0x4D4D;
 
+/// The tag with the incarnation id of the follower, which only nodes know.
+pub const PROOF: i32 = 0x4D4E;
+
 /// How long replicas wait that the limit of replication holds back, before they are looked at again.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 

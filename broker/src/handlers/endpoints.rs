@@ -86,11 +86,6 @@ fn advertises_as_reached(context: &Context<'_>) -> bool {
     listener.is_some_and(|listener| listener.advertised == Advertised::AsReached)
 }
 
-/// The brokers that are alive and have this request's listener.
-pub(super) fn alive_endpoints(context: &Context<'_>, image: &MetadataImage) -> Vec<Endpoint> {
-    image.brokers.alive().filter_map(|broker| endpoint(context, broker)).collect()
-}
-
 /// The broker to name as the controller: any that is alive, as in Kafka, so that admin requests spread; -1 if none is.
 pub(super) fn some_alive_broker(image: &MetadataImage, correlation_id: i32) -> BrokerId {
     let count = image.brokers.alive().count();

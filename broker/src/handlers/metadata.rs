@@ -15,10 +15,11 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::endpoints::{alive_endpoints, endpoint, some_alive_broker};
+use super::endpoints::{endpoint, some_alive_broker};
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::mutation_payer;
 use super::wire::{broker_ids, text, topic_name};
@@ -60,7 +61,11 @@ pub(super) async fn handle(
     }
     let denial = unnamed(ResponseError::TopicAuthorizationFailed);
     topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
-    let brokers = alive_endpoints(context, &image).into_iter().map(|broker| {
+    // Who asks for no topic or for all of them wants to know the cluster, and has lost no leader.
+    let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
+    let departed = if names_topics { node.departed.recent(Instant::now()) } else { Vec::new() };
+    let named = image.brokers.iter().filter(|broker| !broker.fenced || departed.contains(&broker.id));
+    let brokers = named.filter_map(|broker| endpoint(context, broker)).map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(broker.id)
             .with_host(broker.host)

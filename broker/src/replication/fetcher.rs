@@ -110,7 +110,9 @@ impl Fetcher {
                     pause = PAUSE_MIN;
                     self.node.departed.remove(self.leader);
                     let Err(error) = self.follow(connection).await else { continue };
-                    self.node.departed.add(self.leader);
+                    if !self.followed.is_empty() {
+                        self.node.departed.add(self.leader);
+                    }
                     error
                 }
                 Err(error) => error,
@@ -197,6 +199,7 @@ impl Fetcher {
             session: Session {
                 broker_id: self.node.id,
                 broker_epoch: self.node.broker_epoch,
+                incarnation_id: self.node.controller.incarnation_id().unwrap_or_default(),
                 id: NO_SESSION,
                 epoch: INITIAL_EPOCH,
             },

@@ -2,7 +2,7 @@
 //!
 //! Between our brokers an answer says a little more than Kafka's: every row names the leader epoch in which it was asked for,
 //! and a row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high watermark). A request
-//! says which partitions have readers at the follower.
+//! says which partitions have readers at the follower, and proves that it comes from that broker.
 
 use std::io;
 
@@ -15,9 +15,10 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_partition::{FetchAnswer, FollowerFetch};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
+use uuid::Uuid;
 
 use crate::brokers;
-use crate::fetch::followers::{HAS_READERS, SERVES_CONSUMERS};
+use crate::fetch::followers::{HAS_READERS, PROOF, SERVES_CONSUMERS};
 use crate::replica::following::Key;
 
 const KEY: i16 = ApiKey::Fetch as i16;
@@ -39,6 +40,7 @@ pub(super) struct Limits {
 pub(super) struct Session {
     pub(super) broker_id: i32,
     pub(super) broker_epoch: i64,
+    pub(super) incarnation_id: Uuid,
     pub(super) id: i32,
     pub(super) epoch: i32,
 }
@@ -74,8 +76,9 @@ pub(super) fn request(session: Session, limits: Limits, asked: &[Asked]) -> io::
         let id = topic.first().map(|asked| asked.key.0).unwrap_or_default();
         FetchTopic::default().with_topic_id(id).with_partitions(partitions.collect())
     });
+    let proof = Bytes::copy_from_slice(session.incarnation_id.as_bytes());
     let request = FetchRequest::default()
-        .with_unknown_tagged_fields([(SERVES_CONSUMERS, Bytes::new())].into())
+        .with_unknown_tagged_fields([(SERVES_CONSUMERS, Bytes::new()), (PROOF, proof)].into())
         .with_replica_state(state)
         .with_max_wait_ms(limits.wait_ms)
         .with_min_bytes(1)

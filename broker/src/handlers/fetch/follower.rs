@@ -11,17 +11,19 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition;
+use milena_metadata::image::FETCH_PROOF;
 use milena_partition::{FollowerFetch, ReadPosition, Refusal};
 use milena_protocol::fetch_response::{
     EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
 };
+use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
 use super::{Reply, empty_response, respond};
-use crate::fetch::followers::{FollowerSession, HAS_READERS, SERVES_CONSUMERS, Waiting};
+use crate::fetch::followers::{FollowerSession, HAS_READERS, PROOF, SERVES_CONSUMERS, Waiting};
 use crate::fetch::session::INITIAL_EPOCH;
 use crate::fetch::warm;
 use crate::node::Node;
@@ -30,13 +32,17 @@ use crate::replica::partition::{Partition, PartitionError};
 /// First version with a follower's broker epoch (KIP-903).
 const REPLICA_STATE: i16 = 15;
 
-/// Whether a broker of this cluster follows. Anybody else who names a replica is told that he is none.
+/// Whether a broker of this cluster follows. Anybody else who names a replica is told that he is none: he could make the
+/// leader acknowledge records that no follower has (CVE-2018-1288).
 pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool {
-    let state = &request.replica_state;
+    let (state, image) = (&request.replica_state, context.node.image());
+    let Some(broker) = image.brokers.get(state.replica_id.0) else { return false };
+    let proof = request.unknown_tagged_fields.get(&PROOF);
+    let is_proven = proof.is_some_and(|proof| proof.ct_eq(broker.incarnation_id.as_bytes()).into());
     context.version >= REPLICA_STATE
-        && state.replica_epoch >= 0
-        && state.replica_id.0 != context.node.id
-        && context.node.image().brokers.get(state.replica_id.0).is_some_and(|it| it.epoch <= state.replica_epoch)
+        && broker.id != context.node.id
+        && broker.epoch <= state.replica_epoch
+        && (is_proven || !broker.has_feature(FETCH_PROOF))
 }
 
 struct Row {

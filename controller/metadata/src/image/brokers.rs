@@ -22,7 +22,7 @@ pub struct BrokerRegistration {
     pub id: i32,
     /// The metadata offset of its registration.
     pub epoch: i64,
-    /// Which start of its process this is.
+    /// Which start of its process this is. Clients must not learn it: it proves to leaders who fetches.
     pub incarnation_id: Uuid,
     /// Its advertised listeners.
     pub end_points: Vec<BrokerEndpoint>,
@@ -44,6 +44,11 @@ impl BrokerRegistration {
     /// The endpoint of a listener.
     pub fn end_point(&self, listener_name: &str) -> Option<&BrokerEndpoint> {
         self.end_points.iter().find(|end_point| &*end_point.name == listener_name)
+    }
+
+    /// Whether its release knows a feature.
+    pub fn has_feature(&self, name: &str) -> bool {
+        self.features.iter().any(|feature| &*feature.name == name)
     }
 
     /// Whether it may lead: neither fenced nor stopping.

@@ -30,9 +30,12 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
 /// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
 pub const SECURITY_RECORDS: &str = "milena.security.records";
 
+/// Marks the registration of a broker that proves in each fetch who it is. Clients never see it.
+pub const FETCH_PROOF: &str = "milena.fetch.proof";
+
 /// The features that a broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
-    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0)])
+    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0), (FETCH_PROOF, 0, 0)])
 }
 
 /// The finalized feature levels. A feature at level 0 is not listed.

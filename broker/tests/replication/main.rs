@@ -3,7 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 #[expect(dead_code, reason = "each test file uses another part of the client")]
+#[path = "../client/mod.rs"]
 mod client;
+mod elections;
+mod impostors;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -63,7 +66,7 @@ impl Cluster {
         Self::start_with("")
     }
 
-    /// Each broker is in a rack of its own. `keys` are lines of all their files.
+    /// Each broker is in a rack of its own. `keys` are lines of all their files, in which `DIR` stands for the first log dir.
     fn start_with(keys: &str) -> Self {
         // All are bound before one is let go, so that they differ.
         let sockets: Vec<_> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
@@ -73,6 +76,7 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let voters: Vec<_> = (1..).zip(of_controllers).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
         for (id, (port, of_controller)) in (1..).zip(ports.iter().zip(of_controllers)) {
+            let keys = keys.replace("DIR", dir.path().join(id.to_string()).to_str().unwrap());
             let file = format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
                  controller.listener.names=CONTROLLER\n\
@@ -220,12 +224,16 @@ impl Cluster {
 
     /// Sends a record with `acks=all` until somebody acknowledges it. Returns its offset.
     fn produce(&self, value: &str) -> i64 {
+        self.produce_with(-1, value)
+    }
+
+    fn produce_with(&self, acks: i16, value: &str) -> i64 {
         let mut batch = BatchBuilder::new();
         batch.append(1_700_000_000_000, None, Some(value.as_bytes()), []);
         let records = Some(batch.build().unwrap().freeze());
         let partition = PartitionProduceData::default().with_index(0).with_records(records);
         let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![partition]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5_000).with_topic_data(vec![topic]);
+        let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(5_000).with_topic_data(vec![topic]);
         eventually("the record is acknowledged", || {
             let leader = self.partition()?.leader_id.0;
             let answer: ProduceResponse = self.ask(leader, ApiKey::Produce, 9, &request)?;

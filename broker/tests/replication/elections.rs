@@ -1,0 +1,60 @@
+//! Elections that no death of a leader causes: an unclean one, and one after a log dir has failed.
+
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+
+use super::*;
+
+const UNCLEAN: i8 = 1;
+
+#[test]
+fn a_replica_that_lags_leads_only_when_somebody_asks_for_it() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce("on both");
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    let lost = cluster.produce("on one");
+    cluster.kill(1);
+    cluster.run(2);
+    eventually("the replica is back, and nobody leads", || {
+        (partition_of(cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
+    });
+
+    let topics = vec![TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0])];
+    let request = ElectLeadersRequest::default().with_election_type(UNCLEAN).with_topic_partitions(Some(topics));
+    eventually("it is elected", || {
+        let _: ElectLeadersResponse = cluster.ask(2, ApiKey::ElectLeaders, 2, &request)?;
+        (cluster.partition()?.leader_id == 2).then_some(())
+    });
+    assert_eq!(cluster.produce("instead"), lost);
+    cluster.run(1);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.stop(2);
+    assert_eq!(cluster.until_in_sync(&[1]).leader_id, 1);
+    assert_eq!(cluster.read_all()[&lost], "instead", "the old leader has truncated its log");
+}
+
+#[test]
+fn another_broker_leads_what_lay_in_a_failed_log_dir() {
+    let cluster =
+        Cluster::start_with("log.dirs=DIR,DIR-second\nmetadata.log.dir=DIR-metadata\nlog.segment.bytes=1048576\n");
+    cluster.create_topic(&[1, 2, 3]);
+    let large = "x".repeat(600_000);
+    let before = cluster.produce(&large);
+    let leader = cluster.until_in_sync(&[1, 2, 3]).leader_id.0;
+    let dirs = [format!("{leader}"), format!("{leader}-second")].map(|name| cluster.dir.path().join(name));
+    let failing = dirs.iter().find(|dir| dir.join(format!("{TOPIC}-0")).exists()).unwrap();
+    // The next segment cannot be created.
+    std::fs::rename(failing, cluster.dir.path().join("gone")).unwrap();
+    std::fs::write(failing, "").unwrap();
+
+    cluster.produce(&large);
+    let others: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
+    assert_eq!(cluster.until_in_sync(&others).offline_replicas, [leader]);
+    assert!(cluster.read_all()[&before] == large);
+    let metadata: MetadataResponse = cluster.ask(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
+    assert_eq!(metadata.brokers.len(), 3, "the broker goes on with its other log dir");
+}
