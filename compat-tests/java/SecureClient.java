@@ -10,6 +10,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.errors.SslAuthenticationException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -35,7 +36,10 @@ public class SecureClient {
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(output, new StringSerializer(), new StringSerializer())) {
             producer.send(new ProducerRecord<>(topic, name)).get();
         } catch (ExecutionException e) {
-            return e.getCause().toString();
+            // Whether the alert arrives during the handshake or after it is a matter of time.
+            return e.getCause() instanceof SslAuthenticationException
+                    ? "SslAuthenticationException: " + String.valueOf(e.getCause().getCause()).replaceAll(".*alert: ", "")
+                    : e.getCause().toString();
         }
         Properties input = defaults(topic, "inputProperties");
         input.putAll(security);

@@ -25,10 +25,13 @@ async function roundTrip(name, server, username, password) {
   return "read";
 }
 
+// OpenSSL puts an address of memory and a line of its sources around an alert.
+const shown = ({ name, message }) => `${name}: ${message.match(/alert [a-z ]*[a-z]/) ?? message.trim()}`;
+
 async function main() {
   setTimeout(() => process.exit(1), 240000);
   for (const words of logins.map((login) => login.split(","))) {
-    console.log(`${words[0]}: ${await roundTrip(...words).catch((error) => `${error.name}: ${error.message.trim()}`)}`);
+    console.log(`${words[0]}: ${await roundTrip(...words).catch(shown)}`);
   }
   process.exit(0);
 }

@@ -4,8 +4,9 @@ Arguments: the folder with the certificates, the topic, the logins.
 """
 
 import logging
-import queue
 import os
+import queue
+import re
 import sys
 import threading
 
@@ -34,9 +35,9 @@ class FailedLogin(logging.Handler):
     """The client only logs a failed login, and tries again until its time is over."""
 
     def emit(self, record):
-        _, error, text = record.getMessage().partition("SaslAuthenticationFailedError")
+        error = re.search(r"SaslAuthenticationFailedError.*|alert [a-z ]*[a-z]", record.getMessage())
         if error:
-            outcomes.put(error + text)
+            outcomes.put(error[0])
 
 
 # A process for each login, because a client that still tries cannot be stopped.

@@ -51,6 +51,11 @@ impl Daemon {
         self.stdout.get().clone()
     }
 
+    /// What it has printed on standard error so far.
+    pub(crate) fn errors(&self) -> String {
+        self.stderr.get().join("\n")
+    }
+
     /// Waits until `found` finds something, as long as the program runs.
     pub(crate) fn until<T>(&mut self, what: &str, mut found: impl FnMut(&Self) -> Outcome<Option<T>>) -> Outcome<T> {
         let give_up = Instant::now() + PATIENCE;

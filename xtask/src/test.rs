@@ -22,8 +22,8 @@ const GATE_CRASH_GROUPS_ROUNDS: &str = "50";
 
 /// What the gate leaves out on three nodes, because it takes long: clients of other releases than today's.
 /// `compat run --three-nodes` runs them, too.
-const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash/3,logstash/4.3.1-,telegraf-to,\
-     secured/java";
+const NOT_ON_THREE_NODES: &str =
+    "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash/3,logstash/4.3.1-,telegraf-to";
 
 /// Seeds of the replication simulator in the gate.
 const GATE_SEEDS: u64 = 1_000;

@@ -33,6 +33,9 @@ const LOG4J_VERSION: &str = "2.25.3";
 const KAFKA_PYTHON_VERSIONS: [&str; 2] = ["1.4.7", "3.0.12"];
 const PYTHON_CODECS: [&str; 4] = ["lz4==4.4.5", "python-snappy==0.7.3", "cramjam==2.14.0", "xxhash==4.1.0"];
 
+/// Brings a current librdkafka with TLS and SCRAM.
+const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.2";
+
 const KAFKAJS_VERSION: &str = "2.2.4";
 
 const TELEGRAF: &str = "github.com/influxdata/telegraf/cmd/telegraf@v1.37.2";
@@ -121,6 +124,7 @@ impl Tools {
             let name = format!("kafka-python-{version}");
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
+        tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
         tools.install_kafkajs()?;
         tools.install_telegraf()?;
         tools.install_for_containers()?;

@@ -69,12 +69,17 @@ pub(super) fn guard_controller(context: &mut Context<'_>) -> Outcome {
     configs(&mut matrix, 2, MISSING)?;
     configs(&mut matrix, 8, "1")?;
     topics(&mut matrix)?;
+    quotas_and_credentials(&mut matrix)?;
     of_controllers(&mut matrix)
 }
 
 pub(super) fn guard_quotas(context: &mut Context<'_>) -> Outcome {
     let mut matrix = PermissionMatrix::new(context)?;
     matrix.ask("DescribeClientQuotas", 0..=1, |_| DescribeClientQuotasRequest::default())?;
+    quotas_and_credentials(&mut matrix)
+}
+
+fn quotas_and_credentials(matrix: &mut PermissionMatrix<'_, '_>) -> Outcome {
     matrix.ask("AlterClientQuotas", 0..=1, |_| {
         let entity = EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text(MISSING)));
         AlterClientQuotasRequest::default().with_entries(vec![EntryData::default().with_entity(vec![entity])])

@@ -13,6 +13,7 @@ use crate::{
     Outcome,
     cluster::{Config, Release, SOURCES},
     context::{Context, run_with_input},
+    daemon::Daemon,
     raw::text,
     scenarios::{Scenario, with},
 };
@@ -22,7 +23,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("secured/java-4.3.1", SECURED, |context| java(context, "4.3.1", "secured-4")).with_clients(),
     with("secured/java-3.9.1-as-logstash", SECURED, |context| java(context, "3.9.1", "secured-logstash"))
         .with_clients(),
-    with("secured/kafka-python", SECURED, kafka_python).with_clients(),
+    with("secured/kafka-python", SECURED, |context| python(context, "kafka-python-3.0.12", "python")).with_clients(),
+    with("secured/librdkafka", SECURED, |context| python(context, "confluent-kafka-2.16.2", "librdkafka"))
+        .with_clients(),
     with("secured/kafkajs", SECURED, kafkajs).with_clients(),
     with("secured/telegraf", SECURED, telegraf).with_clients(),
     // Kafka 4 refuses the SCRAM of librdkafka before 2.6.1.
@@ -48,12 +51,15 @@ const SECURED: Config = &[
 ];
 
 /// A name, a listener, and a user with its password or a certificate.
-const LOGINS: [(&str, &str, &str); 5] = [
+const LOGINS: [(&str, &str, &str); 8] = [
     ("scram", "USERS", "alice,pencil"),
     ("certificate", "MUTUAL", "alice.pem"),
     ("wrong-password", "USERS", "alice,pen"),
     ("unknown-user", "USERS", "dave,pencil"),
     ("no-permission", "USERS", "bob,pencil"),
+    ("certificate-without-permission", "MUTUAL", "v1.pem"),
+    ("expired-certificate", "MUTUAL", "expired.pem"),
+    ("foreign-certificate", "MUTUAL", "foreign.pem"),
 ];
 
 /// Creates `alice` and `bob`, then the topic. Each node leads one partition of it, and so knows the users, too.
@@ -87,9 +93,11 @@ fn java(context: &mut Context<'_>, version: &str, topic: &str) -> Outcome {
     )
 }
 
-fn kafka_python(context: &mut Context<'_>) -> Outcome {
-    let mut command = Command::new(context.tools.dir.join("kafka-python-3.0.12/bin/python"));
-    command.arg(format!("{SOURCES}/compat-tests/python/secure_python.py")).args(prepare(context, "secured-python")?);
+fn python(context: &mut Context<'_>, package: &str, name: &str) -> Outcome {
+    let mut command = Command::new(context.tools.dir.join(package).join("bin/python"));
+    command
+        .arg(format!("{SOURCES}/compat-tests/python/secure_{name}.py"))
+        .args(prepare(context, &format!("secured-{name}"))?);
     context.program("printed", &mut command, "").map(drop)
 }
 
@@ -128,8 +136,14 @@ fn kcat(context: &mut Context<'_>) -> Outcome {
 fn telegraf(context: &mut Context<'_>) -> Outcome {
     create_users_and_topic(context, "secured-telegraf")?;
     let [config, metric] = ["secured.conf", "secured.metric"].map(|name| context.cluster.scratch_dir().join(name));
-    fs::write(&metric, "cpu value=1i\n")?;
+    let program = context.tools.dir.join("telegraf/bin/telegraf").canonicalize()?;
+    let telegraf = |settings: String| {
+        let mut command = Command::new(&program);
+        command.current_dir(STORES).arg("--config").arg(&config);
+        fs::write(&config, settings).map(|()| command)
+    };
     for (name, listener, proof) in LOGINS {
+        fs::write(&metric, format!("{name} value=1i\n"))?;
         let login = match proof.split_once(',') {
             Some((user, password)) => {
                 format!("sasl_mechanism='SCRAM-SHA-512'\nsasl_username='{user}'\nsasl_password='{password}'")
@@ -142,9 +156,19 @@ fn telegraf(context: &mut Context<'_>) -> Outcome {
              [[outputs.kafka]]\nbrokers=['{server}']\ntopic='secured-telegraf'\ntls_ca='ca.pem'\n\
              startup_error_behavior='ignore'\nmetadata_retry_max=1\nmetadata_retry_backoff='1ms'\n{login}\n"
         );
-        fs::write(&config, settings)?;
-        let mut command = Command::new(context.tools.dir.join("telegraf/bin/telegraf").canonicalize()?);
-        record_error(context, name, command.current_dir(STORES).arg("--once").arg("--config").arg(&config))?;
+        if !["scram", "certificate"].contains(&name) {
+            // With `--once` it would end only after another attempt, 15 seconds later.
+            let agent = "[agent]\nround_interval=false\nflush_interval='100ms'\n";
+            let mut producer = Daemon::start(&mut telegraf(settings + agent)?)?;
+            context.record(name, producer.until("an error", |it| Ok(complaint(&it.errors())))?.into());
+            continue;
+        }
+        record_error(context, name, telegraf(settings)?.arg("--once"))?;
+        let mut consumer = Daemon::start(&mut telegraf(format!(
+            "[agent]\nflush_interval='100ms'\n[[outputs.file]]\n[[inputs.kafka_consumer]]\nbrokers=['{server}']\n\
+             topics=['secured-telegraf']\nconsumer_group='telegraf-{name}'\nkafka_version='3.6.0'\ntls_ca='ca.pem'\n{login}\n"
+        ))?)?;
+        consumer.until("the metric", |it| Ok(it.lines().into_iter().find(|line| line.starts_with(name))))?;
     }
     let mut read = Command::new("kcat");
     read.args("-C -e -m 60 -X fetch.wait.max.ms=10 -t secured-telegraf -f record\\n -b".split(' '));
@@ -154,7 +178,11 @@ fn telegraf(context: &mut Context<'_>) -> Outcome {
 /// Runs a client with the step as its input. Records its exit code and its first complaint about a login or a permission.
 fn record_error(context: &mut Context<'_>, step: &str, command: &mut Command) -> Outcome<i32> {
     let (exit, _, stderr) = run_with_input(command, step)?;
-    let complaint = regex::Regex::new(r"(SASL authentication error|Broker|kafka server): [^(;\n]*\w")?;
-    context.record(step, json!({"exit": exit, "error": complaint.find(&stderr).map(|found| found.as_str())}));
+    context.record(step, json!({"exit": exit, "error": complaint(&stderr)}));
     Ok(exit)
+}
+
+fn complaint(stderr: &str) -> Option<String> {
+    let pattern = r"(SASL authentication error|Broker|kafka server): [^(;\n]*\w|(alert|tls:) [a-z ]*[a-z]";
+    Some(regex::Regex::new(pattern).expect("it is valid").find(stderr)?.as_str().to_owned())
 }
