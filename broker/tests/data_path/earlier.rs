@@ -122,9 +122,9 @@ fn config(client: &mut Client, kind: i8, name: &str, key: &str) -> Option<String
     response.results[0].configs[0].value.as_deref().map(str::to_owned)
 }
 
-/// Puts a log dir of format version 1 where there is none yet.
+/// Puts a log dir of `tests/data` where there is none yet.
 pub(super) fn unpack(archive: &str, log_dir: &Path) {
-    let data = format!("{}/tests/data/format-1/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let data = format!("{}/tests/data/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     std::fs::create_dir(log_dir).unwrap();
     let unpacked = Command::new("tar").args(["-xzf", &data, "-C"]).arg(log_dir).status().unwrap();
     assert!(unpacked.success());
@@ -134,7 +134,7 @@ fn check(archive: &str, log_start_of_lz4: i64) {
     let mut node = Node::new(1);
     // Committed offsets are kept for a week otherwise, and the archives are older.
     node.overrides.push("offsets.retention.minutes=2147483647");
-    unpack(archive, &node.log_dirs[0]);
+    unpack(&format!("format-1/{archive}"), &node.log_dirs[0]);
 
     let broker = node.start();
     assert!(!broker.said.contains("ERROR"), "{}", broker.said);

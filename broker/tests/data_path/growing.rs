@@ -1,4 +1,4 @@
-//! A lone node of an earlier version grows into a cluster of three, and its partitions get three replicas.
+//! A lone node or a cluster of an earlier version becomes a cluster of three whose partitions have three replicas.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -10,7 +10,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{
+    ApiKey, DescribeTransactionsRequest, DescribeTransactionsResponse, MetadataRequest, MetadataResponse,
+    ProduceRequest, ProduceResponse,
+};
+use kafka_protocol::protocol::StrBytes;
 use milena_protocol::records::BatchBuilder;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -72,6 +76,7 @@ impl Cluster {
         let file = format!(
             "process.roles=broker,controller\nnode.id={}\n{key}={}\n\
              controller.listener.names=CONTROLLER\noffsets.retention.minutes=2147483647\n\
+             transaction.remove.expired.transaction.cleanup.interval.ms=2147483647\n\
              listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}\nlog.dirs={}\n",
             index + 1,
             named.join(","),
@@ -179,21 +184,35 @@ fn voters(client: &mut Client) -> Option<usize> {
 
 #[test]
 fn one_node_of_format_1_becomes_three_with_three_replicas() {
-    grow(Quorum::Static);
+    grow(Quorum::Static, "killed");
 }
 
 #[test]
 fn one_node_of_format_1_becomes_three_controllers_that_the_metadata_log_names() {
-    grow(Quorum::Dynamic);
+    grow(Quorum::Dynamic, "clean");
 }
 
-fn grow(quorum: Quorum) {
+#[test]
+fn a_cluster_of_the_release_before_replication_gets_three_replicas() {
+    let mut cluster = Cluster::new(Quorum::Static);
+    for index in 0..3 {
+        unpack(&format!("before-replication/node-{}", index + 1), &cluster.log_dir(index));
+        cluster.start(index);
+    }
+    replicate(cluster);
+}
+
+fn grow(quorum: Quorum, archive: &str) {
     let mut cluster = Cluster::new(quorum);
-    unpack("clean", &cluster.log_dir(0));
+    unpack(&format!("format-1/{archive}"), &cluster.log_dir(0));
     cluster.start(0);
     cluster.until_brokers(1);
     cluster.start(1);
     cluster.start(2);
+    replicate(cluster);
+}
+
+fn replicate(mut cluster: Cluster) {
     cluster.until_brokers(3);
     cluster.ask("all vote", |client| (voters(client)? == 3).then_some(()));
 
@@ -230,4 +249,11 @@ fn grow(quorum: Quorum) {
     }
     let committed = cluster.ask("another coordinator", |client| try_committed(client, "readers"));
     assert_eq!(committed[0], ("codec-none".to_owned(), 0, 5, "five".to_owned()));
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![StrBytes::from("writer").into()]);
+    let transaction = cluster.ask("a coordinator of the old transactions", |client| {
+        client.try_to_send(ApiKey::DescribeTransactions, 0, &request).ok()?;
+        let mut answer: DescribeTransactionsResponse = client.try_to_receive(ApiKey::DescribeTransactions, 0).ok()?;
+        answer.transaction_states.pop().filter(|row| row.error_code == 0)
+    });
+    assert_eq!(&*transaction.transaction_state, "CompleteCommit");
 }
