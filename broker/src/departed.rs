@@ -18,6 +18,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// How much longer answers name the broker. librdkafka asks once a second while it lacks a leader.
 const STILL_NAMED: Duration = Duration::from_secs(1);
 
+/// A dying process closes one socket after the other, so a producer may notice it this much earlier than a follower. A producer
+/// that is at work asks for metadata only every few minutes, unless it has lost a leader.
+pub(crate) const NEWS_DELAY: Duration = Duration::from_millis(10);
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Departed {

@@ -1,8 +1,12 @@
 //! What requests leave behind on their connection.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::refusals::Refusals;
 
 /// Maximum bytes kept of the name and of the version of a client's software.
 const SOFTWARE_BYTES_MAX: usize = 256;
@@ -11,6 +15,8 @@ const SOFTWARE_BYTES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct ConnectionState {
     pub(crate) mute: Mute,
+    pub(super) has_produced: AtomicBool,
+    pub(super) refusals: Mutex<Refusals>,
     software: OnceLock<[Box<str>; 2]>,
 }
 

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_response::{
@@ -15,7 +16,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::context::Context;
@@ -23,6 +24,7 @@ use super::endpoints::{endpoint, some_alive_broker};
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::mutation_payer;
 use super::wire::{broker_ids, text, topic_name};
+use crate::departed::NEWS_DELAY;
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.
@@ -41,6 +43,11 @@ pub(super) async fn handle(
     }
     let mut asked = Asked::of(context, &request);
     let node = context.node;
+    // Who asks for no topic or for all of them wants to know the cluster, and has lost no leader.
+    let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
+    if names_topics && context.connection.state.has_produced.load(Ordering::Relaxed) && node.controller.has_company() {
+        sleep(NEWS_DELAY).await;
+    }
     node.departed.replaced(node.replicas.changes(), |broker| asked.is_led_by(&node.image(), broker)).await;
     let image = context.node.image();
     let mut denied = Vec::new();
@@ -61,8 +68,6 @@ pub(super) async fn handle(
     }
     let denial = unnamed(ResponseError::TopicAuthorizationFailed);
     topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
-    // Who asks for no topic or for all of them wants to know the cluster, and has lost no leader.
-    let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     let departed = if names_topics { node.departed.recent(Instant::now()) } else { Vec::new() };
     let named = image.brokers.iter().filter(|broker| !broker.fenced || departed.contains(&broker.id));
     let brokers = named.filter_map(|broker| endpoint(context, broker)).map(|broker| {

@@ -68,6 +68,7 @@ mod partitions;
 mod permission;
 mod produce;
 mod push_telemetry;
+mod refusals;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod repeated_names;

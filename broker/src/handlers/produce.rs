@@ -13,6 +13,7 @@ mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -102,6 +103,7 @@ pub(super) async fn handle(
         Err(error) => return Reply::Close(error.to_string()),
     };
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
+    context.connection.state.has_produced.store(true, Ordering::Relaxed);
     let now = context.node.now();
     let topics = append_all(context, request, now, write_transaction, write_topic).await;
     if acks == 0 {
@@ -182,7 +184,13 @@ async fn append_all(
             };
             let outcome = match outcome {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
-                Err(refusal) => Outcome::Refused(refusal),
+                Err(mut refusal) => {
+                    if let Ok(topic) = topic {
+                        let mut refusals = context.connection.state.refusals.lock();
+                        refusal.code = refusals.code((topic.id, index), refusal.code, context.node.clock.monotonic());
+                    }
+                    Outcome::Refused(refusal)
+                }
             };
             rows.push(Row { index, outcome, current_leader: None });
         }

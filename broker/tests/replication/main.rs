@@ -5,7 +5,7 @@
 #[expect(dead_code, reason = "each test file uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
-mod elections;
+mod degraded;
 mod impostors;
 
 use std::collections::BTreeMap;
@@ -228,12 +228,7 @@ impl Cluster {
     }
 
     fn produce_with(&self, acks: i16, value: &str) -> i64 {
-        let mut batch = BatchBuilder::new();
-        batch.append(1_700_000_000_000, None, Some(value.as_bytes()), []);
-        let records = Some(batch.build().unwrap().freeze());
-        let partition = PartitionProduceData::default().with_index(0).with_records(records);
-        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![partition]);
-        let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(5_000).with_topic_data(vec![topic]);
+        let request = produce_request(BatchBuilder::new(), acks, value);
         eventually("the record is acknowledged", || {
             let leader = self.partition()?.leader_id.0;
             let answer: ProduceResponse = self.ask(leader, ApiKey::Produce, 9, &request)?;
@@ -276,6 +271,14 @@ fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         assert!(Instant::now() < give_up, "not yet: {what}");
         std::thread::sleep(PAUSE);
     }
+}
+
+fn produce_request(mut batch: BatchBuilder, acks: i16, value: &str) -> ProduceRequest {
+    batch.append(1_700_000_000_000, None, Some(value.as_bytes()), []);
+    let records = Some(batch.build().unwrap().freeze());
+    let partition = PartitionProduceData::default().with_index(0).with_records(records);
+    let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![partition]);
+    ProduceRequest::default().with_acks(acks).with_timeout_ms(5_000).with_topic_data(vec![topic])
 }
 
 fn about_the_topic() -> MetadataRequest {

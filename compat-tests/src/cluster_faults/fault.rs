@@ -17,6 +17,8 @@ use super::{
 };
 use crate::Outcome;
 
+const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(4);
+
 /// Trouble that a client need not notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
@@ -28,6 +30,8 @@ pub(crate) enum Fault {
     KillAndWait(NodeId),
     /// SIGSTOP, long enough for the others to take over, and SIGCONT.
     StandStill(NodeId),
+    /// The first node stands still until others lead. When it goes on, the second one is killed.
+    StandStillThenKill(NodeId, NodeId),
     /// SIGTERM and a new start, one node after the other.
     RollingRestart,
     /// `kill -9` of all nodes at once.
@@ -97,6 +101,7 @@ impl Fault {
             Self::OneWay(one, another),
             Self::WipeOthers(one),
             Self::PowerCut,
+            Self::StandStillThenKill(one, another),
         ]
     }
 
@@ -174,6 +179,12 @@ impl Fault {
                 thread::sleep(a_while(random));
                 nodes.node(id).thaw()
             }
+            Self::StandStillThenKill(first, second) => {
+                nodes.node(first).freeze()?;
+                thread::sleep(LONGER_THAN_A_SESSION);
+                nodes.node(first).thaw()?;
+                kill(nodes, second, Duration::ZERO)
+            }
             Self::RollingRestart => ids().try_for_each(|id| {
                 nodes.stop(id)?;
                 nodes.launch(id)?;
@@ -247,6 +258,7 @@ impl fmt::Display for Fault {
             Self::KillController => write!(f, "kill the controller"),
             Self::KillAndWait(id) => write!(f, "kill {id} and wait"),
             Self::StandStill(id) => write!(f, "stop {id} for a while"),
+            Self::StandStillThenKill(first, second) => write!(f, "stop {first} for a while and kill {second}"),
             Self::RollingRestart => write!(f, "rolling restart"),
             Self::KillAll => write!(f, "kill all"),
             Self::Wipe(id) => write!(f, "wipe {id}"),

@@ -1,4 +1,4 @@
-//! Elections that no death of a leader causes: an unclean one, and one after a log dir has failed.
+//! Partitions that lack a replica: an unclean election, a failed log dir, and what producers are told.
 
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -57,4 +57,24 @@ fn another_broker_leads_what_lay_in_a_failed_log_dir() {
     assert!(cluster.read_all()[&before] == large);
     let metadata: MetadataResponse = cluster.ask(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
     assert_eq!(metadata.brokers.len(), 3, "the broker goes on with its other log dir");
+}
+
+/// OUT_OF_ORDER_SEQUENCE_NUMBER made librdkafka raise its epoch, and duplicate other batches.
+#[test]
+fn the_batch_behind_a_refused_one_may_be_sent_again() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    let mut client = Client::connect(("127.0.0.1", cluster.ports[0]));
+    // `acks=1` stands for a batch that comes just after the second replica is back.
+    let mut send = |sequence, acks| {
+        client.send(ApiKey::Produce, 9, &produce_request(BatchBuilder::new().producer(7, 0, sequence), acks, "x"));
+        client.receive::<ProduceResponse>(ApiKey::Produce, 9).responses[0].partition_responses[0].error_code
+    };
+    assert_eq!([send(0, 1), send(2, 1)], [0, ResponseError::OutOfOrderSequenceNumber.code()]);
+    let too_few = ResponseError::NotEnoughReplicas.code();
+    eventually("both get the same error", || ([send(1, -1), send(2, 1)] == [too_few; 2]).then_some(()));
+    assert_eq!([send(1, 1), send(2, 1)], [0, 0]);
 }
