@@ -309,7 +309,8 @@ impl Tests<'_> {
     fn finish(self, scenarios: &[Scenario], all_ran: bool) -> bool {
         let Reference { deviations, recordings } = self.reference;
         let all_ran = all_ran && !self.plan.three_nodes;
-        if all_ran && matches!(self.plan.sides, Sides::Recorded | Sides::Live) {
+        // Milena's tools on both sides do not differ from each other.
+        if all_ran && (self.plan.sides == Sides::Recorded || self.plan.sides == Sides::Live && !self.plan.own_tools) {
             let unused = deviations.unused(self.plan.own_tools);
             self.report("deviations/no-line-is-unused", Duration::ZERO, &unused);
         }

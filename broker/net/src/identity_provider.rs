@@ -8,10 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use milena_sasl::oauth::{Endpoint, Need, Provider};
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use ureq::tls::{Certificate, TlsConfig};
 
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Reads a document, or posts a request: its `Authorization` header and its form. Blocks.
 pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u8>, Box<dyn Error>> {
@@ -35,13 +37,19 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
 
 /// Sees to it that there is a valid token. While the old one is valid, nobody waits for the provider.
 pub(crate) async fn renew_token(provider: &Arc<Provider>) -> Result<(), String> {
-    let (need, provider) = (provider.need(now_ms()), Arc::clone(provider));
+    let need = loop {
+        match provider.need(now_ms()) {
+            Need::Wait => sleep(LOOK_AGAIN).await,
+            need => break need,
+        }
+    };
+    let provider = Arc::clone(provider);
     let renew = move || {
         let fetched = fetch(&provider.endpoint, provider.request());
         provider.take(fetched.map_err(|error| error.to_string()), now_ms())
     };
     match need {
-        Need::Nothing => {}
+        Need::Nothing | Need::Wait => {}
         Need::Soon => drop(spawn_blocking(renew)),
         Need::Now => spawn_blocking(renew).await.map_err(|error| error.to_string())??,
         Need::Failed(reason) => return Err(reason),

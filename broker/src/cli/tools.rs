@@ -44,9 +44,7 @@ pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
 /// Reads the properties file of a client.
 pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let mut keys = properties::parse(bytes).map_err(|error| error.to_string())?;
-    let as_text = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
-    let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
-    providers::resolve(&mut keys, &environment).map_err(|error| error.to_string())?;
+    providers::resolve(&mut keys).map_err(|error| error.to_string())?;
     Ok(keys)
 }
 

@@ -25,7 +25,7 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
         let node_id = set.get("node.id").map_or("1", |id| id.trim());
         if !set.contains_key("zookeeper.connect") {
             warnings.push(format!(
-                "broker.id=-1 asked ZooKeeper for a number: this node takes node.id={node_id}; write that instead"
+                "broker.id=-1 asked ZooKeeper for a number: a new node takes node.id={node_id}; write that instead"
             ));
         }
     }

@@ -99,7 +99,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     if let Some(file) = sources.file.as_ref().filter(|_| set.is_empty()) {
         return Err(ConfigError::EmptyFile(file.clone()));
     }
-    providers::resolve(&mut set, &sources.environment).map_err(|error| origins.locate(error, &set))?;
+    providers::resolve(&mut set).map_err(|error| origins.locate(error, &set))?;
     let name = sources.file.as_ref().map(|file| file.display().to_string());
     warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));
@@ -136,7 +136,8 @@ fn check_set(
     let mut warnings = legacy::translate(&mut set, unset)?;
     let zookeeper = ZooKeeperConfig::read(&set, &mut warnings);
     set.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
-    if !set.contains_key("node.id") {
+    let is_node_id_set = set.contains_key("node.id");
+    if !is_node_id_set {
         set.insert("node.id".to_owned(), "1".to_owned());
     }
     // The synonym comes later, so that a refusal names the key that was set.
@@ -158,6 +159,7 @@ fn check_set(
     };
     let mut config = ServerConfig {
         node_id: values.int("node.id"),
+        is_node_id_set,
         process_roles: roles,
         cluster_id: None,
         kafka_opts: String::new(),

@@ -20,7 +20,7 @@ enum Provider {
 }
 
 /// Replaces the references in all values, and removes the providers' own keys.
-pub(crate) fn resolve(set: &mut BTreeMap<String, String>, environment: &[(String, String)]) -> Result<(), ConfigError> {
+pub(crate) fn resolve(set: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
     let Some(names) = set.get(KEY).cloned() else { return Ok(()) };
     let class = |name: &str| Provider::of_class(set.get(&format!("{KEY}.{name}.class"))?.trim());
     let providers: BTreeMap<&str, _> = names.split(',').map(str::trim).map(|name| (name, class(name))).collect();
@@ -29,7 +29,7 @@ pub(crate) fn resolve(set: &mut BTreeMap<String, String>, environment: &[(String
         let replaced = replace(value, |reference| {
             let (name, place) = reference.split_once(':')?;
             let found = match providers.get(name)? {
-                Some(provider) => provider.read(place, environment),
+                Some(provider) => provider.read(place),
                 None => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
             };
             Some(found.map_err(|reason| format!("cannot replace ${{{reference}}} in {key}: {reason}")))
@@ -63,10 +63,10 @@ impl Provider {
     }
 
     /// Kafka leaves a reference to nothing as it stands. That would be a password which anybody can guess.
-    fn read(self, place: &str, environment: &[(String, String)]) -> Result<String, String> {
+    fn read(self, place: &str) -> Result<String, String> {
         let (path, key) = place.split_once(':').unwrap_or(("", place));
         let found = match self {
-            Self::Environment => environment.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone()),
+            Self::Environment => std::env::var(key).ok(),
             Self::File => {
                 let bytes = fs::read(path).map_err(|error| error.to_string())?;
                 properties::parse(&bytes).map_err(|_| "it is no properties file")?.remove(key)
@@ -84,27 +84,29 @@ mod tests {
     fn resolved(value: &str) -> Result<String, String> {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("secrets"), "pin=1234").unwrap();
+        fs::write(dir.path().join("again"), "${EnvVar:PATH}").unwrap();
         let mut set = BTreeMap::from([(KEY.to_owned(), "EnvVar, File,Directory,Vault".to_owned())]);
         for name in ["EnvVar", "File", "Directory", "Vault"] {
             let class = format!("org.apache.kafka.common.config.provider.{name}ConfigProvider");
             set.insert(format!("{KEY}.{name}.class"), class);
         }
         set.insert("key".to_owned(), value.replace("DIR", dir.path().to_str().unwrap()));
-        resolve(&mut set, &[("A".to_owned(), "${EnvVar:B}".to_owned())]).map_err(|error| error.to_string())?;
+        resolve(&mut set).map_err(|error| error.to_string())?;
         Ok(set.remove("key").unwrap())
     }
 
     #[test]
     fn references_are_replaced_once() {
         assert_eq!(resolved("<${File:DIR/secrets:pin}|${Directory:DIR:secrets}>").unwrap(), "<1234|pin=1234>");
-        assert_eq!(resolved("${EnvVar:A}").unwrap(), "${EnvVar:B}");
+        assert_eq!(resolved("${Directory:DIR:again}").unwrap(), "${EnvVar:PATH}");
+        assert_eq!(resolved("${EnvVar:PATH}").unwrap(), std::env::var("PATH").unwrap());
         assert_eq!(resolved("${other:A} ${A} ${").unwrap(), "${other:A} ${A} ${");
     }
 
     #[test]
     fn a_reference_to_nothing_is_refused() {
         for value in
-            ["${EnvVar:B}", "${File:DIR/secrets:tan}", "${File:DIR/no:pin}", "${Directory:DIR:no}", "${Vault:a}"]
+            ["${EnvVar:not set}", "${File:DIR/secrets:tan}", "${File:DIR/no:pin}", "${Directory:DIR:no}", "${Vault:a}"]
         {
             assert!(resolved(value).unwrap_err().starts_with("cannot replace ${"), "{value}");
         }

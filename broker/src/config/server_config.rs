@@ -55,6 +55,8 @@ pub struct QuorumConfig {
 pub struct ServerConfig {
     /// `node.id`.
     pub node_id: i32,
+    /// Whether a key sets it. If not, ZooKeeper may generate one, which the log dirs keep.
+    pub is_node_id_set: bool,
     /// `process.roles`; both when the key is absent.
     pub process_roles: ProcessRoles,
     /// `CLUSTER_ID` of the environment: a data directory of another cluster is refused, a new one is formatted with it.

@@ -19,8 +19,6 @@ pub struct ZooKeeperConfig {
     pub session_timeout: Duration,
     /// `zookeeper.ssl.client.enable`.
     pub needs_tls: bool,
-    /// Whether the file names no id. The log dirs then know it, or ZooKeeper gives one.
-    pub generates_id: bool,
 }
 
 impl ZooKeeperConfig {
@@ -44,7 +42,6 @@ impl ZooKeeperConfig {
             connect,
             connection_timeout: duration("zookeeper.connection.timeout.ms").unwrap_or(session_timeout),
             session_timeout,
-            generates_id: value("node.id").is_none(),
             needs_tls: value("zookeeper.ssl.client.enable").is_some_and(|value| value.eq_ignore_ascii_case("true")),
         })
     }

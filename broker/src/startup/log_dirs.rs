@@ -50,12 +50,13 @@ pub(super) async fn open(
         }
         Ok(())
     });
-    if config.quorum.zookeeper.as_ref().is_some_and(|zookeeper| zookeeper.generates_id)
+    if !config.is_node_id_set
         && let Some(id) = dirs
             .iter()
             .filter_map(LogDir::meta_properties)
             .filter(|meta| meta.version > 0)
             .find_map(|meta| meta.node_id)
+        && milena_zookeeper::GENERATED_IDS.contains(&id)
     {
         config.take_node_id(id);
     }

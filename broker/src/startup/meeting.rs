@@ -80,12 +80,12 @@ impl Meeting {
             }
         };
         let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
-        if zookeeper.generates_id {
+        if config.is_node_id_set {
+            point.close().await;
+        } else {
             // The session is left to expire: it reserves the id until this node has claimed it.
             config.take_node_id(point.generate_id().await?);
             tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
-        } else {
-            point.close().await;
         }
         let note = Note { own_ip, port: None, roster: None, has_had_log: false };
         file.write(&note)?;

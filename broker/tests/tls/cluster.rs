@@ -109,10 +109,10 @@ fn nodes_and_tools_get_their_tokens_from_an_identity_provider() {
 #[test]
 fn a_tool_outlasts_its_sessions() {
     let [mut node] = nodes();
-    node.start(&[SASL]).serves();
+    node.start(&[SASL, "connections.max.reauth.ms=15000"]).serves();
     let run = |line: &str| node.tool(&login("right"), line).unwrap();
-    run("producer-perf-test --topic t --num-records 30 --record-size 1 --throughput 10 --command-property acks=0");
-    until("all records are there", || run("get-offsets --topic t") == "t:0:30\n");
+    run("producer-perf-test --topic t --num-records 34 --record-size 1 --throughput 2 --command-property acks=0");
+    until("all records are there", || run("get-offsets --topic t") == "t:0:34\n");
 }
 
 /// The settings of a broker that joins `controller`.

@@ -16,5 +16,5 @@ mod wire;
 
 pub use ensemble::{Address, Ensemble};
 pub use error::Error;
-pub use meeting_point::{MeetingPoint, brokers};
+pub use meeting_point::{GENERATED_IDS, MeetingPoint, brokers};
 pub use roster::{Member, Newcomer, Roster};

@@ -28,7 +28,7 @@ const RESTORE_TIME: Duration = Duration::from_secs(2);
 /// How long the members may be silent before a node without an id takes them for gone. Longer than their sessions last.
 const RETURN_TIME: Duration = Duration::from_secs(12);
 /// Where Kafka begins to generate ids, above those that people choose.
-const GENERATED_IDS: RangeFrom<i32> = 1001..;
+pub const GENERATED_IDS: RangeFrom<i32> = 1001..;
 const SAY_AGAIN: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -104,6 +104,11 @@ impl MeetingPoint {
             let path = format!("{}/milena/generated/{id}", self.ensemble.chroot);
             if self.session.create(&path, &[], Lifetime::Ephemeral).await? && !self.running().await?.contains(&id) {
                 let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
+                if is_gone && is_listed {
+                    tracing::warn!(
+                        "No node of the cluster that ZooKeeper names is running: this one replaces node {id}"
+                    );
+                }
                 if is_gone || !is_listed {
                     return Ok(id);
                 }
@@ -111,20 +116,20 @@ impl MeetingPoint {
         }
     }
 
-    /// Waits until a member answers, or until it is plain that none will.
+    /// Waits until a member answers, or until it is plain that none will. One that has kept its session for so long still runs.
     async fn is_cluster_gone(&mut self) -> Result<bool, Error> {
         let began = Instant::now();
         loop {
-            let members = self.members().await?;
-            if began.elapsed() >= if members.is_empty() { RESTORE_TIME } else { RETURN_TIME } {
-                return Ok(!members.is_empty());
+            let (mut members, running) = (self.members().await?, self.running().await?);
+            let has_roster = !members.is_empty();
+            members.retain(|member| running.contains(&member.node_id));
+            if began.elapsed() >= if has_roster { RETURN_TIME } else { RESTORE_TIME } {
+                return Ok(has_roster && members.is_empty());
             }
-            for Member { node_id, controller, .. } in members {
-                if self.running().await?.contains(&node_id)
-                    && PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await.is_ok()
-                {
-                    return Ok(false);
-                }
+            if let Some(Member { controller, .. }) = members.first()
+                && PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await.is_ok()
+            {
+                return Ok(false);
             }
             sleep(LOOK_AGAIN).await;
         }

@@ -141,6 +141,9 @@ fn generated_ids(place: &Place<'_>) -> Outcome {
     nodes[0].stop()?;
     place.start(&mut nodes[3])?;
     until_logged(&nodes[3], "has no broker.id, and takes 1003")?;
+    nodes[3].stop()?;
+    nodes[3].add_settings("zookeeper.connect=\n")?;
+    place.launch(&mut nodes[3])?;
     place.launch(&mut nodes[0])?;
     require(one_cluster(&mut nodes, 3)? == founded, "the same cluster")?;
     drop(nodes);

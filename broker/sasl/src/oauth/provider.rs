@@ -41,6 +41,7 @@ struct State {
     token: Secret,
     expiry_ms: i64,
     next_fetch_ms: i64,
+    is_fetching: bool,
     failure: Option<String>,
 }
 
@@ -53,7 +54,9 @@ pub enum Need {
     Soon,
     /// There is no valid one.
     Now,
-    /// There is no valid one, and a fetch has just failed for this reason.
+    /// There is no valid one, and a fetch is under way.
+    Wait,
+    /// There is no valid one, and the last fetch has failed for this reason.
     Failed(String),
 }
 
@@ -90,15 +93,12 @@ impl Provider {
     /// What to do before an authentication at `now_ms`.
     pub fn need(&self, now_ms: i64) -> Need {
         let mut state = self.state();
-        let is_due = now_ms >= state.next_fetch_ms;
-        if now_ms >= state.expiry_ms {
-            state.failure.clone().filter(|_| !is_due).map_or(Need::Now, Need::Failed)
-        } else if is_due {
-            state.next_fetch_ms = now_ms + RETRY_MS;
-            Need::Soon
-        } else {
-            Need::Nothing
+        let is_valid = now_ms < state.expiry_ms;
+        if !state.is_fetching && now_ms >= state.next_fetch_ms {
+            state.is_fetching = true;
+            return if is_valid { Need::Soon } else { Need::Now };
         }
+        if is_valid { Need::Nothing } else { state.failure.clone().map_or(Need::Wait, Need::Failed) }
     }
 
     /// Takes the outcome of a fetch. After an error the old token stays.
@@ -106,12 +106,12 @@ impl Provider {
         match fetched.and_then(|answer| self.read(&answer).map_err(str::to_owned)) {
             Ok((token, expiry_ms)) => {
                 let next_fetch_ms = expiry_ms.saturating_sub(expiry_ms.saturating_sub(now_ms) / 5);
-                *self.state() = State { token, expiry_ms, next_fetch_ms, failure: None };
+                *self.state() = State { token, expiry_ms, next_fetch_ms, ..State::default() };
                 Ok(())
             }
             Err(reason) => {
                 let mut state = self.state();
-                state.next_fetch_ms = now_ms + RETRY_MS;
+                (state.is_fetching, state.next_fetch_ms) = (false, now_ms + RETRY_MS);
                 Err(state.failure.insert(format!("{URL} gives no token: {reason}")).clone())
             }
         }

@@ -47,7 +47,7 @@ fn the_request_has_the_credentials_and_the_scope() {
 #[test]
 fn a_token_is_renewed_early_and_outlasts_a_provider_that_fails() {
     let provider = provider(ACCOUNT, &[]).unwrap();
-    assert_eq!(provider.need(0), Need::Now);
+    assert_eq!([provider.need(0), provider.need(0)], [Need::Now, Need::Wait]);
     provider.take(Ok(format!(r#"{{"access_token":"{}"}}"#, token(100)).into()), 0).unwrap();
     assert_eq!([79_999, 80_000, 80_001].map(|now| provider.need(now)), [Need::Nothing, Need::Soon, Need::Nothing]);
     let reason = provider.take(Ok("<html>".into()), 99_500).unwrap_err();

@@ -142,7 +142,9 @@ fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), St
         && setup.key("controller.listener.names").is_none()
     {
         setup.set("inter.broker.listener.name", listener);
-        setup.variables.entry(BROKER.0.to_owned()).or_insert_with(|| first.name.clone());
+        if setup.variable(BROKER.1).is_none() {
+            setup.variables.entry(BROKER.0.to_owned()).or_insert_with(|| first.name.clone());
+        }
     }
     let name = setup.variable(BROKER.0).unwrap_or(BROKER.2);
     if let Some(client) = clients.iter().find(|client| client.name == name)

@@ -121,7 +121,7 @@ fn bitnamis_default_user_is_not_added_to_other_users() {
 }
 
 #[test]
-fn bitnamis_default_password_opens_no_account_beside_configured_ones() {
+fn bitnamis_default_password_replaces_no_configured_one() {
     let between = "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL";
     for more in [
         "KAFKA_CLIENT_USERS=a",
