@@ -168,7 +168,8 @@ pub(crate) fn containers(only: Option<&str>) -> Outcome<bool> {
 pub(crate) fn containers_from_git(only: Option<&str>) -> Outcome<bool> {
     let (repository, root) = (format!("file://{}", workspace().display()), workspace().join("target/installed"));
     let mut install = cargo(["install", "--locked", "--git", &repository, "milena", "--root"]);
-    run(install.arg(&root).arg("--target-dir").arg(workspace().join("target")))?;
+    // Not in our target directory: cargo would take any earlier build there for that of this commit.
+    run(install.arg(&root).env_remove("CARGO_TARGET_DIR"))?;
     containers_alone(&root.join("bin/milena"), only)
 }
 

@@ -27,7 +27,7 @@ use crate::{
     Outcome,
     checker::{Checker, Record, Sender},
     cluster::Tools,
-    crash_groups::client,
+    crash_groups::{NO_OFFSET, client},
     load::read_to_end,
 };
 
@@ -82,14 +82,6 @@ impl Records {
         if let Some(java) = &mut self.java {
             all_produced.push(java.finish_producing()?);
         }
-        for produced in all_produced {
-            for (name, end) in produced.sent {
-                self.checker.sent(name, end);
-            }
-            for (name, number, offset) in produced.acknowledged {
-                self.checker.acknowledged(name, offset, number, 1);
-            }
-        }
         let leaders = until("all partitions are led", || {
             let partitions = nodes.partitions(1, TOPIC)?;
             let leaders: Vec<usize> =
@@ -101,6 +93,17 @@ impl Records {
             reads.push(until("a partition is read", || {
                 read_to_end(&nodes.node(leader).bootstrap(), TOPIC, partition, 0)
             })?);
+        }
+        for produced in all_produced {
+            for (name, end) in produced.sent {
+                self.checker.sent(name, end);
+            }
+            for (name, number, offset) in produced.acknowledged {
+                let mut all = reads.iter().flat_map(|read| &read.records);
+                let find = || all.find(|(_, record)| (record.producer, record.number) == (name, number));
+                let offset = (offset == NO_OFFSET).then(find).flatten().map_or(offset, |(found, _)| *found);
+                self.checker.acknowledged(name, offset, number, 1);
+            }
         }
         let ends: Vec<i64> = reads.iter().map(|read| read.records.len() as i64).collect();
         *self.ends.lock().map_err(|_| "a client panicked")? = Some(ends.clone());

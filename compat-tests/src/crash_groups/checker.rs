@@ -21,6 +21,7 @@ use std::{
 };
 
 use super::{
+    NO_OFFSET,
     event::{AtRest, Copied, End, Event, Place},
     violation::Violation,
 };
@@ -236,7 +237,10 @@ impl Checker {
             }
             places.insert(at, name);
         }
-        let is_lost = |(name, at): &&(usize, Place)| places.get(at) != Some(name);
+        let is_lost = |(name, at): &&(usize, Place)| match at.offset {
+            NO_OFFSET => !places.iter().any(|(place, there)| place.partition == at.partition && there == name),
+            _ => places.get(at) != Some(name),
+        };
         match self.acknowledged.iter().find(is_lost) {
             Some(&(name, at)) => Err(Violation::Lost { name, at }),
             None => Ok(()),
@@ -464,6 +468,15 @@ mod tests {
         let (events, mut found) = two_copied();
         found.source.pop();
         assert_eq!(at_rest(&events, &found), Err(Violation::Lost { name: 1, at: at(1) }));
+    }
+
+    #[test]
+    fn a_record_acknowledged_without_an_offset_must_be_there_too() {
+        let (mut events, found) = two_copied();
+        events.push(Event::Acknowledged { name: 1, at: at(NO_OFFSET) });
+        assert_eq!(at_rest(&events, &found), Ok(()));
+        events.extend([Event::Sent { name: 2 }, Event::Acknowledged { name: 2, at: at(NO_OFFSET) }]);
+        assert_eq!(at_rest(&events, &found), Err(Violation::Lost { name: 2, at: at(NO_OFFSET) }));
     }
 
     #[test]

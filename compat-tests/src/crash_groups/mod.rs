@@ -72,6 +72,9 @@ pub(crate) const CONFIG: Config = &[
     ("log.cleaner.min.cleanable.ratio", "0.01"),
 ];
 
+/// The offset that librdkafka reports for a record whose answer it never got, once a later one has succeeded.
+pub(crate) const NO_OFFSET: i64 = -1001;
+
 /// How long something may take that comes about by itself. Long, because a busy machine must not fail a test.
 const PATIENCE: Duration = Duration::from_mins(1);
 /// The longest time under load before a kill. The clients need about one second of it to find their coordinators again.
