@@ -68,7 +68,12 @@ pub(super) async fn handle(
     }
     let denial = unnamed(ResponseError::TopicAuthorizationFailed);
     topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
-    let departed = if names_topics { node.departed.recent(Instant::now()) } else { Vec::new() };
+    let mut departed = Vec::new();
+    if names_topics {
+        departed = node.departed.recent(Instant::now());
+        // The last broker that stops names itself: librdkafka drops all that are not named, and then has nobody to ask.
+        departed.extend(image.brokers.alive().next().is_none().then_some(node.id));
+    }
     let named = image.brokers.iter().filter(|broker| !broker.fenced || departed.contains(&broker.id));
     let brokers = named.filter_map(|broker| endpoint(context, broker)).map(|broker| {
         MetadataResponseBroker::default()
