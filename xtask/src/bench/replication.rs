@@ -13,23 +13,18 @@ use crate::shell::{Outcome, say};
 
 const NODES: usize = 3;
 
-/// Starts a cluster of each program, and measures them in turns. None is paused: its nodes would take each other for dead.
+/// Measures a cluster of each program, one after the other. Paused nodes would take each other for dead, and three idle JVMs
+/// disturb whoever shares their core.
 pub(crate) fn run(runs: &mut Runs, programs: &[(Contender, &Program)], rounds: u32) -> Outcome {
-    let mut clusters = Vec::new();
     for &(contender, program) in programs {
         let nodes = Broker::start_cluster(program, &runs.dir.join(format!("{contender:?}")), NODES)?;
         if contender == Contender::KafkaWarm {
             runs.warm_up_with(&nodes[0], &[&REPLICATED])?;
         }
-        clusters.push((contender, nodes));
+        (0..rounds).try_for_each(|_| turn(runs, contender, &nodes))?;
+        nodes.into_iter().try_for_each(Broker::kill)?;
     }
-    for _ in 0..rounds {
-        for (contender, nodes) in &clusters {
-            turn(runs, *contender, nodes)?;
-        }
-        clusters.reverse();
-    }
-    clusters.into_iter().flat_map(|(_, nodes)| nodes).try_for_each(Broker::kill)
+    Ok(())
 }
 
 fn turn(runs: &mut Runs, contender: Contender, nodes: &[Broker]) -> Outcome {
