@@ -18,7 +18,7 @@ use super::{
     PARTITIONS, PATIENCE, SINK, client,
     event::{End, Event, Place},
     history::History,
-    member::{Group, Member, as_list, join, leave},
+    member::{Group, Member, as_list, join, leave, poll},
 };
 use crate::Outcome;
 
@@ -84,7 +84,7 @@ impl Copier {
         let membership = self.consumer.context();
         let (mut read, mut rebalances) = (Vec::new(), membership.rebalances());
         while read.len() < wanted {
-            let polled = self.consumer.poll(Duration::from_millis(20));
+            let polled = poll(&self.consumer, Duration::from_millis(20));
             if membership.rebalances() != rebalances {
                 // What was read before belongs to somebody else now, or is read again.
                 rebalances = membership.rebalances();

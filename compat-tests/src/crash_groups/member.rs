@@ -15,7 +15,7 @@ use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
     ClientContext, Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, ConsumerGroupMetadata, Rebalance},
-    error::KafkaResult,
+    error::{KafkaResult, RDKafkaErrorCode},
     message::BorrowedMessage,
 };
 
@@ -58,6 +58,8 @@ struct State {
     rebalances: usize,
     /// The generation of the last one.
     metadata: Option<ConsumerGroupMetadata>,
+    /// Whether it has missed `max.poll.interval.ms` since its last assignment.
+    is_late: bool,
     /// Where to go on in each partition, as far as that was read and not committed.
     uncommitted: BTreeMap<i32, i64>,
 }
@@ -106,7 +108,10 @@ impl ConsumerContext for Membership {
     fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         self.state().rebalances += 1;
         match rebalance {
-            Rebalance::Assign(partitions) => self.note_assigned(partitions),
+            Rebalance::Assign(partitions) => {
+                self.state().is_late = false;
+                self.note_assigned(partitions);
+            }
             // What was not committed is the next owner's.
             Rebalance::Revoke(partitions) => {
                 for element in partitions.elements() {
@@ -148,6 +153,19 @@ pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaRes
     Ok(ManuallyDrop::new(consumer))
 }
 
+/// Polls, and slowly after `max.poll.interval.ms` was missed: in groups of KIP-848, each poll then makes librdkafka put off the
+/// heartbeat with which it would join again.
+pub(crate) fn poll(member: &Member, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
+    if member.context().state().is_late {
+        thread::sleep(2 * HEARTBEAT);
+    }
+    let polled = member.poll(timeout);
+    if let Some(Err(error)) = &polled {
+        member.context().state().is_late |= error.rdkafka_error_code() == Some(RDKafkaErrorCode::PollExceeded);
+    }
+    polled
+}
+
 /// Gives up the partitions and says farewell.
 pub(crate) fn leave(member: Member) -> Outcome {
     member.unsubscribe();
@@ -168,7 +186,7 @@ pub(crate) fn read_and_commit(consumer: Member, random: &mut SmallRng, stop: &At
     let mut until_commit = 0;
     while !stop.load(Ordering::Acquire) {
         // An error says that the broker is gone, or is back: the client goes on by itself.
-        if let Some(Ok(message)) = consumer.poll(POLL) {
+        if let Some(Ok(message)) = poll(&consumer, POLL) {
             consumer.context().note_read(&message)?;
             if until_commit > 0 {
                 until_commit -= 1;
