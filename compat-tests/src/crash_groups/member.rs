@@ -8,14 +8,14 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
     ClientContext, Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, ConsumerGroupMetadata, Rebalance},
-    error::{KafkaResult, RDKafkaErrorCode},
+    error::KafkaResult,
     message::BorrowedMessage,
 };
 
@@ -25,6 +25,9 @@ use super::{
     history::History,
 };
 use crate::Outcome;
+
+/// Of members in groups of KIP-848.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An idle member waits this long for a record.
 const POLL: Duration = Duration::from_millis(20);
@@ -60,6 +63,7 @@ struct State {
     metadata: Option<ConsumerGroupMetadata>,
     /// Whether it has missed `max.poll.interval.ms` since its last assignment.
     is_late: bool,
+    polled_at: Option<Instant>,
     /// Where to go on in each partition, as far as that was read and not committed.
     uncommitted: BTreeMap<i32, i64>,
 }
@@ -144,7 +148,7 @@ pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaRes
             .set("group.protocol", "consumer")
             // A member that missed the answer with its assignment does not ask again after a timeout, and Kafka does
             // not repeat it. After this time the coordinator fences a member that gives nothing back, which joins anew.
-            .set("max.poll.interval.ms", "10000"),
+            .set("max.poll.interval.ms", MAX_POLL_INTERVAL.as_millis().to_string()),
     };
     let membership =
         Membership { history: history.clone(), group, member: history.new_name(), state: Mutex::default() };
@@ -156,14 +160,15 @@ pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaRes
 /// Polls, and slowly after `max.poll.interval.ms` was missed: in groups of KIP-848, each poll then makes librdkafka put off the
 /// heartbeat with which it would join again.
 pub(crate) fn poll(member: &Member, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
-    if member.context().state().is_late {
+    let is_late = {
+        let mut state = member.context().state();
+        state.is_late |= state.polled_at.replace(Instant::now()).is_some_and(|at| at.elapsed() > MAX_POLL_INTERVAL);
+        state.is_late
+    };
+    if is_late && member.assignment().is_ok_and(|partitions| partitions.count() == 0) {
         thread::sleep(2 * HEARTBEAT);
     }
-    let polled = member.poll(timeout);
-    if let Some(Err(error)) = &polled {
-        member.context().state().is_late |= error.rdkafka_error_code() == Some(RDKafkaErrorCode::PollExceeded);
-    }
-    polled
+    member.poll(timeout)
 }
 
 /// Gives up the partitions and says farewell.
