@@ -68,9 +68,8 @@ pub(super) async fn handle(
     }
     let denial = unnamed(ResponseError::TopicAuthorizationFailed);
     topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
-    let mut departed = Vec::new();
-    if names_topics {
-        departed = node.departed.recent(Instant::now());
+    let mut departed = if names_topics { node.departed.recent(Instant::now()) } else { Vec::new() };
+    if !topics.is_empty() {
         // The last broker that stops names itself: librdkafka drops all that are not named, and then has nobody to ask.
         departed.extend(image.brokers.alive().next().is_none().then_some(node.id));
     }

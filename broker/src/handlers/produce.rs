@@ -180,17 +180,11 @@ async fn append_all(
             let index = partition.index;
             let outcome = match &refusal {
                 Some(refusal) => Err(refusal.clone()),
-                None => append(context, topic, partition, &admissions, acks, now).await,
+                None => append_in_order(context, topic, partition, &admissions, acks, now).await,
             };
             let outcome = match outcome {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
-                Err(mut refusal) => {
-                    if let Ok(topic) = topic {
-                        let mut refusals = context.connection.state.refusals.lock();
-                        refusal.code = refusals.code((topic.id, index), refusal.code, context.node.clock.monotonic());
-                    }
-                    Outcome::Refused(refusal)
-                }
+                Err(refusal) => Outcome::Refused(refusal),
             };
             rows.push(Row { index, outcome, current_leader: None });
         }
@@ -260,7 +254,8 @@ fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
     kept
 }
 
-async fn append(
+/// Appends, and treats a batch behind a refused one as [`refusals`](super::refusals) says.
+async fn append_in_order(
     context: &Context<'_>,
     topic: Result<&TopicImage, ResponseError>,
     partition: ProducePartition,
@@ -268,7 +263,26 @@ async fn append(
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), Refusal> {
-    let topic = topic?;
+    let (topic, refusals) = (topic?, &context.connection.state.refusals);
+    let (key, steady) = ((topic.id, partition.index), || context.node.clock.monotonic());
+    let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
+    let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
+    let overtaking = sequence.and_then(|_| refusals.lock().overtaking(key, sequence, steady));
+    if let Some(error) = overtaking.and_then(ResponseError::try_from_code) {
+        return Err(error.into());
+    }
+    let appended = append(context, topic, partition, admissions, acks, now).await;
+    appended.map_err(|refusal| Refusal { code: refusals.lock().code(key, sequence, refusal.code, steady()), ..refusal })
+}
+
+async fn append(
+    context: &Context<'_>,
+    topic: &TopicImage,
+    partition: ProducePartition,
+    admissions: &Admissions,
+    acks: i16,
+    now: Timestamp,
+) -> Result<(Appended, Arc<Partition>), Refusal> {
     if !topic.partitions.contains_key(&partition.index) {
         return Err(ResponseError::UnknownTopicOrPartition.into());
     }

@@ -3,6 +3,9 @@
 //! A producer has up to five batches under way. If the first finds no leader or too few replicas, and the second comes just after
 //! that has changed, the second is out of order. librdkafka then raises its epoch, and so duplicates every batch whose outcome it
 //! does not know, in all partitions. With the first batch's error it only tries again.
+//!
+//! Behind a producer's very first batch, Kafka even accepts the second: any sequence number may begin. librdkafka then reports
+//! the first one as delivered, too, although it is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,27 +13,52 @@ use std::time::Duration;
 use kafka_protocol::ResponseError::{
     KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber,
 };
+use milena_protocol::ProducerId;
 use uuid::Uuid;
 
 /// A gap that lasts longer is told to the producer.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
+/// The producer id and the first sequence number of a batch, if it has a producer.
+pub(super) type Sequence = Option<(ProducerId, i32)>;
+
 /// The last passing error of each partition on one connection, and until when it counts.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     last: BTreeMap<(Uuid, i32), (i16, Duration)>,
+    /// The producers whose batch with sequence number 0 was among the refused.
+    without_first: BTreeMap<(Uuid, i32), ProducerId>,
     next_sweep: Duration,
 }
 
 impl Refusals {
+    /// The error for a batch that would overtake its producer's first one. `now` is asked only then.
+    pub(super) fn overtaking(
+        &mut self,
+        partition: (Uuid, i32),
+        sequence: Sequence,
+        now: impl FnOnce() -> Duration,
+    ) -> Option<i16> {
+        let (_, number) = sequence.filter(|(producer, _)| self.without_first.get(&partition) == Some(producer))?;
+        let code = self.last.get(&partition).filter(|(_, until)| number != 0 && now() < *until).map(|(code, _)| *code);
+        if code.is_none() {
+            self.without_first.remove(&partition);
+        }
+        code
+    }
+
     /// The code with which to answer a refusal. `now` is the steady clock.
-    pub(super) fn code(&mut self, partition: (Uuid, i32), code: i16, now: Duration) -> i16 {
+    pub(super) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);
+            self.without_first.retain(|partition, _| self.last.contains_key(partition));
             self.next_sweep = now + REMEMBERED_FOR;
         }
         if [NotLeaderOrFollower, NotEnoughReplicas, KafkaStorageError].iter().any(|error| error.code() == code) {
             self.last.insert(partition, (code, now + REMEMBERED_FOR));
+            if let Some((producer, 0)) = sequence {
+                self.without_first.insert(partition, producer);
+            }
         }
         match self.last.get(&partition) {
             Some((earlier, until)) if code == OutOfOrderSequenceNumber.code() && now < *until => *earlier,
@@ -44,10 +72,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn no_batch_overtakes_a_first_one_until_that_is_sent_again_or_given_up() {
+        let (partition, code) = ((Uuid::nil(), 0), NotLeaderOrFollower.code());
+        for (number, ms) in [(0, 0), (1, 1000)] {
+            let mut refusals = Refusals::default();
+            refusals.code(partition, Some((7, 0)), code, Duration::ZERO);
+            let mut check = |sequence, ms| refusals.overtaking(partition, Some(sequence), || Duration::from_millis(ms));
+            assert_eq!([check((8, 1), 0), check((7, 1), 0)], [None, Some(code)]);
+            assert_eq!([check((7, number), ms), check((7, 1), ms)], [None, None]);
+        }
+    }
+
+    #[test]
     fn only_a_gap_that_this_broker_has_just_made_is_hidden() {
         let (gap, too_few) = (OutOfOrderSequenceNumber.code(), NotEnoughReplicas.code());
         let mut refusals = Refusals::default();
-        let mut code = |index, code, ms| refusals.code((Uuid::nil(), index), code, Duration::from_millis(ms));
+        let mut code = |index, code, ms| refusals.code((Uuid::nil(), index), None, code, Duration::from_millis(ms));
         assert_eq!([code(0, gap, 0), code(0, too_few, 500)], [gap, too_few]);
         assert_eq!([code(0, gap, 1499), code(1, gap, 1499), code(0, -1, 1499)], [too_few, gap, -1]);
         assert_eq!(code(0, gap, 1500), gap);

@@ -69,12 +69,24 @@ fn the_batch_behind_a_refused_one_may_be_sent_again() {
     cluster.until_in_sync(&[1]);
     let mut client = Client::connect(("127.0.0.1", cluster.ports[0]));
     // `acks=1` stands for a batch that comes just after the second replica is back.
-    let mut send = |sequence, acks| {
-        client.send(ApiKey::Produce, 9, &produce_request(BatchBuilder::new().producer(7, 0, sequence), acks, "x"));
+    let mut send_as = |producer, sequence, acks| {
+        client.send(
+            ApiKey::Produce,
+            9,
+            &produce_request(BatchBuilder::new().producer(producer, 0, sequence), acks, "x"),
+        );
         client.receive::<ProduceResponse>(ApiKey::Produce, 9).responses[0].partition_responses[0].error_code
     };
+    let mut send = |sequence, acks| send_as(7, sequence, acks);
     assert_eq!([send(0, 1), send(2, 1)], [0, ResponseError::OutOfOrderSequenceNumber.code()]);
     let too_few = ResponseError::NotEnoughReplicas.code();
     eventually("both get the same error", || ([send(1, -1), send(2, 1)] == [too_few; 2]).then_some(()));
     assert_eq!([send(1, 1), send(2, 1)], [0, 0]);
+
+    // Nor is the second batch of a new producer taken for its first.
+    let mut producers = 8..;
+    eventually("both are refused", || {
+        let producer = producers.next()?;
+        ([send_as(producer, 0, -1), send_as(producer, 1, 1)] == [too_few; 2]).then_some(())
+    });
 }
