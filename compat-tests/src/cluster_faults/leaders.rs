@@ -11,13 +11,17 @@ use super::{
     network::{Network, NodeId},
     nodes::{Nodes, others, until},
 };
-use crate::{Outcome, raw::topic_name};
+use crate::{
+    Outcome,
+    raw::{requests::list_offsets, topic_name},
+};
 
 /// The leader's answer to a follower's fetch is held up until the leader has changed twice. TCP delivers it then.
 pub(super) fn late_answer(nodes: &Nodes<'_>, network: &Network, topics: &[&str], random: &mut SmallRng) -> Outcome {
     let controller = nodes.active_controller()?;
     let [deposed, follower] = others(controller);
     changes::let_lead(nodes, topics, deposed)?;
+    until_acknowledging(nodes, deposed, topics[0])?;
     network.cut(deposed, follower)?;
     changes::let_lead(nodes, topics, controller)?;
     changes::let_lead(nodes, topics, if random.random() { deposed } else { follower })?;
@@ -49,6 +53,7 @@ pub(super) fn min_isr_lowered(nodes: &mut Nodes<'_>, last: NodeId, topic: &str, 
     until_eligible(nodes, last, topic, 1)?;
     changes::set_for_brokers(nodes, last, "min.insync.replicas", "1")?;
     until_eligible(nodes, last, topic, 0)?;
+    until_acknowledging(nodes, last, topic)?;
     thread::sleep(a_while(random));
     nodes.stop(last)?;
     nodes.launch(eligible)?;
@@ -58,6 +63,20 @@ pub(super) fn min_isr_lowered(nodes: &mut Nodes<'_>, last: NodeId, topic: &str, 
     }
     nodes.start_together(&[last, behind])?;
     changes::set_for_brokers(nodes, last, "min.insync.replicas", "2")
+}
+
+/// Waits until the leader of the first partition has raised its high watermark.
+fn until_acknowledging(nodes: &Nodes<'_>, leader: NodeId, topic: &str) -> Outcome {
+    let mut first = None;
+    until("records are acknowledged", || {
+        let answer = nodes.ask(leader, 5, &list_offsets(topic, &[(0, -1)]))?;
+        let row = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or("no row")?;
+        if row.error_code == 0 && *first.get_or_insert(row.offset) < row.offset {
+            Ok(())
+        } else {
+            Err(format!("{row:?}").into())
+        }
+    })
 }
 
 /// Waits until each partition has so many eligible leader replicas.

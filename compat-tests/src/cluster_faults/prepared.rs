@@ -1,9 +1,7 @@
-//! A transaction's coordinator is killed between PrepareCommit and the markers, and its successor while it loads.
+//! A transaction's coordinator is killed between PrepareCommit and the markers, and its successor as soon as it is elected.
 //!
 //! The transaction writes to one partition on each node, without other replicas. One of the nodes is down when it is committed,
 //! so the coordinator cannot complete it.
-
-use std::{thread, time::Duration};
 
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, FindCoordinatorRequest,
@@ -35,7 +33,8 @@ pub(super) fn kill_coordinators(nodes: &mut Nodes<'_>, random: &mut SmallRng) ->
     let producer = begin(nodes, &name)?;
     nodes.until_whole(&["__transaction_state"])?;
     let request = FindCoordinatorRequest::default().with_key(text(&name)).with_key_type(TRANSACTION_KEY);
-    let coordinator = until("there is a coordinator", || Ok(NodeId::try_from(nodes.ask(1, 3, &request)?.node_id.0)?))?;
+    let find = |nodes: &Nodes<'_>, asked| Ok(NodeId::try_from(nodes.ask(asked, 3, &request)?.node_id.0)?);
+    let coordinator = until("there is a coordinator", || find(nodes, 1))?;
     let [down, successor] = others(coordinator);
 
     nodes.kill(down)?;
@@ -46,7 +45,9 @@ pub(super) fn kill_coordinators(nodes: &mut Nodes<'_>, random: &mut SmallRng) ->
         return Err(format!("the transaction does not wait for its marker: {states:?}").into());
     }
     nodes.kill(coordinator)?;
-    thread::sleep(Duration::from_millis(random.random_range(0..100)));
+    until("the successor coordinates", || {
+        if find(nodes, successor)? == successor { Ok(()) } else { Err("not yet".into()) }
+    })?;
     nodes.kill(successor)?;
     nodes.start_together(&[down, coordinator, successor])?;
     ids().try_for_each(|id| until("the record is committed", || is_committed(nodes, &name, id)))

@@ -74,11 +74,13 @@ pub(super) fn snapshot_during_change(nodes: &mut Nodes<'_>, survivor: NodeId, ra
     nodes.wipe(wiped)?;
     for step in 0..6 {
         both.into_iter().try_for_each(|id| nodes.launch(id))?;
+        if step == 0 {
+            until("a snapshot arrives", || if snapshots(nodes) > before { Ok(()) } else { Err("none".into()) })?;
+        }
         for id in both {
-            thread::sleep(Duration::from_millis(random.random_range(0..20 << step)));
+            thread::sleep(Duration::from_millis(random.random_range(0..2 + 20 * step * step)));
             nodes.kill(id)?;
         }
     }
-    nodes.start_together(&both)?;
-    if snapshots(nodes) > before { Ok(()) } else { Err(format!("node {lagging} needed no snapshot").into()) }
+    nodes.start_together(&both)
 }
