@@ -82,6 +82,8 @@ pub struct ClientExchange {
 enum Awaited {
     /// An empty message. OAUTHBEARER sends its error instead.
     Acceptance,
+    /// The failure, after that error was acknowledged.
+    Rejection,
     ScramChallenge {
         account: Account,
         nonce: String,
@@ -171,6 +173,11 @@ impl ClientExchange {
             Awaited::ScramSignature(signature) if !signature.matches(message) => {
                 Err(failed("Invalid server signature in server final message"))
             }
+            Awaited::Acceptance if !message.is_empty() && self.authenticate_version.is_some() => {
+                self.awaited = Awaited::Rejection;
+                Ok(self.send("\x01".to_owned()))
+            }
+            Awaited::Rejection => Err(failed("The server has rejected the token")),
             Awaited::Acceptance if !message.is_empty() => Err(failed(&String::from_utf8_lossy(message))),
             _ => {
                 Ok(ClientStep::Done { lifetime: (lifetime_ms > 0).then(|| Duration::from_millis(lifetime_ms as u64)) })

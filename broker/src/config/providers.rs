@@ -21,16 +21,17 @@ enum Provider {
 
 /// Replaces the references in all values, and removes the providers' own keys.
 pub(crate) fn resolve(set: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
-    let Some(names) = set.get(KEY).cloned() else { return Ok(()) };
+    let Some(names) = set.get(KEY).filter(|names| !names.trim().is_empty()).cloned() else { return Ok(()) };
     let class = |name: &str| Provider::of_class(set.get(&format!("{KEY}.{name}.class"))?.trim());
     let providers: BTreeMap<&str, _> = names.split(',').map(str::trim).map(|name| (name, class(name))).collect();
     set.retain(|key, _| !key.starts_with("config.providers."));
     for (key, value) in set {
         let replaced = replace(value, |reference| {
             let (name, place) = reference.split_once(':')?;
-            let found = match providers.get(name)? {
-                Some(provider) => provider.read(place),
-                None => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
+            let found = match providers.get(name) {
+                None => Err(format!("{KEY} does not list {name}")),
+                Some(Some(provider)) => provider.read(place),
+                Some(None) => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
             };
             Some(found.map_err(|reason| format!("cannot replace ${{{reference}}} in {key}: {reason}")))
         });
@@ -100,14 +101,19 @@ mod tests {
         assert_eq!(resolved("<${File:DIR/secrets:pin}|${Directory:DIR:secrets}>").unwrap(), "<1234|pin=1234>");
         assert_eq!(resolved("${Directory:DIR:again}").unwrap(), "${EnvVar:PATH}");
         assert_eq!(resolved("${EnvVar:PATH}").unwrap(), std::env::var("PATH").unwrap());
-        assert_eq!(resolved("${other:A} ${A} ${").unwrap(), "${other:A} ${A} ${");
+        assert_eq!(resolved("${A} ${").unwrap(), "${A} ${");
     }
 
     #[test]
     fn a_reference_to_nothing_is_refused() {
-        for value in
-            ["${EnvVar:not set}", "${File:DIR/secrets:tan}", "${File:DIR/no:pin}", "${Directory:DIR:no}", "${Vault:a}"]
-        {
+        for value in [
+            "${EnvVar:not set}",
+            "${File:DIR/secrets:tan}",
+            "${File:DIR/no:pin}",
+            "${Directory:DIR:no}",
+            "${Vault:a}",
+            "${other:a}",
+        ] {
             assert!(resolved(value).unwrap_err().starts_with("cannot replace ${"), "{value}");
         }
     }

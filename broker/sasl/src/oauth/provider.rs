@@ -98,7 +98,11 @@ impl Provider {
             state.is_fetching = true;
             return if is_valid { Need::Soon } else { Need::Now };
         }
-        if is_valid { Need::Nothing } else { state.failure.clone().map_or(Need::Wait, Need::Failed) }
+        if is_valid {
+            Need::Nothing
+        } else {
+            state.failure.clone().filter(|_| !state.is_fetching).map_or(Need::Wait, Need::Failed)
+        }
     }
 
     /// Takes the outcome of a fetch. After an error the old token stays.
