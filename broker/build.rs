@@ -1,4 +1,4 @@
-//! Packs the relocations of the binary where the C library reads that form. It saves half a megabyte.
+//! Tells the linker to compress the binary's relocation table, which saves half a megabyte. That needs glibc 2.36.
 
 use std::{env, process::Command};
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 /// How long after a departure answers wait. A proven death and its elections take a tenth of this.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// How much longer answers name the broker. librdkafka asks once a second while it lacks a leader.
+/// How long after [`PATIENCE`] Metadata still lists the broker. librdkafka asks once a second while it lacks a leader.
 const STILL_NAMED: Duration = Duration::from_secs(1);
 
 /// A dying process closes one socket after the other, so a producer may notice it this much earlier than a follower. A producer
@@ -46,7 +46,7 @@ impl Departed {
         self.until.send_if_modified(|until| until.remove(&broker).is_some());
     }
 
-    /// The brokers that answers still name.
+    /// Returns the departed brokers that Metadata still lists.
     pub(crate) fn recent(&self, now: Instant) -> Vec<i32> {
         self.until.borrow().iter().filter(|(_, until)| now < **until + STILL_NAMED).map(|(broker, _)| *broker).collect()
     }

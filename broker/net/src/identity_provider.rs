@@ -15,7 +15,7 @@ const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// Reads a document, or posts a request: its `Authorization` header and its form. Blocks.
+/// Reads the file or sends a GET. With `request` (an `Authorization` header and a body) it sends a POST. Blocks.
 pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u8>, Box<dyn Error>> {
     if let Some(path) = endpoint.path() {
         return Ok(std::fs::read(path)?);
@@ -35,7 +35,7 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     Ok(response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?)
 }
 
-/// Sees to it that there is a valid token. While the old one is valid, nobody waits for the provider.
+/// Fetches a token if one is due. The caller waits only if there is no valid token.
 pub(crate) async fn renew_token(provider: &Arc<Provider>) -> Result<(), String> {
     let need = loop {
         match provider.need(now_ms()) {

@@ -88,7 +88,7 @@ impl PeerStream {
     /// The stream broke, or a length is not allowed ([`io::ErrorKind::InvalidData`]).
     pub async fn receive(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
         if self.received.is_empty() {
-            // Takes back the room of earlier frames now. In the middle of a frame, that would copy what has arrived.
+            // Reclaims the buffer while it is empty. In the middle of a frame, reclaiming would copy the received bytes.
             _ = self.received.try_reclaim(self.received.capacity() + 1);
         }
         loop {

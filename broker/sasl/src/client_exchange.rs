@@ -82,7 +82,7 @@ pub struct ClientExchange {
 enum Awaited {
     /// An empty message. OAUTHBEARER sends its error instead.
     Acceptance,
-    /// The failure, after that error was acknowledged.
+    /// The client has acknowledged an OAUTHBEARER error, and the server now fails the authentication.
     Rejection,
     ScramChallenge {
         account: Account,

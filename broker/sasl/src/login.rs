@@ -43,7 +43,7 @@ impl Login {
         Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file))
     }
 
-    /// Where its token comes from, if it needs one before an exchange.
+    /// Returns the identity provider if this login gets its tokens from one.
     pub fn provider(&self) -> Option<&Arc<Provider>> {
         if let Proof::ProvidedToken(provider) = &self.proof { Some(provider) } else { None }
     }

@@ -1,7 +1,7 @@
 //! `config.providers` (KIP-421): values that stand in another file or in a variable, as secrets often do.
 //!
-//! Only references in what a program starts with are replaced. No request makes a broker read a file (CVE-2024-31141).
-//! Source: `ConfigTransformer`, and the three providers that come with Kafka.
+//! References are replaced only at the start. No request makes a broker read a file (CVE-2024-31141). Source:
+//! `ConfigTransformer`, and the three providers that come with Kafka.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -63,7 +63,7 @@ impl Provider {
         }
     }
 
-    /// Kafka leaves a reference to nothing as it stands. That would be a password which anybody can guess.
+    /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
     fn read(self, place: &str) -> Result<String, String> {
         let (path, key) = place.split_once(':').unwrap_or(("", place));
         let found = match self {

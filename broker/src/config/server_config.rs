@@ -55,7 +55,7 @@ pub struct QuorumConfig {
 pub struct ServerConfig {
     /// `node.id`.
     pub node_id: i32,
-    /// Whether a key sets it. If not, ZooKeeper may generate one, which the log dirs keep.
+    /// Whether the configuration sets the id. If it does not, the node may get a generated id.
     pub is_node_id_set: bool,
     /// `process.roles`; both when the key is absent.
     pub process_roles: ProcessRoles,
@@ -90,7 +90,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Gives a node whose file names no id the one that was generated for it.
+    /// Sets `node.id` and `broker.id` to a generated id.
     pub(crate) fn take_node_id(&mut self, id: i32) {
         self.node_id = id;
         Arc::make_mut(&mut self.static_config)

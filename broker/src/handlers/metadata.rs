@@ -43,7 +43,7 @@ pub(super) async fn handle(
     }
     let mut asked = Asked::of(context, &request);
     let node = context.node;
-    // Who asks for no topic or for all of them wants to know the cluster, and has lost no leader.
+    // A client that has lost a leader names its topics in the request.
     let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     if names_topics && context.connection.state.has_produced.load(Ordering::Relaxed) && node.controller.has_company() {
         sleep(NEWS_DELAY).await;

@@ -16,13 +16,13 @@ use kafka_protocol::ResponseError::{
 use milena_protocol::ProducerId;
 use uuid::Uuid;
 
-/// A gap that lasts longer is told to the producer.
+/// After this time, Produce is answered as if no batch had been refused.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
-/// The producer id and the first sequence number of a batch, if it has a producer.
+/// The producer id and base sequence of a batch; `None` if its producer is not idempotent.
 pub(super) type Sequence = Option<(ProducerId, i32)>;
 
-/// The last passing error of each partition on one connection, and until when it counts.
+/// Remembers the last retriable Produce error of each partition on one connection.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     last: BTreeMap<(Uuid, i32), (i16, Duration)>,
@@ -32,7 +32,7 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// The error for a batch that would overtake its producer's first one. `now` is asked only then.
+    /// Returns an error code if this producer's batch with sequence 0 was refused and has not been sent again.
     pub(super) fn overtaking(
         &mut self,
         partition: (Uuid, i32),
@@ -47,7 +47,7 @@ impl Refusals {
         code
     }
 
-    /// The code with which to answer a refusal. `now` is the steady clock.
+    /// Remembers a Produce error, and returns the code to send. `now` is the monotonic clock.
     pub(super) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);

@@ -83,7 +83,8 @@ impl Meeting {
         if config.is_node_id_set {
             point.close().await;
         } else {
-            // The session is left to expire: it reserves the id until this node has claimed it.
+            // The ZooKeeper session is not closed: its ephemeral znode reserves the id while this node formats its log
+            // dirs.
             config.take_node_id(point.generate_id().await?);
             tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
         }

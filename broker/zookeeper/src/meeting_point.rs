@@ -25,7 +25,7 @@ use crate::{
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a missing roster is awaited. ZooKeeper may have lost it, and running members restore it within about a second.
 const RESTORE_TIME: Duration = Duration::from_secs(2);
-/// How long the members may be silent before a node without an id takes them for gone. Longer than their sessions last.
+/// A node without an id waits this long for a member of the cluster. It is longer than a ZooKeeper session.
 const RETURN_TIME: Duration = Duration::from_secs(12);
 /// Where Kafka begins to generate ids, above those that people choose.
 pub const GENERATED_IDS: RangeFrom<i32> = 1001..;
@@ -94,8 +94,8 @@ impl MeetingPoint {
         }
     }
 
-    /// An id for a new node that has none: 1, as a lone node has it, or else a generated one. It is reserved until this session
-    /// ends. The id of a member is taken only if the whole cluster is gone, so that the new nodes can found another one.
+    /// Reserves the first free id of 1, 1001, 1002 and so on until this session ends. The ids in the roster count as free
+    /// only if no member runs, so that new nodes can found a new cluster.
     pub async fn generate_id(&mut self) -> Result<i32, Error> {
         let is_gone = self.is_cluster_gone().await?;
         let mut ids = std::iter::once(1).chain(GENERATED_IDS);
@@ -116,7 +116,7 @@ impl MeetingPoint {
         }
     }
 
-    /// Waits until a member answers, or until it is plain that none will. One that has kept its session for so long still runs.
+    /// Whether the roster has members and none of them has a session after [`RETURN_TIME`].
     async fn is_cluster_gone(&mut self) -> Result<bool, Error> {
         let began = Instant::now();
         loop {

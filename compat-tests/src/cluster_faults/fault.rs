@@ -73,7 +73,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// One of each kind. Those of one family are far from each other.
+    /// Returns one fault of each kind. The order separates similar faults, so that successive seeds differ.
     pub(crate) fn kinds(random: &mut SmallRng) -> Vec<Self> {
         let one = random.random_range(ids());
         let another = others(one)[random.random_range(0..2)];
@@ -138,8 +138,8 @@ impl Fault {
         has_the_means && self.voters().is_none_or(|voters| voters == network.nodes().count())
     }
 
-    /// Whether all replicas must be in sync before: it leads through certain states, or it may cost records that were promised
-    /// to survive one node only.
+    /// Whether all replicas must be in sync first. Otherwise the fault would miss the state that it tests, or destroy more
+    /// replicas than acknowledged records must survive.
     pub(crate) fn needs_whole(self) -> bool {
         self.voters().is_some()
             || matches!(

@@ -1,4 +1,4 @@
-//! Three combined nodes as processes, perhaps with further controllers, and what any of them says about the cluster.
+//! Starts, stops and queries the processes of a test cluster: three combined nodes, and optionally further controllers.
 
 use std::{
     fmt::Write as _,

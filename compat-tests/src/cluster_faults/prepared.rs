@@ -28,7 +28,7 @@ const TRANSACTION_KEY: i8 = 1;
 const READ_COMMITTED: i8 = 1;
 
 pub(super) fn kill_coordinators(nodes: &mut Nodes<'_>, random: &mut SmallRng) -> Outcome {
-    // Of the topic and of the transaction.
+    // The topic and the transactional id share this name.
     let name = format!("prepared-{}", random.random::<u32>());
     let producer = begin(nodes, &name)?;
     nodes.until_whole(&["__transaction_state"])?;

@@ -17,8 +17,8 @@ pub(super) const FREQUENT_SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.by
 /// Longer than new nodes wait for the other voters before they form a cluster.
 const FORMATION: Duration = Duration::from_secs(5);
 
-/// Of five voters one is cut off, and the leader reaches only one other. The three that reach each other must elect one
-/// of them, although the bridge among them still hears the old leader.
+/// Isolates one of five voters, and lets the leader reach only one of the remaining three. These three must elect a new
+/// leader, although one of them still gets the old leader's heartbeats.
 pub(super) fn bridge(nodes: &Nodes<'_>, network: &Network, random: &mut SmallRng) -> Outcome {
     let leader = nodes.active_controller()?;
     let mut rest: Vec<NodeId> = network.nodes().filter(|id| *id != leader).collect();
@@ -59,8 +59,7 @@ pub(super) fn majority_wiped(nodes: &mut Nodes<'_>, survivor: NodeId) -> Outcome
     nodes.start_together(&wiped)
 }
 
-/// A voter has missed more than the log keeps. It returns while the quorum replaces the disk of another one, and both are
-/// killed at changing moments of that.
+/// One voter returns and needs a snapshot, while another joins with an empty disk. Both are killed several times meanwhile.
 pub(super) fn snapshot_during_change(nodes: &mut Nodes<'_>, survivor: NodeId, random: &mut SmallRng) -> Outcome {
     let both @ [lagging, wiped] = others(survivor);
     let snapshots = |nodes: &Nodes<'_>| nodes.node(lagging).log().matches("received from the leader").count();

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::Outcome;
 
-/// Of members in groups of KIP-848.
+/// `max.poll.interval.ms` of members that use the protocol of KIP-848.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An idle member waits this long for a record.
@@ -157,8 +157,8 @@ pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaRes
     Ok(ManuallyDrop::new(consumer))
 }
 
-/// Polls, and slowly after `max.poll.interval.ms` was missed: in groups of KIP-848, each poll then makes librdkafka put off the
-/// heartbeat with which it would join again.
+/// Polls the consumer. A member that has exceeded `max.poll.interval.ms` pauses first, because each poll makes librdkafka
+/// postpone the heartbeat that rejoins the group.
 pub(crate) fn poll(member: &Member, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
     let is_late = {
         let mut state = member.context().state();

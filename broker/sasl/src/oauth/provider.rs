@@ -22,15 +22,15 @@ const RETRIEVERS: [&str; 3] = [
     "org.apache.kafka.common.security.oauthbearer.ClientCredentialsJwtRetriever",
     "org.apache.kafka.common.security.oauthbearer.FileJwtRetriever",
 ];
-/// Between two requests to a provider that gives no token.
+/// The pause after a failed token request.
 const RETRY_MS: i64 = 1_000;
 
-/// Where a login's tokens come from, and the current one. Its owner fetches them and calls [`take`](Self::take).
+/// Holds a login's current token. The caller fetches new tokens and passes them to [`take`](Self::take).
 #[derive(Debug)]
 pub struct Provider {
     /// Where tokens are issued.
     pub endpoint: Endpoint,
-    /// The `Authorization` header and the form of a request. A file needs none.
+    /// The `Authorization` header and the body of the token request; `None` if the token comes from a file.
     request: Option<(Secret, String)>,
     extensions: BTreeMap<String, Secret>,
     state: Mutex<State>,
@@ -85,12 +85,12 @@ impl Provider {
         Ok(Self { endpoint, request, extensions, state: Mutex::default() })
     }
 
-    /// The `Authorization` header and the form to post.
+    /// Returns the `Authorization` header and the body of the token request.
     pub fn request(&self) -> Option<(&str, &str)> {
         self.request.as_ref().map(|(authorization, form)| (authorization.expose(), form.as_str()))
     }
 
-    /// What to do before an authentication at `now_ms`.
+    /// Decides whether the caller must fetch a token before it authenticates.
     pub fn need(&self, now_ms: i64) -> Need {
         let mut state = self.state();
         let is_valid = now_ms < state.expiry_ms;

@@ -127,8 +127,8 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// Brokers that have only the clients' listener log in there as the first client. A client's password also holds for the
-/// brokers' user of the same name: the default password must not replace it.
+/// If there is only one listener, brokers log in there as the first of `KAFKA_CLIENT_USERS`. If the inter-broker user is
+/// also a client, it gets that client's password instead of the default.
 fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), String> {
     if setup.variable(CLIENTS.1).is_none() {
         return Ok(());

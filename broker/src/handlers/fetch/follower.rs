@@ -32,8 +32,8 @@ use crate::replica::partition::{Partition, PartitionError};
 /// First version with a follower's broker epoch (KIP-903).
 const REPLICA_STATE: i16 = 15;
 
-/// Whether a broker of this cluster follows. Anybody else who names a replica is told that he is none: he could make the
-/// leader acknowledge records that no follower has (CVE-2018-1288).
+/// Whether the request comes from a registered broker. A client that posed as a follower could make the leader acknowledge
+/// records that are not replicated (CVE-2018-1288).
 pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool {
     let (state, image) = (&request.replica_state, context.node.image());
     let Some(broker) = image.brokers.get(state.replica_id.0) else { return false };

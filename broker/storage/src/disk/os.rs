@@ -118,7 +118,7 @@ impl DiskFile for OsFile {
         if let Some(ahead) = to_allocate(position..position + bytes.len() as u64)
             && rustix::fs::fstatfs(&self.0).is_ok_and(|system| system.f_type == EXT4)
         {
-            // Without it, the next writes find their blocks themselves, or report that there are none.
+            // A failure is harmless: the next write allocates its own blocks, or reports a full disk.
             let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, ahead.start, ahead.end - ahead.start);
         }
         Ok(())
