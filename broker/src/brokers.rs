@@ -14,8 +14,6 @@ use parking_lot::Mutex;
 
 use crate::replica::Replicas;
 
-/// A broker that does not accept a connection in this time is taken for dead.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an answer may take. Markers wait for the disks of the other broker.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -49,10 +47,10 @@ impl Brokers {
     /// # Errors
     /// The broker is not alive or did not answer. It may have acted on the request.
     pub async fn ask(&self, broker: i32, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
-        let (epoch, host, port) = self.address(broker)?;
+        let (epoch, ..) = self.address(broker)?;
         let mut stream = match self.take((broker, epoch)) {
             Some(stream) => stream,
-            None => self.connector.connect(&host, port, CONNECT_TIMEOUT).await?,
+            None => self.connect(broker).await?,
         };
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(&mut stream, self.id, key, version, body)).await;
         let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
@@ -65,8 +63,15 @@ impl Brokers {
     /// # Errors
     /// The broker is not alive, or does not accept it in time.
     pub async fn connect(&self, broker: i32) -> io::Result<PeerStream> {
-        let (_, host, port) = self.address(broker)?;
-        self.connector.connect(&host, port, CONNECT_TIMEOUT).await
+        let mut changes = self.replicas.changes();
+        let (epoch, host, port) = self.address(broker)?;
+        // A lost machine refuses nothing. Its broker may be back at another address long before the attempt ends.
+        let has_gone = |_: &i64| !self.address(broker).is_ok_and(|(now, ..)| now == epoch);
+        tokio::select! {
+            biased;
+            opened = self.connector.open(&host, port) => opened,
+            _ = changes.wait_for(has_gone) => Err(io::ErrorKind::NotFound.into()),
+        }
     }
 
     /// The epoch of a living broker, and where it listens.

@@ -8,22 +8,24 @@ use milena_sasl::{ClientError, ClientExchange, ClientStep, Login, Opening};
 use milena_tls::Tls;
 use tokio::time::{Instant, timeout};
 
-use crate::PeerStream;
 use crate::identity_provider::{now_ms, renew_token};
 use crate::tls::HANDSHAKE_TIMEOUT;
+use crate::{ConnectionSetup, PeerStream};
 
 /// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
 const SASL_ANSWER_BYTES_MAX: usize = 512 * 1024;
 /// The part of a SASL session's lifetime in which a connection is used, as in Kafka's clients.
 const USABLE_LIFETIME: f64 = 0.85;
 
-/// How connections are secured. The default is PLAINTEXT.
+/// How connections are opened and secured. The default is PLAINTEXT.
 #[derive(Debug, Clone, Default)]
 pub struct Connector {
     /// For SSL and SASL_SSL.
     pub tls: Option<Arc<Tls>>,
     /// For SASL_PLAINTEXT and SASL_SSL.
     pub sasl: Option<SaslClient>,
+    /// `socket.connection.setup.*`
+    pub setup: ConnectionSetup,
 }
 
 /// As whom, and how, a connection authenticates.
@@ -38,21 +40,31 @@ pub struct SaslClient {
 }
 
 impl Connector {
-    /// Opens a connection that is ready for requests. The server must accept it within `accept_timeout`, and then has ten
-    /// seconds for TLS and SASL.
+    /// Opens a connection that is ready for requests. It needs no timeout around it: the server has the time of
+    /// [`ConnectionSetup`] to accept, and then as long, but at least ten seconds, for TLS and SASL.
     ///
     /// # Errors
     /// As [`PeerStream::connect`]. [`io::ErrorKind::PermissionDenied`] with a [`TlsFailure`](crate::TlsFailure) or a
     /// [`ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
-    pub async fn connect(&self, host: &str, port: u16, accept_timeout: Duration) -> io::Result<PeerStream> {
+    pub async fn open(&self, host: &str, port: u16) -> io::Result<PeerStream> {
         if let Some(provider) = self.sasl.as_ref().and_then(|sasl| sasl.login.provider()) {
             renew_token(provider).await.map_err(|reason| denied(ClientError::Failed(reason)))?;
         }
-        let mut stream = PeerStream::connect(host, port, accept_timeout).await?;
+        let mut stream = self.setup.connect(host, port).await?;
         if self.tls.is_some() || self.sasl.is_some() {
-            timeout(HANDSHAKE_TIMEOUT, Box::pin(self.secure(&mut stream, host))).await??;
+            timeout(HANDSHAKE_TIMEOUT.max(self.setup.timeout), Box::pin(self.secure(&mut stream, host))).await??;
         }
         Ok(stream)
+    }
+
+    /// [`Connector::open`] with another time to accept.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn connect(&self, host: &str, port: u16, accept_timeout: Duration) -> io::Result<PeerStream> {
+        let mut connector = self.clone();
+        (connector.setup.timeout, connector.setup.timeout_max) = (accept_timeout, accept_timeout);
+        connector.open(host, port).await
     }
 
     async fn secure(&self, stream: &mut PeerStream, host: &str) -> io::Result<()> {

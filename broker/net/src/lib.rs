@@ -2,8 +2,8 @@
 //!
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
 //! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
-//! `tls` encrypts, [`activity`] tells when a connection is idle, [`memory`] bounds the bytes
-//! under way by the rules of `budget`. Nothing here decides what a frame means.
+//! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, [`activity`] tells when a connection is idle,
+//! [`memory`] bounds the bytes under way by the rules of `budget`. Nothing here decides what a frame means.
 
 pub mod activity;
 mod budget;
@@ -12,9 +12,11 @@ pub mod frames;
 pub mod identity_provider;
 pub mod listener;
 pub mod memory;
+mod names;
 pub mod peer;
 pub mod route;
 pub mod send;
+mod setup;
 pub mod socket;
 mod tls;
 
@@ -26,4 +28,5 @@ pub use listener::{Accepted, Incoming, Listener, ListenerError};
 pub use memory::{Ended, Memory, Seat};
 pub use peer::PeerStream;
 pub use send::Sender;
+pub use setup::ConnectionSetup;
 pub use tls::TlsFailure;

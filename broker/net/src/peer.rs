@@ -3,6 +3,7 @@
 //! Memory grows with what has arrived, never with what was announced.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,6 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use crate::listener::Incoming;
+use crate::names::look_up;
 use crate::socket::Socket;
 use crate::tls::{self, SEND_STEP_BYTES, Session};
 
@@ -28,13 +30,25 @@ pub struct PeerStream {
 }
 
 impl PeerStream {
-    /// Connects to the first address of `host` that accepts, within `timeout`. [`Connector`](crate::Connector) adds TLS and SASL.
+    /// Connects to the first address of `host` that accepts within `timeout`. The look-up does not count as time.
+    /// [`Connector`](crate::Connector) adds TLS and SASL.
     ///
     /// # Errors
     /// What the resolver or the last address said; [`io::ErrorKind::TimedOut`] when the time is over.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Self> {
-        let connecting = tokio::time::timeout(timeout, Socket::connect(host, port));
-        Ok(Self::new(connecting.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??))
+        Self::connect_to(look_up(host).await?, port, timeout).await
+    }
+
+    pub(crate) async fn connect_to(addresses: Vec<IpAddr>, port: u16, timeout: Duration) -> io::Result<Self> {
+        let mut failure = io::ErrorKind::AddrNotAvailable.into();
+        for address in addresses {
+            match tokio::time::timeout(timeout, Socket::connect(address, port)).await {
+                Ok(Ok(socket)) => return Ok(Self::new(socket)),
+                Ok(Err(error)) => failure = error,
+                Err(_) => failure = io::ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(failure)
     }
 
     fn new(socket: Socket) -> Self {

@@ -4,7 +4,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::{Context, Poll, Waker};
@@ -29,6 +29,10 @@ pub trait Network: Debug + Send + Sync {
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Accept>>;
     /// Connects that host to another one.
     fn connect(&self, host: &str, port: u16) -> Later<'static, Box<dyn Connection>>;
+    /// The addresses of a host. A network without names knows only hosts that are written as addresses.
+    fn look_up(&self, host: &str) -> Later<'static, Vec<IpAddr>> {
+        Box::pin(std::future::ready(host.parse().map(|address| vec![address]).map_err(io::Error::other)))
+    }
 }
 
 /// A listening socket of a simulated network.
@@ -91,10 +95,10 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    pub(crate) async fn connect(host: &str, port: u16) -> io::Result<Self> {
+    pub(crate) async fn connect(address: IpAddr, port: u16) -> io::Result<Self> {
         match simulated() {
-            Some(network) => network.connect(host, port).await.map(Self::Simulated),
-            None => TcpStream::connect((host, port)).await.map(Self::Machine),
+            Some(network) => network.connect(&address.to_string(), port).await.map(Self::Simulated),
+            None => TcpStream::connect((address, port)).await.map(Self::Machine),
         }
     }
 

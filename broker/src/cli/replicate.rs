@@ -25,7 +25,6 @@ use super::{fail, say};
 use crate::brokers;
 use plan::{Broker, Replicated};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -140,7 +139,7 @@ async fn connect(connector: &Connector, servers: &[String]) -> io::Result<PeerSt
         let Some((host, port)) = address else {
             return Err(io::Error::other(format!("'{server}' is not of the form host:port")));
         };
-        match connector.connect(host.trim_matches(['[', ']']), port, CONNECT_TIMEOUT).await {
+        match connector.open(host.trim_matches(['[', ']']), port).await {
             Ok(stream) => return Ok(stream),
             Err(error) => trouble.push(format!("{server} does not answer: {error}")),
         }

@@ -79,7 +79,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
             "controlled.shutdown.enable",
             "controller.quorum.",
             "controller.socket.timeout.ms",
-            "socket.connection.setup.",
             "log.dir.failure.timeout.ms",
             "request.timeout.ms",
             "unclean.leader.election.interval.ms",

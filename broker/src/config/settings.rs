@@ -64,6 +64,8 @@ settings! {
     },
     socket_request_max_bytes: i32 = values.int("socket.request.max.bytes"),
     socket_listen_backlog_size: i32 = values.int("socket.listen.backlog.size"),
+    socket_connection_setup_timeout_ms: i64 = values.long("socket.connection.setup.timeout.ms"),
+    socket_connection_setup_timeout_max_ms: i64 = values.long("socket.connection.setup.timeout.max.ms"),
     connections_max_idle_ms: i64 = values.long("connections.max.idle.ms"),
     max_connections: i32 = values.int("max.connections"),
     max_connections_per_ip: i32 = values.int("max.connections.per.ip"),

@@ -1,9 +1,10 @@
 //! The security of the cluster's own traffic: how this node connects to others, and whom its controller lets in.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_controller::{Access, ControllerConfig, ListenAddress};
-use milena_net::{Connector, SaslClient};
+use milena_net::{ConnectionSetup, Connector, SaslClient};
 use milena_protocol::principal::Principal;
 use milena_sasl::Opening;
 use tokio::sync::mpsc;
@@ -91,7 +92,12 @@ fn connector(
         }
         login => login?,
     };
+    let time = |ms: i64| Duration::from_millis(ms.max(1).unsigned_abs());
     Ok(Connector {
+        setup: ConnectionSetup::new(
+            time(config.settings.socket_connection_setup_timeout_ms),
+            time(config.settings.socket_connection_setup_timeout_max_ms),
+        ),
         tls: config.tls.get(listener).map(|it| Arc::clone(&it.tls)),
         sasl: login.map(|login| SaslClient {
             login,

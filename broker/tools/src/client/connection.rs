@@ -29,7 +29,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects and learns the versions. `Err` if the server cannot be reached or closes the connection.
     pub(super) async fn open(address: &Address, settings: &Settings) -> Result<Self, Error> {
-        let stream = settings.connector.connect(&address.host, address.port, settings.connect_timeout).await;
+        let stream = settings.connector.open(&address.host, address.port).await;
         let stream = stream
             .map_err(|error| connection_error(&format!("Connection to {address} could not be established"), &error))?;
         let client_id = StrBytes::from_string(settings.client_id.clone());

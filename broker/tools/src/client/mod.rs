@@ -302,7 +302,7 @@ impl Client {
             return Ok(open);
         }
         if let Some(ensemble) = self.ensemble.as_ref().filter(|_| self.bootstrap.is_empty()) {
-            let found = Box::pin(milena_zookeeper::brokers(ensemble, self.settings.connect_timeout)).await;
+            let found = Box::pin(milena_zookeeper::brokers(ensemble, self.settings.connector.setup.timeout)).await;
             let refuse = |error| {
                 Error::local("BrokerNotAvailableException", format!("{error} (--bootstrap-server needs no ZooKeeper)"))
             };

@@ -2,14 +2,18 @@
 
 use std::{collections::BTreeMap, env, fs, io, sync::Arc};
 
-use milena_net::{Connector, SaslClient, TlsFailure};
+use milena_net::{ConnectionSetup, Connector, SaslClient, TlsFailure};
 use milena_sasl::{ClientError, JaasFile, Login, Opening, jaas};
 use milena_tls::Tls;
 
 use super::Error;
 
 /// Reads the keys, and the files that they name.
-pub(super) fn connector(properties: &BTreeMap<String, String>, client_id: &str) -> Result<Connector, Error> {
+pub(super) fn connector(
+    properties: &BTreeMap<String, String>,
+    client_id: &str,
+    setup: ConnectionSetup,
+) -> Result<Connector, Error> {
     let tls = || {
         let tls = Tls::new(milena_tls::Settings::read(properties).map_err(invalid)?);
         tls.configs().map(|_| Arc::new(tls)).map_err(invalid)
@@ -20,10 +24,10 @@ pub(super) fn connector(properties: &BTreeMap<String, String>, client_id: &str) 
     };
     let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
     match protocol.to_uppercase().as_str() {
-        "PLAINTEXT" => Ok(Connector::default()),
-        "SSL" => Ok(Connector { tls: Some(tls()?), sasl: None }),
-        "SASL_PLAINTEXT" => Ok(Connector { tls: None, sasl: Some(sasl()?) }),
-        "SASL_SSL" => Ok(Connector { tls: Some(tls()?), sasl: Some(sasl()?) }),
+        "PLAINTEXT" => Ok(Connector { tls: None, sasl: None, setup }),
+        "SSL" => Ok(Connector { tls: Some(tls()?), sasl: None, setup }),
+        "SASL_PLAINTEXT" => Ok(Connector { tls: None, sasl: Some(sasl()?), setup }),
+        "SASL_SSL" => Ok(Connector { tls: Some(tls()?), sasl: Some(sasl()?), setup }),
         _ => Err(invalid(format!(
             "Invalid value {protocol} for configuration security.protocol: String must be one of (case insensitive): \
              SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT"

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
-use milena_net::Connector;
+use milena_net::{ConnectionSetup, Connector};
 
 use super::{Error, security};
 
@@ -11,14 +11,12 @@ use super::{Error, security};
 pub struct Settings {
     /// `client.id`
     pub client_id: String,
-    /// `security.protocol`, `ssl.*` and `sasl.*`
+    /// `security.protocol`, `ssl.*`, `sasl.*` and `socket.connection.setup.*`
     pub connector: Connector,
     /// `default.api.timeout.ms`: the time for one operation, with all its requests.
     pub operation_timeout: Duration,
     /// `request.timeout.ms`: the time for one answer.
     pub request_timeout: Duration,
-    /// `socket.connection.setup.timeout.ms`: the time for one server, before the next one is tried.
-    pub connect_timeout: Duration,
     /// `retry.backoff.ms`: the first wait before another try. It doubles each time.
     pub retry_backoff: Duration,
     /// `retry.backoff.max.ms`
@@ -36,12 +34,15 @@ impl Settings {
             Ok(Duration::from_millis(get(key).map_or(Ok(default), |text| number(key, text))?))
         };
         let client_id = get("client.id").unwrap_or("adminclient-1");
+        let setup = ConnectionSetup::new(
+            time("socket.connection.setup.timeout.ms", 10_000)?,
+            time("socket.connection.setup.timeout.max.ms", 30_000)?,
+        );
         Ok(Self {
             client_id: client_id.to_owned(),
-            connector: security::connector(properties, client_id)?,
+            connector: security::connector(properties, client_id, setup)?,
             operation_timeout: time("default.api.timeout.ms", 60_000)?,
             request_timeout: time("request.timeout.ms", 30_000)?,
-            connect_timeout: time("socket.connection.setup.timeout.ms", 10_000)?,
             retry_backoff: time("retry.backoff.ms", 100)?,
             retry_backoff_max: time("retry.backoff.max.ms", 1_000)?,
         })
