@@ -376,8 +376,8 @@ fn is_ready(rows: &[Row], isolation: Isolation, min_bytes: i64) -> bool {
         || bytes_to_be_had(rows, isolation) >= min_bytes
 }
 
-/// Bytes between what is asked for and the reader's bound, as `DelayedFetch` adds them up: a read that ended with its
-/// segment has more behind it, and must not wait.
+/// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
+/// has a backlog and never waits, whatever its `min_bytes`.
 fn bytes_to_be_had(rows: &[Row], isolation: Isolation) -> i64 {
     rows.iter()
         .filter_map(|row| {
@@ -389,6 +389,9 @@ fn bytes_to_be_had(rows: &[Row], isolation: Isolation) -> i64 {
             let reader = row.partition.as_ref()?.reader();
             if row.wanted.fetch_offset >= bound {
                 return None;
+            }
+            if reader.is_in_older_segment(row.wanted.fetch_offset, bound) {
+                return Some(i64::from(i32::MAX));
             }
             let bytes = reader.bytes_between(row.wanted.fetch_offset, bound).ok()?;
             Some((bytes as i64).min(i64::from(row.wanted.max_bytes)))

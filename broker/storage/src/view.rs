@@ -33,11 +33,12 @@ static NEXT_LOOK_UP: AtomicUsize = AtomicUsize::new(0);
 /// What a read found.
 #[derive(Clone, Debug, Default)]
 pub struct ReadPlan {
-    /// The bytes to send: they begin with the batch that holds the offset, lie in one segment and may end inside a batch. `None`: nothing below the bound.
+    /// The bytes to send: they begin with the whole batch that holds the offset, lie in one segment and may end inside
+    /// a later batch. `None` if there is nothing below the bound, or if the first batch does not fit.
     pub range: Option<FileRange>,
     /// What these bytes must be.
     pub check: Option<RangeCheck>,
-    /// Size of the first batch; `range` is shorter only without `min_one_batch`.
+    /// Size of the first batch, also if it does not fit.
     pub first_batch_bytes: usize,
 }
 
@@ -190,7 +191,8 @@ impl LogReader {
     }
 
     /// Plan a read of at most `max_bytes` from the batch that holds `start`, up to `upper_bound_exclusive` (high watermark, last stable offset or log
-    /// end). With `min_one_batch` the first batch is returned whole even if it is larger. No record is read.
+    /// end). A first batch that is larger is returned whole with `min_one_batch`, and otherwise not at all: a Java consumer
+    /// fails if it gets only the beginning of one. No record is read.
     ///
     /// # Errors
     /// `OffsetOutOfRange` if `start` is below the log start or above the log end; a `start` between the bound and the log end is just empty.
@@ -256,6 +258,12 @@ impl LogReader {
             bytes += end.saturating_sub(begin);
         }
         Ok(bytes)
+    }
+
+    /// Whether `offset` lies in an older segment than `other`.
+    pub fn is_in_older_segment(&self, offset: Offset, other: Offset) -> bool {
+        let view = self.view.read();
+        view.segment_of(offset) < view.segment_of(other)
     }
 
     /// Aborted transactions that concern `start..upper_bound_exclusive`, in the order of their markers.
@@ -397,7 +405,7 @@ impl View {
             let available = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
             let first_batch_bytes = first.size as usize;
             let len = available.min(if min_one_batch { max_bytes.max(first_batch_bytes) } else { max_bytes });
-            if len == 0 {
+            if len < first_batch_bytes {
                 let first_batch_bytes = first_batch_bytes.min(available);
                 return Ok(ReadPlan { range: None, check: None, first_batch_bytes });
             }

@@ -159,7 +159,9 @@ fn reads_are_cut_exactly_and_bounded() {
     check(0, usize::MAX, 3, false, 0, sizes[0] + sizes[1]);
     check(0, sizes[0] + 5, 4, false, 0, sizes[0] + 5);
     check(0, 5, 4, true, 0, sizes[0]);
-    check(0, 5, 4, false, 0, 5);
+    check(0, 5, 4, false, 0, 0);
+    check(0, sizes[0] - 1, 4, false, 0, 0);
+    check(0, sizes[0], 4, false, 0, sizes[0]);
     check(0, 0, 4, false, 0, 0);
     check(4, 100, 4, true, 0, 0);
     check(3, 100, 2, true, 0, 0);

@@ -20,6 +20,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("fetch/versions", versions),
     shared("fetch/offsets", offsets),
     shared("fetch/sizes", sizes),
+    shared("fetch/first-batch-does-not-fit", first_batch_does_not_fit),
+    shared("fetch/backlog-does-not-wait", backlog_does_not_wait),
     shared("fetch/errors-of-every-version", errors_of_every_version),
     shared("fetch/epochs", epochs),
     shared("fetch/isolation", isolation),
@@ -97,6 +99,53 @@ fn sizes(context: &mut Context<'_>) -> Outcome {
     context.ask("first-is-empty", &mut connection, 11, &fetch(11, topic, partitions.to_vec()).with_max_bytes(1))?;
     let twice = vec![from_offset(0, 0), from_offset(0, 6)];
     context.ask("one-partition-twice", &mut connection, 11, &fetch(11, topic, twice))?;
+    Ok(())
+}
+
+/// A Java consumer fails if a partition's records are only the beginning of a batch.
+fn first_batch_does_not_fit(context: &mut Context<'_>) -> Outcome {
+    let id = context.create_topic("fetch-no-fit", 3, &[])?;
+    let topic = Topic { name: "fetch-no-fit", id };
+    let batch = |bytes| Batch::new(A_TIME, &[&"x".repeat(bytes)]).encode();
+    context.demand(9, &produce(9, 1, topic, &[(0, batch(1000)), (1, batch(1000)), (2, batch(10))]))?;
+    let size = batch(1000).len() as i32;
+    let all = |version, total, each| {
+        let partitions = (0..3).map(|partition| from_offset(partition, 0).with_partition_max_bytes(each));
+        fetch(version, topic, partitions.collect()).with_max_bytes(total)
+    };
+
+    let mut connection = context.connect()?;
+    for (version, level) in [(4, 0), (18, 1)] {
+        for (total, each) in [(2 * size - 1, size), (2 * size, size), (3 * size, size - 1)] {
+            let request = all(version, total, each).with_isolation_level(level);
+            context.ask(format!("v{version}:total:{total}:each:{each}"), &mut connection, version, &request)?;
+        }
+    }
+
+    // The bytes that do not fit count for `min_bytes`.
+    let request = all(11, 2 * size - 1, size).with_min_bytes(2 * size - 1).with_max_wait_ms(1_800_000);
+    context.ask("min-bytes", &mut connection, 11, &request)?;
+
+    // A partition that got nothing keeps its place in the session, and so comes first in the next answer.
+    let full = in_session(all(13, size + 20, size), (0, 0));
+    let session = connection.call(13, &full)?.response().ok_or("no answer to a full fetch")?.session_id;
+    for epoch in 1..=3 {
+        let request = in_session(all(13, size + 20, size).with_topics(Vec::new()), (session, epoch));
+        let response = connection.call(13, &request)?.response().ok_or("no answer inside a session")?;
+        context.record(format!("session:{epoch}"), crate::debug_json::to_json(&response.responses));
+    }
+    Ok(())
+}
+
+/// A consumer in an older segment is answered at once, although its limit for the partition is below its `min_bytes`.
+fn backlog_does_not_wait(context: &mut Context<'_>) -> Outcome {
+    let id = context.create_topic("fetch-backlog", 1, &[("segment.bytes", "1048576")])?;
+    let topic = Topic { name: "fetch-backlog", id };
+    for _ in 0..2 {
+        context.demand(9, &produce(9, 1, topic, &[(0, Batch::new(A_TIME, &[&"x".repeat(600_000)]).encode())]))?;
+    }
+    let request = fetch(11, topic, vec![from_offset(0, 0)]).with_min_bytes(2 << 20).with_max_wait_ms(1_800_000);
+    context.ask("older-segment", &mut context.connect()?, 11, &request)?;
     Ok(())
 }
 

@@ -52,7 +52,7 @@ pub struct Fetched {
     pub last_stable_offset: Offset,
     /// First offset.
     pub log_start_offset: Offset,
-    /// Whole or cut batches; `None` if nothing is to be had.
+    /// Batches, of which the first is whole and the last may be cut; `None` if there is none to send.
     pub range: Option<FileRange>,
     /// Whether it ends at the log's end and was appended moments ago: it is in the page cache.
     pub just_written: bool,
@@ -109,7 +109,9 @@ impl Partition {
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
                 self.read(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
-            fetched.aborted = Some(aborted);
+            // Kafka sends null with a first batch that exceeds a positive limit.
+            let is_too_large = plan.is_empty() && (1..plan.first_batch_bytes).contains(&max_bytes);
+            fetched.aborted = (!is_too_large).then_some(aborted);
             plan
         } else {
             self.read(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
