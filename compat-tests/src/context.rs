@@ -26,7 +26,6 @@ use uuid::Uuid;
 use crate::{
     Outcome, as_one_node,
     cluster::{Cluster, Placement, Tools},
-    debug_json::bytes_of,
     java::{Printed, SharedJvm},
     raw::{
         Answer, Connection,
@@ -101,7 +100,7 @@ impl<'a> Context<'a> {
 
     /// Records what was seen at a step. What two clusters recorded under one name is compared.
     pub(crate) fn record(&mut self, step: impl Into<String>, mut value: Value) {
-        describe_records(&mut value);
+        records::describe_fields(&mut value);
         self.name_what_was_chosen(&mut value);
         if self.cluster.placement() != Placement::OneNode {
             as_one_node::show(&mut value);
@@ -447,20 +446,4 @@ pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Outcome<(i32
 /// An id as Kafka prints it.
 pub(crate) fn kafka_text(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id.as_bytes())
-}
-
-/// Replaces the bytes of all fields called `records` by what stands in them.
-fn describe_records(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            for (name, field) in fields {
-                match field.as_str().and_then(bytes_of) {
-                    Some(bytes) if name == "records" => *field = records::describe(&Bytes::from(bytes)),
-                    _ => describe_records(field),
-                }
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(describe_records),
-        _ => {}
-    }
 }

@@ -3,6 +3,24 @@
 use bytes::{Buf, Bytes};
 use serde_json::{Value, json};
 
+use crate::debug_json::bytes_of;
+
+/// Replaces the bytes of all fields called `records` by what stands in them.
+pub(crate) fn describe_fields(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                match field.as_str().and_then(bytes_of) {
+                    Some(bytes) if name == "records" => *field = describe(&Bytes::from(bytes)),
+                    _ => describe_fields(field),
+                }
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(describe_fields),
+        _ => {}
+    }
+}
+
 /// All batches of `bytes`; a partial one at the end is named as such.
 pub(crate) fn describe(bytes: &Bytes) -> Value {
     let mut rest = bytes.clone();
