@@ -6,15 +6,11 @@ use super::{
     BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, TlsListeners, environment, file, forgiven,
     key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
-    providers, rules,
+    providers, rules, session,
     shipped::{self, Unset},
     values::Values,
     zookeeper::ZooKeeperConfig,
 };
-
-/// Shorter than Kafka's 2 s and 9 s: what a dead broker led is offline for as long.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where a configuration comes from.
 #[derive(Debug, Clone, Default)]
@@ -154,8 +150,9 @@ fn check_set(
         values.optional_text("metadata.log.dir").map(PathBuf::from).or_else(|| log_dirs.first().cloned()).ok_or_else(
             || ConfigError::Invalid("At least one log directory must be defined via log.dirs or log.dir.".to_owned()),
         )?;
-    let if_set = |key: &str, ours: Duration| {
-        if set.contains_key(key) { Duration::from_millis(values.long(key).max(1) as u64) } else { ours }
+    let time = |key: &str| {
+        let default = session::default_ms(key, &set).filter(|_| !set.contains_key(key));
+        Duration::from_millis(default.unwrap_or_else(|| values.long(key)).max(1) as u64)
     };
     let mut config = ServerConfig {
         node_id: values.int("node.id"),
@@ -185,11 +182,9 @@ fn check_set(
                 .collect::<Result<_, _>>()?,
             zookeeper,
             joins_by_itself: values.boolean("controller.quorum.auto.join.enable"),
-            heartbeat_interval: if_set("broker.heartbeat.interval.ms", HEARTBEAT_INTERVAL),
-            session_timeout: if_set("broker.session.timeout.ms", SESSION_TIMEOUT),
-            registration_timeout: Duration::from_millis(
-                values.int("initial.broker.registration.timeout.ms").max(1) as u64
-            ),
+            heartbeat_interval: time(session::HEARTBEAT_INTERVAL),
+            session_timeout: time(session::SESSION_TIMEOUT),
+            registration_timeout: time("initial.broker.registration.timeout.ms"),
             snapshot_bytes: values.long("metadata.log.max.record.bytes.between.snapshots") as u64,
             snapshot_interval: Duration::from_millis(values.long("metadata.log.max.snapshot.interval.ms") as u64),
         },

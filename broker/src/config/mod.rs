@@ -33,6 +33,7 @@ mod roles;
 mod rules;
 mod sasl_keys;
 mod server_config;
+mod session;
 mod settings;
 mod shipped;
 mod tls;

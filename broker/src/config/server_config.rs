@@ -39,7 +39,7 @@ pub struct QuorumConfig {
     pub joins_by_itself: bool,
     /// `broker.heartbeat.interval.ms`; 500 ms if that is not set.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`; 3 s if that is not set.
+    /// `broker.session.timeout.ms`; if that is not set, 9 s or what the heartbeats need.
     pub session_timeout: Duration,
     /// `initial.broker.registration.timeout.ms`.
     pub registration_timeout: Duration,
