@@ -18,8 +18,9 @@ use tokio::time::{Instant, sleep};
 use crate::node::Node;
 use crate::replica::partition::Partition;
 
-/// How long the controller may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
+const PATIENCE_MIN: Duration = Duration::from_secs(4);
+const PATIENCE_MAX: Duration = Duration::from_secs(30);
 /// Before a change is asked for again.
 const TRY_AGAIN: Duration = Duration::from_millis(50);
 
@@ -28,14 +29,16 @@ type Change = (Arc<Partition>, AlterPartition);
 /// Sends what leaders ask for, one request after the other. Never ends.
 pub(super) async fn send_changes(node: Arc<Node>) -> Infallible {
     let mut telling = JoinSet::new();
-    let mut number = 0;
+    let (mut number, mut patience) = (0, PATIENCE_MIN);
     loop {
         let changes = tokio::select! {
             changes = node.replicas.host().in_sync_changes.next() => changes,
             Some(_) = telling.join_next() => continue,
         };
         number += 1;
-        let outcomes = ask(&node, number, &changes).await;
+        let outcomes = ask(&node, number, &changes, patience).await;
+        let is_answered = !outcomes.contains(&AlterPartitionOutcome::Unknown);
+        patience = if is_answered { PATIENCE_MIN } else { PATIENCE_MAX.min(patience * 2) };
         for ((partition, change), outcome) in changes.into_iter().zip(outcomes) {
             // Each on its own: one may wait for a disk that does not answer.
             telling.spawn(async move {
@@ -50,13 +53,13 @@ pub(super) async fn send_changes(node: Arc<Node>) -> Infallible {
 }
 
 /// What became of each change.
-async fn ask(node: &Node, number: u64, changes: &[Change]) -> Vec<AlterPartitionOutcome> {
+async fn ask(node: &Node, number: u64, changes: &[Change], patience: Duration) -> Vec<AlterPartitionOutcome> {
     let request = AlterPartitionRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_topics(changes.iter().map(topic).collect());
     let operation = Operation::AlterPartition { version: 3, request: overtaken::number(request, number) };
-    let submitted = node.controller.submit(operation, Instant::now() + ANSWER_TIMEOUT).await;
+    let submitted = node.controller.submit(operation, Instant::now() + patience).await;
     let mut rows = Vec::new();
     match submitted.map(|submitted| submitted.response) {
         Ok(Response::AlterPartition(response)) if response.error_code == 0 => {
