@@ -98,20 +98,21 @@ pub(super) async fn register(
 
 /// Lifts the fence and waits until this broker leads what that gives it.
 pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
-    let heartbeat = BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(node.id))
-        .with_broker_epoch(node.broker_epoch)
-        .with_current_metadata_offset(node.image().offset);
-    let operation = Operation::BrokerHeartbeat { version: 1, request: heartbeat };
     let deadline = Instant::now() + node.config.quorum.registration_timeout;
     loop {
+        let request = BrokerHeartbeatRequest::default()
+            .with_broker_id(BrokerId(node.id))
+            .with_broker_epoch(node.broker_epoch)
+            .with_current_metadata_offset(node.image().offset);
         let left = deadline.saturating_duration_since(Instant::now());
-        match node.submit(operation.clone(), left).await {
+        match node.submit(Operation::BrokerHeartbeat { version: 1, request }, left).await {
             Ok(Response::BrokerHeartbeat(response))
                 if response.error_code == ResponseError::StaleBrokerEpoch.code() =>
             {
                 return Err(StartError::DuplicateBroker(node.id));
             }
+            // This broker has the metadata that it lacked by now.
+            Ok(Response::BrokerHeartbeat(response)) if response.error_code == 0 && !response.is_caught_up => {}
             Ok(_) => return Ok(()),
             // Another controller may lead by now.
             Err(ResponseError::NotController | ResponseError::RequestTimedOut) if Instant::now() < deadline => {

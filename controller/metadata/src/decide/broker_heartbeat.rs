@@ -1,8 +1,10 @@
 //! BrokerHeartbeat (key 63): a broker is there, and says what it wants to be.
 //!
-//! `BrokerHeartbeatManager.calculateNextBrokerState`: fenced -> unfenced once it has caught up with its registration,
-//! unfenced -> controlled shutdown while it still leads, then fenced for good. A heartbeat that changes nothing makes
-//! no record. Absent: session timeouts, which the controller keeps; their end is [`fence`].
+//! `BrokerHeartbeatManager.calculateNextBrokerState`: fenced -> unfenced once it has caught up, unfenced -> controlled shutdown
+//! while it still leads, then fenced for good. A heartbeat that changes nothing makes no record. To have caught up, a broker
+//! needs the record that fenced it; Kafka asks only for its registration.
+//!
+//! Absent: session timeouts, which the controller keeps; their end is [`fence`].
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -28,7 +30,7 @@ pub(super) fn decide(context: &Context<'_>, request: &BrokerHeartbeatRequest) ->
         let code = ResponseError::StaleBrokerEpoch.code();
         return answer(Vec::new(), BrokerHeartbeatResponse::default().with_error_code(code));
     };
-    let caught_up = request.current_metadata_offset >= broker.epoch;
+    let caught_up = request.current_metadata_offset >= context.image.brokers.offset_to_reach(broker);
     let present = match broker {
         _ if broker.fenced => State::Fenced,
         _ if broker.in_controlled_shutdown => State::ControlledShutdown,

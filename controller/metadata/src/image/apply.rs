@@ -20,6 +20,9 @@ impl MetadataImage {
         image.offset = offset;
         image.epoch = epoch;
         let delta = MetadataDelta::between(self, &image);
+        for id in &delta.brokers {
+            image.brokers.note_change(*id, offset);
+        }
         (image, delta)
     }
 

@@ -13,6 +13,18 @@ use crate::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokersImage {
     pub(super) by_id: OrdMap<i32, Arc<BrokerRegistration>>,
+    fenced_at: FencedAt,
+}
+
+/// For each broker, an offset that is not before the record that last fenced it. No record holds it: a node that has loaded a snapshot
+/// knows only the snapshot's offset. So it is no part of what makes two images equal.
+#[derive(Debug, Clone, Default, Eq)]
+struct FencedAt(OrdMap<i32, i64>);
+
+impl PartialEq for FencedAt {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// One broker as it registered and as the controller sees it since.
@@ -133,6 +145,20 @@ impl BrokersImage {
     /// Whether the broker is registered and not fenced.
     pub fn is_unfenced(&self, id: i32) -> bool {
         self.get(id).is_some_and(|broker| !broker.fenced)
+    }
+
+    /// The offset of the metadata that a broker must have before it is unfenced: it then knows that it has lost its partitions.
+    pub fn offset_to_reach(&self, broker: &BrokerRegistration) -> i64 {
+        self.fenced_at.0.get(&broker.id).map_or(broker.epoch, |offset| broker.epoch.max(*offset))
+    }
+
+    /// The registration of this broker has changed with the records up to `offset`.
+    pub(super) fn note_change(&mut self, id: i32, offset: i64) {
+        if self.get(id).is_some_and(|broker| broker.fenced) {
+            self.fenced_at.0.insert(id, offset);
+        } else {
+            self.fenced_at.0.remove(&id);
+        }
     }
 
     /// How many brokers there are.

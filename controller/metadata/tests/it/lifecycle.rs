@@ -3,10 +3,12 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerId, ElectLeadersRequest, UnregisterBrokerRequest};
+use kafka_protocol::messages::{
+    AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, ElectLeadersRequest, UnregisterBrokerRequest,
+};
 use kafka_protocol::protocol::Encodable;
 use milena_metadata::record::{NO_LEADER, PartitionChangeRecord};
-use milena_metadata::{Operation, Record, Response};
+use milena_metadata::{MetadataImage, Operation, Record, Response};
 
 use crate::support::{Cluster, directory, topic_name};
 use crate::topics::{create, new_topic};
@@ -155,9 +157,7 @@ fn a_heartbeat_of_an_earlier_epoch_is_stale() {
     let mut cluster = with_topic(1, 1);
     let epoch = cluster.image.brokers.get(1).unwrap().epoch;
     cluster.start_broker(1, 99, epoch);
-    let request = kafka_protocol::messages::BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(1))
-        .with_broker_epoch(epoch);
+    let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(1)).with_broker_epoch(epoch);
     let decision = cluster.decide(Operation::BrokerHeartbeat { version: 1, request });
     assert!(matches!(&decision.response, Response::BrokerHeartbeat(response) if response.error_code == 77));
     let fenced = cluster.decide(Operation::FenceBroker { broker_id: 1, broker_epoch: epoch });
@@ -274,5 +274,31 @@ fn an_election_without_time_is_answered_in_every_version() {
         assert_eq!(response.error_code, if version == 0 { 0 } else { 7 });
         assert_eq!(response.replica_election_results[0].partition_result[0].error_code, 7);
         response.encode(&mut bytes::BytesMut::new(), version).unwrap();
+    }
+}
+
+/// A broker that got no metadata was unfenced by its next heartbeat, and went on leading what others led.
+#[test]
+fn a_broker_is_unfenced_only_when_it_has_the_record_that_fenced_it() {
+    for has_loaded_a_snapshot in [false, true] {
+        let mut cluster = with_topic(3, 3);
+        let (broker_epoch, before) = (cluster.image.brokers.get(1).unwrap().epoch, cluster.image.offset);
+        cluster.run(Operation::FenceBroker { broker_id: 1, broker_epoch });
+        let fenced_at = cluster.image.offset;
+        if has_loaded_a_snapshot {
+            cluster.image = MetadataImage::from_records(&cluster.image.records(), fenced_at, 1);
+        }
+        create(&mut cluster, vec![new_topic("later", 1, 1)]);
+
+        for (offset, stays_fenced) in [(before, true), (fenced_at - 1, true), (fenced_at, false)] {
+            let request = BrokerHeartbeatRequest::default()
+                .with_broker_id(BrokerId(1))
+                .with_broker_epoch(broker_epoch)
+                .with_current_metadata_offset(offset);
+            let decision = cluster.run(Operation::BrokerHeartbeat { version: 1, request });
+            let Response::BrokerHeartbeat(response) = decision.response else { panic!("not a heartbeat") };
+            assert_eq!((response.is_fenced, response.is_caught_up), (stays_fenced, !stays_fenced), "at {offset}");
+            assert_eq!(cluster.image.brokers.get(1).unwrap().fenced, stays_fenced);
+        }
     }
 }
