@@ -1,95 +1,131 @@
 //! This broker among others: heartbeats to the active controller while it runs, and an orderly leave.
 //!
 //! A lone broker needs neither: its controller lives and dies with it. Source: `BrokerLifecycleManager`.
-//!
-//! A broker whose disk is full asks to be fenced while the others have all that it has. They lead its partitions, and
-//! `acks=all` does not wait for it. It goes on following them. Kafka's broker would end.
 
+mod pauses;
+mod wish;
+
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
 use milena_metadata::decide::{Operation, Response};
-use milena_metadata::image::MetadataImage;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::logging::lifecycle;
 use crate::node::{Node, code_of};
+use wish::{Fullness, Lag, Wish, others_have_all};
 
-/// How long a stop may wait for the controller to take over what this broker led.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.
+const LEAVE_PATIENCE: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two questions whether this broker may go.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 /// How long a broker still answers after it has handed everything over. An answer sends a client to the next leader at once;
 /// after a closed connection the client backs off first.
 const LINGER: Duration = Duration::from_millis(200);
 
-/// How long a disk counts as full after an append has found no room.
-const FULL_FOR: Duration = Duration::from_secs(10);
-
-/// What this broker wants to be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wish {
-    Serve,
-    /// To lead nothing and to be in no ISR.
-    Fenced,
-    Leave,
-}
-
-/// Whether a disk is full, as far as appends tell.
-#[derive(Debug, Default)]
-struct Fullness {
-    refused: u64,
-    until: Option<Instant>,
-}
-
-impl Fullness {
-    /// `refused`: how many appends have found no room so far.
-    fn look(&mut self, refused: u64, now: Instant) -> bool {
-        if refused != self.refused {
-            (self.refused, self.until) = (refused, Some(now + FULL_FOR));
-        }
-        self.until.is_some_and(|until| now < until)
-    }
+/// The controller's answer to a heartbeat.
+struct Answer {
+    /// How far the controller's metadata reached.
+    offset: i64,
+    should_shut_down: bool,
 }
 
 /// Sends heartbeats until `stop` turns true. Owned by `Broker`.
 pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
-    let (interval, patience) = (node.config.quorum.heartbeat_interval, node.config.quorum.session_timeout / 3);
-    let beats = async {
-        let (mut fullness, mut is_replaced) = (Fullness::default(), false);
-        loop {
-            node.controller.in_company().await;
-            let is_full = fullness.look(node.replicas.directories().refused(), Instant::now());
-            let wish = if node.replicas.host().is_leaving.load(Ordering::Relaxed) {
-                // Any other wish would unfence the broker again.
-                Wish::Leave
-            } else if is_full && others_have_all(&node.image(), node.id) {
-                Wish::Fenced
-            } else {
-                Wish::Serve
-            };
-            match heartbeat(&node, wish, patience).await {
-                Ok(_) => {}
-                // As Kafka's it goes on, and returns to the cluster when it is restarted.
-                Err(ResponseError::StaleBrokerEpoch) if is_replaced => {}
-                Err(ResponseError::StaleBrokerEpoch) => {
-                    is_replaced = true;
-                    lifecycle::replaced(node.id, node.broker_epoch);
-                }
-                Err(error) => {
-                    tracing::warn!(target: "kafka.server.BrokerLifecycleManager", "no answer to a heartbeat: {error}");
-                }
-            }
-            sleep(interval).await;
-        }
+    let (mandate, wants_fence) = (&node.replicas.host().mandate, AtomicBool::new(false));
+    // A session has begun before a pause does, and the controller's may be shorter than the one that is configured here.
+    let pause_max = node.config.quorum.session_timeout / 2;
+    let watch_for_pauses = async {
+        node.controller.in_company().await;
+        pauses::watch(mandate, pause_max, |pause| catch_up(&node, &wants_fence, pause)).await
     };
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
-        () = beats => {}
+        never = beat(&node, &wants_fence) => match never {},
+        never = watch_for_pauses => match never {},
+    }
+    mandate.renew(None);
+}
+
+/// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
+/// that stands still, so another one follows after a third of that time.
+async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
+    let (interval, session) = (node.config.quorum.heartbeat_interval, node.config.quorum.session_timeout);
+    let (mut fullness, mut lag, mut is_replaced) = (Fullness::default(), Lag::default(), false);
+    let (mut under_way, mut next) = (FuturesUnordered::new(), Instant::now());
+    loop {
+        let due = async move {
+            sleep_until(next).await;
+            node.controller.in_company().await;
+        };
+        let outcome = tokio::select! {
+            Some(outcome) = under_way.next() => outcome,
+            () = due => {
+                let now = Instant::now();
+                let is_full = fullness.look(node.replicas.directories().refused(), now);
+                let is_cut_off = lag.look(node.controller.image().offset, now) > session;
+                let gives_way = (is_full || is_cut_off) && others_have_all(&node.image(), node.id);
+                if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
+                    tracing::warn!(
+                        target: "kafka.server.BrokerLifecycleManager",
+                        "this broker does not get the controller's metadata: others lead its partitions until it does"
+                    );
+                }
+                under_way.push(heartbeat(node, wish(node, wants_fence), session));
+                next = now + interval.max(session / 3);
+                continue;
+            }
+        };
+
+        next = next.min(Instant::now() + interval);
+        match outcome {
+            Ok(answer) => lag.heard(answer.offset, Instant::now()),
+            // As Kafka's it goes on, and returns to the cluster when it is restarted.
+            Err(ResponseError::StaleBrokerEpoch) if is_replaced => {}
+            Err(ResponseError::StaleBrokerEpoch) => {
+                is_replaced = true;
+                lifecycle::replaced(node.id, node.broker_epoch);
+            }
+            Err(error) => {
+                tracing::warn!(target: "kafka.server.BrokerLifecycleManager", "no answer to a heartbeat: {error}");
+            }
+        }
+    }
+}
+
+fn wish(node: &Node, wants_fence: &AtomicBool) -> Wish {
+    if node.replicas.host().is_leaving.load(Ordering::Relaxed) {
+        // Any other wish would unfence the broker again.
+        Wish::Leave
+    } else if wants_fence.load(Ordering::Relaxed) {
+        Wish::Fenced
+    } else {
+        Wish::Serve
+    }
+}
+
+/// Waits until this broker acts on everything that happened while it stood still.
+async fn catch_up(node: &Node, wants_fence: &AtomicBool, pause: Duration) {
+    if !node.controller.has_company() {
+        return;
+    }
+    tracing::warn!(
+        target: "kafka.server.BrokerLifecycleManager",
+        "this broker stood still for about {} ms: producers wait while it asks the controller what it leads", pause.as_millis()
+    );
+    loop {
+        match heartbeat(node, wish(node, wants_fence), pauses::PATIENCE).await {
+            Ok(answer) => return node.replicas.applied(answer.offset).await,
+            Err(_) => sleep(node.config.quorum.heartbeat_interval).await,
+        }
     }
 }
 
@@ -100,64 +136,53 @@ pub(crate) async fn leave(node: &Node) {
     }
     let host = node.replicas.host();
     host.is_leaving.store(true, Ordering::Relaxed);
-    let ask = || async {
-        // The controller answers when the next leaders act on the change.
-        let _handover = host.handovers.begin();
-        heartbeat(node, Wish::Leave, LEAVE_TIMEOUT).await
-    };
-    let leaving = async {
-        while ask().await != Ok(true) {
+    let answered = || async {
+        loop {
+            // The controller answers when the next leaders act on the change.
+            let handover = host.handovers.begin();
+            if let Ok(answer) = heartbeat(node, Wish::Leave, LEAVE_PATIENCE).await {
+                // Clients are sent to the next leaders only if this broker knows them.
+                _ = timeout(LINGER, node.replicas.applied(answer.offset)).await;
+                return answer;
+            }
+            drop(handover);
             sleep(ASK_AGAIN).await;
         }
     };
-    if timeout(LEAVE_TIMEOUT, leaving).await.is_ok() {
-        sleep(LINGER).await;
-    } else {
-        tracing::warn!(
-            target: "kafka.server.BrokerLifecycleManager",
-            "the controller did not answer in time; the others find out by themselves that this broker has gone"
-        );
+
+    let give_up = Instant::now() + LEAVE_TIMEOUT;
+    while let Ok(answer) = timeout_at(give_up.min(Instant::now() + LEAVE_PATIENCE), answered()).await {
+        if answer.should_shut_down {
+            return sleep(LINGER).await;
+        }
+        sleep(ASK_AGAIN).await;
     }
+    tracing::warn!(
+        target: "kafka.server.BrokerLifecycleManager",
+        "the controller did not answer in time; the others find out by themselves that this broker has gone"
+    );
 }
 
-/// Whether each partition goes on without this broker.
-fn others_have_all(image: &MetadataImage, id: i32) -> bool {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-    partitions.all(|partition| partition.isr.iter().any(|other| *other != id) || !partition.isr.contains(&id))
-}
-
-/// Returns whether the broker should stop now.
-async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<bool, ResponseError> {
+async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
         .with_want_fence(wish == Wish::Fenced)
         .with_want_shut_down(wish == Wish::Leave);
-    // Not `Node::submit`: a broker that takes long to act on new metadata lives all the same.
+    // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
     let operation = Operation::BrokerHeartbeat { version: 1, request };
-    let submitted = node.controller.submit(operation, Instant::now() + patience).await;
-    match submitted.map_err(|error| code_of(&error))?.response {
-        Response::BrokerHeartbeat(response) => match ResponseError::try_from_code(response.error_code) {
-            None => Ok(response.should_shut_down),
-            Some(error) => Err(error),
-        },
-        _ => unreachable!("the controller answers with the operation's own response"),
+    let submitted = node.controller.ask(operation, Instant::now() + patience).await.map_err(|error| code_of(&error))?;
+    let Response::BrokerHeartbeat(response) = submitted.response else {
+        unreachable!("the controller answers with the operation's own response")
+    };
+    if let Some(error) = ResponseError::try_from_code(response.error_code) {
+        return Err(error);
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_disk_is_full_until_no_append_was_refused_for_a_while() {
-        let (mut fullness, start) = (Fullness::default(), Instant::now());
-        assert!(!fullness.look(0, start));
-        assert!(fullness.look(1, start));
-        assert!(fullness.look(1, start + FULL_FOR / 2));
-        assert!(fullness.look(5, start + FULL_FOR));
-        assert!(fullness.look(5, start + FULL_FOR * 3 / 2));
-        assert!(!fullness.look(5, start + FULL_FOR * 2));
+    // A broker that leaves gives up each partition when it can name the next leader.
+    if wish != Wish::Leave {
+        node.replicas.on_heartbeat_answer(response.is_fenced.then_some(submitted.offset));
     }
+    Ok(Answer { offset: submitted.offset, should_shut_down: response.should_shut_down })
 }

@@ -172,12 +172,12 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         // Before it may lead: what has failed must not, and what is back may again.
         reports::told_where_all_lie(&node).await;
         unfence(&node).await?;
+        duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
         warn_of_missing_brokers(&node);
         duties.spawn(crate::maintenance::run(Arc::clone(&node), disk, stopped.clone()));
         duties.spawn(reports::report(Arc::clone(&node), stopped.clone()));
-        duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
     } else if node.config.authorizer.is_some() {
         duties.spawn(crate::current_acls::catch_up(Arc::clone(&node), stopped.clone()));
     }

@@ -230,14 +230,19 @@ impl Controller {
     ///
     /// Waits while nobody leads (as at a start), at most until `deadline`. If this is dropped the operation may still happen.
     pub async fn submit(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
+        let submitted = self.ask(operation, deadline).await?;
+        // The leader waits for this node, too, but never long.
+        let applied = tokio::time::timeout_at(deadline, self.inner.published.applied_up_to(submitted.offset)).await;
+        applied.map(|()| submitted).map_err(|_| SubmitError::TimedOut)
+    }
+
+    /// As [`Controller::submit`], but this node may lack the records when the answer comes.
+    pub async fn ask(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
         let (answer, receiver) = oneshot::channel();
         let request = Request { operation, deadline, answer, forwarded: false };
         let answered = async {
             self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopped)?;
-            let submitted = receiver.await.map_err(|_| SubmitError::Stopped)??;
-            // The leader waits for this node, too, but never long.
-            self.inner.published.applied_up_to(submitted.offset).await;
-            Ok(submitted)
+            receiver.await.map_err(|_| SubmitError::Stopped)?
         };
         // A timer of the caller's runtime: a controller that hangs must not take its callers along.
         tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut))

@@ -48,6 +48,8 @@ pub struct PartitionCore {
     partition_epoch: i32,
     log: LogPosition,
     high_watermark: Offset,
+    /// The leadership has ended, though the metadata that says so has not been acted on.
+    has_resigned: bool,
     planted: Planted,
 }
 
@@ -63,6 +65,7 @@ impl PartitionCore {
             partition_epoch: -1,
             log,
             high_watermark: high_watermark.clamp(log.log_start_offset, log.log_end_offset),
+            has_resigned: false,
             planted: Planted::none(),
         }
     }
@@ -76,6 +79,7 @@ impl PartitionCore {
     /// The copy for readers and waiting requests.
     pub fn published(&self) -> Published {
         let standing = match &self.role {
+            Role::Led(_) if self.has_resigned => Standing::Followed { leader: -1 },
             Role::Led(_) => Standing::Led,
             Role::Followed(follower) => Standing::Followed { leader: follower.leader },
             Role::Failed => Standing::Failed,
@@ -144,6 +148,12 @@ impl PartitionCore {
             self.role = Role::Followed(Follower::new(registration.leader, self.planted));
         }
         effects
+    }
+
+    /// Whether the leadership is known to be over before [`PartitionCore::on_metadata`] says so. Meanwhile the partition has no
+    /// leader for those who ask, and acknowledges nothing. This has no effect on the log, so it needs no append lock.
+    pub fn set_resigned(&mut self, has_resigned: bool) {
+        self.has_resigned = has_resigned;
     }
 
     /// Another configuration acts from now on.
@@ -251,7 +261,8 @@ impl PartitionCore {
         let must_flush = self.log.flushed < end_offset && (self.settings.counts_flushed() || self.is_sync_due());
         let flushed = (acks != 0 && must_flush).then_some(end_offset);
         let high_watermark = (acks == -1 && self.high_watermark < end_offset).then_some(end_offset);
-        let waits = flushed.is_some() || high_watermark.is_some();
+        // After a resignation during the append, the wait ends at once, with an error.
+        let waits = flushed.is_some() || high_watermark.is_some() || self.has_resigned;
         waits.then_some(AckWait {
             leader_epoch: self.leader_epoch,
             high_watermark,

@@ -1,5 +1,7 @@
 //! What all partitions of this broker have in common.
 
+mod mandate;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -14,6 +16,8 @@ use super::following::Following;
 use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 
+pub use mandate::Mandate;
+
 /// This broker, as its partitions know it.
 #[derive(Debug)]
 pub struct Host {
@@ -25,6 +29,8 @@ pub struct Host {
     pub following: Following,
     /// Changes of leadership that are under way.
     pub handovers: Handovers,
+    /// Whether it may lead what its metadata says.
+    pub mandate: Mandate,
     /// Whether its controlled shutdown has begun.
     pub is_leaving: AtomicBool,
     /// What its partitions ask the controller for.
@@ -53,6 +59,7 @@ impl Host {
             directories,
             following: Following::default(),
             handovers: Handovers::default(),
+            mandate: Mandate::new(Arc::clone(&clock)),
             is_leaving: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),

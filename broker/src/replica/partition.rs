@@ -126,6 +126,8 @@ pub struct Partition {
     published: watch::Sender<Published>,
     /// The configuration of `log`, for those who do not hold the append lock.
     config: ArcSwap<LogConfig>,
+    /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
+    metadata_offset: AtomicI64,
     checks: Pace,
     writes: Pace,
     last_append_ms: AtomicI64,
@@ -161,6 +163,7 @@ impl Partition {
             log: tokio::sync::Mutex::new(log),
             published: watch::Sender::new(core.published()),
             core: Mutex::new(core),
+            metadata_offset: AtomicI64::new(-1),
             checks: Pace::default(),
             writes: Pace::default(),
             last_append_ms: AtomicI64::new(0),
@@ -239,7 +242,12 @@ impl Partition {
             return Ok(());
         }
         let before = self.published();
-        let effects = self.core.lock().on_metadata(registration, &self.host.context(image));
+        let effects = {
+            let mut core = self.core.lock();
+            self.metadata_offset.store(image.offset, Ordering::Relaxed);
+            core.set_resigned(self.host.mandate.is_fenced_since(image.offset));
+            core.on_metadata(registration, &self.host.context(image))
+        };
         let begun = effects.start_leader_epoch.map_or(Ok(()), |leader_epoch| log.start_leader_epoch(leader_epoch));
         if let Some(high_watermark) = effects.high_watermark {
             log.on_high_watermark(high_watermark);
@@ -261,6 +269,13 @@ impl Partition {
             self.host.following.ask(self);
         }
         begun
+    }
+
+    /// Stops leading if this broker has been fenced since the metadata that it acts on here. Needs no append lock.
+    pub fn follow_mandate(&self) {
+        let mut core = self.core.lock();
+        core.set_resigned(self.host.mandate.is_fenced_since(self.metadata_offset.load(Ordering::Relaxed)));
+        self.publish(&core);
     }
 
     /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
@@ -314,16 +329,16 @@ impl Partition {
         let mut log = self.log.lock().await;
         let check =
             || if self.is_offline() { Err(Refusal::Offline) } else { self.core.lock().check_append(term, acks) };
-        let leader_epoch = match check() {
-            Err(Refusal::NotLeader) => {
-                drop(log);
-                Box::pin(self.host.handovers.finished()).await;
-                // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
-                log = self.log.lock().await;
-                check()?
-            }
-            checked => checked?,
-        };
+        let mut checked = check();
+        if checked == Err(Refusal::NotLeader) || self.host.mandate.has_lapsed() {
+            drop(log);
+            Box::pin(self.host.mandate.renewed()).await;
+            Box::pin(self.host.handovers.finished()).await;
+            // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
+            log = self.log.lock().await;
+            checked = check();
+        }
+        let leader_epoch = checked?;
         let info = self.append_prepared(&mut log, prepared, leader_epoch)?;
         self.last_append_ms.store(now, Ordering::Relaxed);
         if info.segment_rolled {

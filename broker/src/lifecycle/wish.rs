@@ -1,0 +1,92 @@
+//! What a broker asks for in its heartbeats. Pure.
+//!
+//! A broker whose disk is full, or that gets no metadata, asks to be fenced while the others have all that it has. They lead its
+//! partitions, and `acks=all` does not wait for it. It goes on following them. Kafka's broker would end with a full disk.
+
+use std::time::Duration;
+
+use milena_metadata::image::MetadataImage;
+use tokio::time::Instant;
+
+/// How long a disk counts as full after an append has found no room.
+const FULL_FOR: Duration = Duration::from_secs(10);
+
+/// What this broker wants to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wish {
+    Serve,
+    /// To lead nothing and to be in no ISR.
+    Fenced,
+    Leave,
+}
+
+/// Whether a disk is full, as far as appends tell.
+#[derive(Debug, Default)]
+pub(super) struct Fullness {
+    refused: u64,
+    until: Option<Instant>,
+}
+
+impl Fullness {
+    /// `refused`: how many appends have found no room so far.
+    pub(super) fn look(&mut self, refused: u64, now: Instant) -> bool {
+        if refused != self.refused {
+            (self.refused, self.until) = (refused, Some(now + FULL_FOR));
+        }
+        self.until.is_some_and(|until| now < until)
+    }
+}
+
+/// How long metadata has been missing that the controller is known to have.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    /// An offset of the controller, and when it was heard.
+    awaited: Option<(i64, Instant)>,
+}
+
+impl Lag {
+    /// The controller has the metadata up to `offset`.
+    pub(super) fn heard(&mut self, offset: i64, now: Instant) {
+        self.awaited.get_or_insert((offset, now));
+    }
+
+    /// This broker has the metadata up to `offset`.
+    pub(super) fn look(&mut self, offset: i64, now: Instant) -> Duration {
+        self.awaited = self.awaited.filter(|(awaited, _)| offset < *awaited);
+        self.awaited.map_or(Duration::ZERO, |(_, since)| now - since)
+    }
+}
+
+/// Whether each partition goes on without this broker.
+pub(super) fn others_have_all(image: &MetadataImage, id: i32) -> bool {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    partitions.all(|partition| partition.isr.iter().any(|other| *other != id) || !partition.isr.contains(&id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_full_until_no_append_was_refused_for_a_while() {
+        let (mut fullness, start) = (Fullness::default(), Instant::now());
+        assert!(!fullness.look(0, start));
+        assert!(fullness.look(1, start));
+        assert!(fullness.look(1, start + FULL_FOR / 2));
+        assert!(fullness.look(5, start + FULL_FOR));
+        assert!(fullness.look(5, start + FULL_FOR * 3 / 2));
+        assert!(!fullness.look(5, start + FULL_FOR * 2));
+    }
+
+    #[test]
+    fn a_broker_that_follows_a_busy_controller_does_not_lag_more_and_more() {
+        let (mut lag, start) = (Lag::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        lag.heard(10, at(0));
+        lag.heard(20, at(1));
+        assert_eq!(lag.look(9, at(2)), Duration::from_secs(2));
+        assert_eq!(lag.look(10, at(3)), Duration::ZERO);
+        lag.heard(30, at(3));
+        assert_eq!(lag.look(20, at(4)), Duration::from_secs(1));
+    }
+}
