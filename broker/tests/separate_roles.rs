@@ -6,15 +6,17 @@
 mod client;
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
+use std::net::{TcpListener, ToSocketAddrs};
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
-    DescribeQuorumRequest, DescribeQuorumResponse, MetadataRequest, UpdateFeaturesRequest, UpdateFeaturesResponse,
-    update_features_request::FeatureUpdateKey,
+    DescribeQuorumRequest, DescribeQuorumResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    MetadataRequest, UpdateFeaturesRequest, UpdateFeaturesResponse, update_features_request::FeatureUpdateKey,
 };
 use kafka_protocol::protocol::StrBytes;
 use milena::config::{Sources, load};
@@ -166,6 +168,63 @@ async fn the_controllers_listener_answers_kafkas_clients() {
             let _ = client.socket.read_to_end(&mut answer);
         });
     }
+    for node in brokers.into_iter().chain(controllers) {
+        node.shutdown().await;
+    }
+}
+
+/// Sets a config of a node, or of all if the name is empty. Returns the error.
+fn set_config(address: impl ToSocketAddrs, node: &str, key: &str, value: &str) -> Option<ResponseError> {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
+    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default().with_resource_type(4).with_resource_name(text(node));
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
+    block_in_place(|| {
+        let mut client = Client::connect(address);
+        client.send(ApiKey::IncrementalAlterConfigs, 1, &request);
+        let response: IncrementalAlterConfigsResponse = client.receive(ApiKey::IncrementalAlterConfigs, 1);
+        ResponseError::try_from_code(response.responses[0].error_code)
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_controller_changes_the_configs_of_any_node() {
+    use ResponseError::{BrokerIdNotRegistered, InvalidConfig, InvalidRequest};
+    let cluster = Cluster::new();
+    let (controllers, brokers) = cluster.start_all().await;
+    let set = |node, key, value| set_config(cluster.controller(2), node, key, value);
+    let until = async |holds: &dyn Fn() -> bool| {
+        let held = async {
+            while !holds() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, held).await.expect("the config takes effect");
+    };
+
+    for node in ["1", "2", "3", "4"] {
+        assert_eq!(set(node, "max.connections", "1234"), None, "{node}");
+    }
+    until(&|| controllers.iter().chain(&brokers[..1]).all(|node| node.node().settings().max_connections == 1234)).await;
+    assert_ne!(brokers[1].node().settings().max_connections, 1234);
+    assert_eq!(set("9", "max.connections", "1234"), Some(BrokerIdNotRegistered));
+    assert_eq!(set("-4", "max.connections", "1234"), Some(InvalidRequest));
+    assert_eq!(set_config(brokers[1].addresses()[0], "4", "max.connections", "1"), Some(InvalidRequest));
+
+    // A controller cannot know how many threads a broker has, but it knows which values no broker takes.
+    assert_eq!(set("", "num.io.threads", "64"), None);
+    for (key, value) in [("log.retention.ms", "0"), ("log.dirs", "/other"), ("listeners", "PLAINTEXT://:1")] {
+        assert_eq!(set("4", key, value), Some(InvalidRequest), "{key}");
+    }
+
+    // Only the broker cordons a log dir.
+    let log_dir = cluster.dir.path().join("4").display().to_string();
+    assert_eq!(set("4", "cordoned.log.dirs", &log_dir), Some(InvalidConfig));
+    assert_eq!(set_config(brokers[0].addresses()[0], "4", "cordoned.log.dirs", &log_dir), None);
+    until(&|| controllers[1].node().image().configs.broker(4).contains_key("cordoned.log.dirs")).await;
+    assert_eq!(set("4", "max.connections", "2345"), None);
+    assert_eq!(set("4", "cordoned.log.dirs", &log_dir), None);
+    assert_eq!(set("4", "cordoned.log.dirs", ""), None);
     for node in brokers.into_iter().chain(controllers) {
         node.shutdown().await;
     }

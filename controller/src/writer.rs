@@ -364,6 +364,7 @@ impl Writer {
             term,
             clock: Arc::clone(&self.env.clock),
             node_id: self.node_id,
+            controllers: self.peers.others().chain([self.node_id]).collect(),
             static_config: Arc::clone(&self.static_config),
             mutation_quotas: Arc::clone(&self.mutation_quotas),
             random: SmallRng::from_rng(&mut self.random),

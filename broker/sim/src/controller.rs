@@ -91,6 +91,7 @@ impl Controller {
             now: 0,
             next_offset: self.image.offset + 1,
             node_id: 1,
+            controllers: &[1],
             static_config: &self.static_config,
             seed: 1,
             kraft_version: 1,

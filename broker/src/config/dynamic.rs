@@ -134,6 +134,23 @@ pub enum BrokerScope {
     ThisBroker,
     /// The default of all brokers: the resource name is empty.
     ClusterDefault,
+    /// Those of the node with this id, or the default of all brokers, in a request to the controllers' listener.
+    AtController(Option<i32>),
+}
+
+impl BrokerScope {
+    /// The node whose configs are altered; `None` for the default of all brokers.
+    fn node_id(self, config: &ServerConfig) -> Option<i32> {
+        match self {
+            Self::ThisBroker => Some(config.node_id),
+            Self::ClusterDefault => None,
+            Self::AtController(node_id) => node_id,
+        }
+    }
+
+    fn stored<'a>(self, config: &ServerConfig, image: &'a MetadataImage) -> &'a ConfigMap {
+        self.node_id(config).map_or(image.configs.default_broker(), |node_id| image.configs.broker(node_id))
+    }
 }
 
 /// Why an alteration of a broker's configs is refused; the texts are Kafka's.
@@ -150,6 +167,9 @@ pub enum InvalidAlteration {
 /// Whether this broker may take these alterations: what `ConfigAdminManager.preprocess` and
 /// `DynamicBrokerConfig.validate` check before the controller sees them.
 ///
+/// On the controllers' listener the checks that need the running broker are left out. Kafka's controllers check no
+/// value at all, and its brokers ignore a bad one. Milena refuses it.
+///
 /// # Errors
 /// The first check that fails; nothing of the resource is altered then.
 pub fn validate_broker_alter(
@@ -158,10 +178,7 @@ pub fn validate_broker_alter(
     scope: BrokerScope,
     alterations: &[Alteration<'_>],
 ) -> Result<(), InvalidAlteration> {
-    let mut resulting = match scope {
-        BrokerScope::ThisBroker => image.configs.broker(config.node_id).clone(),
-        BrokerScope::ClusterDefault => image.configs.default_broker().clone(),
-    };
+    let mut resulting = scope.stored(config, image).clone();
     for alteration in alterations {
         let name = alteration.name;
         let value = alteration.value.unwrap_or_default();
@@ -212,6 +229,8 @@ pub fn validate_broker_replace(
     validate(config, image, scope, &resulting, entries.iter().map(|(name, _)| *name))
 }
 
+const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
 /// What may be altered per listener only (`DYNAMIC_SECURITY_CONFIGS`).
 const PER_LISTENER_ONLY: [&str; 10] = [
     "ssl.keystore.type",
@@ -255,11 +274,14 @@ fn validate<'a>(
     let sent = resulting.iter().filter(|(name, _)| names.contains(&&***name));
     let sent = sent.map(|(name, value)| (Arc::clone(name), Arc::clone(value)));
     let resulting: &ConfigMap = &readable(resulting).into_iter().chain(sent).collect();
-    for name in resulting.keys() {
-        if !names.contains(&&**name) {
-            names.push(name);
-        }
+    let is_at_controller = matches!(scope, BrokerScope::AtController(_));
+    if is_at_controller {
+        check_cordons_nothing(scope.stored(config, image), resulting)?;
+    } else {
+        let others: Vec<&str> = resulting.keys().map(|name| &**name).filter(|name| !names.contains(name)).collect();
+        names.extend(others);
     }
+
     let listed = |what: &str, matches: &dyn Fn(&str) -> bool| {
         let found: Vec<&str> = names.iter().copied().filter(|name| matches(name)).collect();
         if found.is_empty() {
@@ -277,27 +299,51 @@ fn validate<'a>(
         PER_LISTENER_ONLY.contains(&name)
     })?;
     listed("SASL cannot be changed while this broker runs; set these configs in its file and restart it", &|name| {
-        let is_new = image.configs.broker(config.node_id).get(name) != resulting.get(name);
+        let is_new = scope.stored(config, image).get(name) != resulting.get(name);
         is_new && sasl_key(name).is_some() && config.sasl_listeners().next().is_some()
     })?;
     for (name, value) in resulting {
         check_type(base_name(name), value)?;
     }
-    if scope == BrokerScope::ClusterDefault {
+    let node_id = scope.node_id(config);
+    if node_id.is_none() {
         listed("Cannot update these configs at default cluster level, broker id must be specified", &|name| {
             let base = base_name(name);
             mode(name) == Some(UpdateMode::PerBroker) || base != name && !CLUSTER_LEVEL_LISTENER.contains(&base)
         })?;
     }
+
     let stored_default = readable(image.configs.default_broker());
-    let stored_own = readable(image.configs.broker(config.node_id));
-    let (default, own) = match scope {
-        BrokerScope::ThisBroker => (&stored_default, resulting),
-        BrokerScope::ClusterDefault => (resulting, &stored_own),
-    };
+    let stored_own = readable(image.configs.broker(node_id.unwrap_or(config.node_id)));
+    let (default, own) = if node_id.is_some() { (&stored_default, resulting) } else { (resulting, &stored_own) };
     let before = overlay(&config.static_config, &stored_default, &stored_own);
-    let after = overlay(&config.static_config, default, own);
-    check_whole(config, &before, &after)
+    let mut after = overlay(&config.static_config, default, own);
+    if !is_at_controller {
+        return check_whole(config, &before, &after);
+    }
+
+    listed("Listeners cannot be changed while a broker runs; set these configs in its file and restart it", &|name| {
+        ["listeners", "listener.security.protocol.map"].contains(&name)
+    })?;
+    // This node's file stands in for the broker's, but its log dirs are different ones.
+    after.remove(CORDONED_LOG_DIRS);
+    let (_, new) = check_rules(&before, &after)?;
+    check_listener_limits(&before, &after)?;
+    check_local_retention(&new)
+}
+
+/// A controller does not know the paths of a broker's log dirs, so it only takes entries out of the list.
+fn check_cordons_nothing(stored: &ConfigMap, resulting: &ConfigMap) -> Result<(), InvalidAlteration> {
+    let [before, after] =
+        [stored, resulting].map(|configs| split_list(configs.get(CORDONED_LOG_DIRS).map_or("", |value| &**value)));
+    if after.iter().all(|log_dir| before.contains(log_dir)) {
+        return Ok(());
+    }
+    // Kafka's message has two spaces.
+    Err(InvalidAlteration::InvalidConfig(format!(
+        "When updating {CORDONED_LOG_DIRS} via controllers,  the new value must be a subset of the current \
+         configuration value."
+    )))
 }
 
 fn invalid_request(error: &ConfigError) -> InvalidAlteration {
@@ -325,12 +371,12 @@ fn check_type(name: &str, value: &str) -> Result<(), InvalidAlteration> {
     Ok(())
 }
 
-/// The configuration that would be in force must be one that a broker could have started with.
-fn check_whole(
-    config: &ServerConfig,
+/// The configuration that would be in force must be one that a broker could have started with. Returns the values
+/// before and after the change.
+fn check_rules(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
-) -> Result<(), InvalidAlteration> {
+) -> Result<(Values, Values), InvalidAlteration> {
     let parsed = || -> Result<(Values, Values), ConfigError> {
         let values = Values::parse(after)?;
         rules::check(&values, after)?;
@@ -343,6 +389,16 @@ fn check_whole(
     if let Some(reason) = rules::oddities(&new).into_iter().find(|reason| !known.contains(reason)) {
         return Err(InvalidAlteration::InvalidRequest(reason));
     }
+    Ok((old, new))
+}
+
+/// Checks the rules, and that this running broker can make the change.
+fn check_whole(
+    config: &ServerConfig,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<(), InvalidAlteration> {
+    let (old, new) = check_rules(before, after)?;
     for name in THREAD_COUNTS {
         let (old, new) = (old.long(name), new.long(name));
         let failed = format!("Dynamic thread count update validation failed for {name}={new}");

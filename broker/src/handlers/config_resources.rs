@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use kafka_protocol::ResponseError;
 
-use super::context::Context;
+use super::context::{Context, EndpointType};
 use super::errors::denial_message;
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use crate::config::BrokerScope;
@@ -47,8 +47,22 @@ impl OnConfigs {
 /// The broker configuration that a resource name stands for: an empty name is the cluster's default.
 ///
 /// # Errors
-/// `InvalidRequest` if the name is not the id of this broker.
+/// `InvalidRequest` if the name is no node id. A broker's listener takes only the id of this broker.
 pub(super) fn altered_broker(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
+    if context.connection.endpoint_type == EndpointType::Broker {
+        return this_node(context, name);
+    }
+    let refusal = match name.parse() {
+        _ if name.is_empty() => return Ok(BrokerScope::AtController(None)),
+        Ok(id @ 0..) => return Ok(BrokerScope::AtController(Some(id))),
+        Ok(_) => "Invalid negative broker ID.",
+        Err(_) => "Unable to parse broker name as a base 10 number.",
+    };
+    Err((ResponseError::InvalidRequest, refusal.to_owned()))
+}
+
+/// Checks that a resource name is empty or the id of this node.
+pub(super) fn this_node(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
     if name.is_empty() {
         return Ok(BrokerScope::ClusterDefault);
     }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use kafka_protocol::protocol::StrBytes;
 use milena_metadata::decide::{Operation, Response};
 
-use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order};
+use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
 use super::context::{Context, EndpointType};
 use super::errors::INVALID_REQUEST;
 use super::permission::{OnCluster, OnGroup, OnTopic};
@@ -93,7 +93,7 @@ fn preprocess(context: &Context<'_>, resource: &AlterConfigsResource, validate_o
     match resource.resource_type {
         BROKER => validate_broker(context, resource).map(|()| Road::Controller),
         BROKER_LOGGER => {
-            altered_broker(context, &resource.resource_name)?;
+            this_node(context, &resource.resource_name)?;
             let alterations =
                 alterations(resource).ok_or_else(|| (ResponseError::InvalidRequest, INVALID_REQUEST.to_owned()))?;
             crate::logging::alter_loggers(&alterations, validate_only).map_err(refusal)?;

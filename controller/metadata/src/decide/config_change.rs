@@ -144,7 +144,7 @@ fn check_broker(context: &Context<'_>, name: &str) -> Result<(), ApiError> {
     }
     match name.parse::<i32>() {
         Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
-        Ok(id) if context.image.brokers.get(id).is_none() => {
+        Ok(id) if context.image.brokers.get(id).is_none() && !context.controllers.contains(&id) => {
             Err(ApiError::new(ResponseError::BrokerIdNotRegistered, format!("No node with id {id} found.")))
         }
         Ok(_) => Ok(()),

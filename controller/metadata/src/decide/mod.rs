@@ -86,6 +86,8 @@ pub struct Context<'a> {
     pub next_offset: i64,
     /// Which node decides; its static and dynamic configuration are what a topic without its own inherits.
     pub node_id: i32,
+    /// The ids of the controllers that this node knows, its own included.
+    pub controllers: &'a [i32],
     /// What was set in that node's `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
     /// Differs for every decision: topic ids and placements come from it.

@@ -58,6 +58,7 @@ impl Cluster {
             now: self.now,
             next_offset: self.image.offset + 1,
             node_id: 1,
+            controllers: &[1],
             static_config: &self.static_config,
             seed: self.seed,
             kraft_version: self.kraft_version,
