@@ -1,7 +1,8 @@
 //! Topics that come into being because somebody asked for them.
 //!
 //! `AutoTopicCreationManager`: an ordinary topic gets `num.partitions` and `default.replication.factor`, an internal one
-//! what its coordinator's keys say: those in the file of the broker that asks. Absent: whether topics are created at all, which is the handler's to know.
+//! what its coordinator's keys say: those in the file of the broker that asks. If that file lacks one of the first two
+//! keys, the controller's file counts. Absent: whether topics are created at all, which is the handler's to know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -96,7 +97,7 @@ fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
                 segment_bytes("share.coordinator.state.topic.segment.bytes"),
             ],
         ),
-        _ => (-1, -1, Vec::new()),
+        _ => (number("num.partitions", -1), static_number(context, "default.replication.factor", -1), Vec::new()),
     };
     let config = |(key, value): (&'static str, String)| {
         CreatableTopicConfig::default()
@@ -111,11 +112,11 @@ fn described(context: &Context<'_>, name: &str) -> CreatableTopic {
 }
 
 pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowance: &mut Allowance) -> Decision {
-    let context = &Context { static_config: request.settings.as_ref().unwrap_or(context.static_config), ..*context };
+    let of_broker = &Context { static_config: request.settings.as_ref().unwrap_or(context.static_config), ..*context };
     let missing: BTreeSet<&str> =
         request.names.iter().map(|name| &**name).filter(|name| context.image.topics.by_name(name).is_none()).collect();
     let create = CreateTopicsRequest::default()
-        .with_topics(missing.into_iter().map(|name| described(context, name)).collect())
+        .with_topics(missing.into_iter().map(|name| described(of_broker, name)).collect())
         .with_timeout_ms(i32::MAX);
     let Decision { records, response } = create_topics::decide(context, CREATE_TOPICS_VERSION, &create, allowance);
     let rows = match response {

@@ -418,5 +418,12 @@ fn the_file_of_the_broker_that_asks_describes_topics_created_on_demand() {
     // Three replicas of the offsets are Kafka's default.
     assert_eq!(auto_create(&mut cluster, wanted).iter().map(|(_, code)| *code).collect::<Vec<_>>(), [0, 38]);
     let topic = cluster.topic("new");
-    assert_eq!((topic.partition_count(), topic.partitions[&0].replicas.len()), (1, 2));
+    assert_eq!((topic.partition_count(), topic.partitions[&0].replicas.len()), (4, 2));
+
+    // Each key by itself: the broker's file comes before the controller's.
+    cluster.static_config.insert("default.replication.factor".to_owned(), "2".to_owned());
+    let file = [("num.partitions".to_owned(), "3".to_owned())].into();
+    auto_create(&mut cluster, AutoCreateTopics::new(names(&["other"]), &file));
+    let topic = cluster.topic("other");
+    assert_eq!((topic.partition_count(), topic.partitions[&0].replicas.len()), (3, 2));
 }
