@@ -200,7 +200,11 @@ impl Client {
     fn list_offset(&mut self, topic: &str, partition: i32, timestamp: i64) -> i16 {
         let partition = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-        self.send(ApiKey::ListOffsets, 5, &ListOffsetsRequest::default().with_topics(vec![topic]));
+        self.send(
+            ApiKey::ListOffsets,
+            5,
+            &ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]),
+        );
         let response: ListOffsetsResponse = self.receive(ApiKey::ListOffsets, 5);
         response.topics[0].partitions[0].error_code
     }

@@ -3,6 +3,8 @@
 //! Versions 0-11: v0 where segments begin ([`v0`]), v1 one offset by a record's time (KIP-79), v2 isolation level, v4 leader epoch, v5 OFFSET_NOT_AVAILABLE, v6 flexible, v7 max timestamp (-3,
 //! KIP-734), v8 local start (-4, KIP-405), v9 last tiered (-5, KIP-1005), v10 timeout, v11 earliest pending upload
 //! (-6, KIP-1023). Source: `KafkaApis.handleListOffsetRequest`, `ReplicaManager.fetchOffset`.
+//!
+//! A consumer sees the committed records. Any other replica id sees the whole log, and followers answer the id -2, too.
 
 mod v0;
 
@@ -31,6 +33,10 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The replica id of a consumer.
+const CONSUMER: i32 = -1;
+/// The replica id of tools that compare replicas.
+const DEBUGGING: i32 = -2;
 /// First version that answers with a leader epoch.
 const LEADER_EPOCH: i16 = 4;
 /// Older clients know LEADER_NOT_AVAILABLE instead.
@@ -71,7 +77,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
                 }
                 Err(ResponseError::InvalidRequest)
             } else {
-                find(context, &image, &topic.name, asked, request.isolation_level)
+                find(context, &image, &topic.name, asked, &request)
             };
             rows.push(row(context.version, asked.partition_index, found));
         }
@@ -101,7 +107,7 @@ fn find(
     image: &MetadataImage,
     topic: &str,
     asked: &ListOffsetsPartition,
-    isolation_level: i8,
+    request: &ListOffsetsRequest,
 ) -> Result<Found, ResponseError> {
     let first_version = match asked.timestamp {
         0.. | LATEST | EARLIEST => 1,
@@ -111,14 +117,20 @@ fn find(
         EARLIEST_PENDING_UPLOAD => 11,
         _ => i16::MAX,
     };
-    let partition = partition_by_name(context, image, topic, asked.partition_index)?;
     if context.version < first_version {
         return Err(ResponseError::UnsupportedVersion);
     }
-    let leader_epoch = partition.check_leader(asked.current_leader_epoch).map_err(|error| code_of(&error))?;
-    let bound = if isolation_level == 1 { partition.last_stable_offset() } else { partition.high_watermark() };
+    let partition = partition_by_name(context, image, topic, asked.partition_index)?;
+    let replica_id = request.replica_id.0;
+    let leader_epoch = check_role(&partition, asked.current_leader_epoch, replica_id)?;
+
+    let bound = match (replica_id, request.isolation_level) {
+        (CONSUMER, 1) => partition.last_stable_offset(),
+        (CONSUMER, _) => partition.high_watermark(),
+        _ => partition.reader().log_end_offset(),
+    };
     let look_up = || {
-        look_up(&partition, asked.timestamp, bound, leader_epoch).map_err(|error| match code_of(&error) {
+        look_up(&partition, asked.timestamp, bound, leader_epoch, replica_id).map_err(|error| match code_of(&error) {
             ResponseError::OffsetNotAvailable if context.version < OFFSET_NOT_AVAILABLE => {
                 ResponseError::LeaderNotAvailable
             }
@@ -129,15 +141,34 @@ fn find(
     if is_searched(asked.timestamp) { crate::env::blocking(look_up) } else { look_up() }
 }
 
+/// Checks that this replica answers the replica id. Returns the leader epoch.
+fn check_role(partition: &Partition, current_leader_epoch: i32, replica_id: i32) -> Result<i32, ResponseError> {
+    let published = partition.published();
+    let checked = if replica_id == DEBUGGING {
+        published.check_replica(current_leader_epoch).map(|()| published.leader_epoch)
+    } else {
+        published.check_leader(current_leader_epoch)
+    };
+    checked.map_err(|refusal| code_of(&refusal.into()))
+}
+
 fn is_searched(timestamp: i64) -> bool {
     timestamp >= 0 || timestamp == MAX_TIMESTAMP
 }
 
-fn look_up(partition: &Partition, timestamp: i64, bound: i64, leader_epoch: i32) -> Result<Found, PartitionError> {
+fn look_up(
+    partition: &Partition,
+    timestamp: i64,
+    bound: i64,
+    leader_epoch: i32,
+    replica_id: i32,
+) -> Result<Found, PartitionError> {
+    // A new leader's high watermark may be lower than the one that consumers have seen.
+    let check_bound = || if replica_id == CONSUMER { partition.published().latest_offset().map(drop) } else { Ok(()) };
     let reader = partition.reader();
     let found = match timestamp {
         LATEST => {
-            partition.published().latest_offset()?;
+            check_bound()?;
             Found { timestamp: -1, offset: bound, leader_epoch }
         }
         EARLIEST | EARLIEST_LOCAL => {
@@ -157,7 +188,7 @@ fn look_up(partition: &Partition, timestamp: i64, bound: i64, leader_epoch: i32)
     };
     if found == NOTHING && is_searched(timestamp) {
         // The record may be there, and not be visible yet.
-        partition.published().latest_offset()?;
+        check_bound()?;
     }
     Ok(found)
 }

@@ -23,7 +23,7 @@ use super::context::Context;
 use super::endpoints::{endpoint, some_alive_broker};
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::mutation_payer;
-use super::wire::{broker_ids, text, topic_name};
+use super::wire::{text, topic_name};
 use crate::departed::NEWS_DELAY;
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
@@ -230,12 +230,22 @@ fn describe_partition(
         Some(broker) if endpoint(context, broker).is_none() => Some(ResponseError::LeaderNotAvailable),
         Some(_) => None,
     };
+
+    // Version 0 names only the replicas that the client can reach, and reports an error if that leaves one out.
+    let is_named = |id: &i32| {
+        context.version > 0
+            || image.brokers.get(*id).is_some_and(|broker| !broker.fenced && endpoint(context, broker).is_some())
+    };
+    let named = |ids: &[i32]| ids.iter().copied().filter(is_named).map(BrokerId).collect::<Vec<_>>();
+    let replicas = named(&partition.replicas);
+    let lacks_replica = (replicas.len() < partition.replicas.len()).then_some(ResponseError::ReplicaNotAvailable);
+
     let mut described = MetadataResponsePartition::default()
-        .with_error_code(error.as_ref().map_or(0, ResponseError::code))
+        .with_error_code(error.or(lacks_replica).as_ref().map_or(0, ResponseError::code))
         .with_partition_index(index)
         .with_leader_id(BrokerId(if error.is_none() { partition.leader } else { -1 }))
-        .with_replica_nodes(broker_ids(&partition.replicas))
-        .with_isr_nodes(broker_ids(&partition.isr));
+        .with_replica_nodes(replicas)
+        .with_isr_nodes(named(&partition.isr));
     if context.version >= 5 {
         described.offline_replicas = partition
             .replicas

@@ -1,7 +1,8 @@
 //! Partitions that lack a replica: an unclean election, a failed log dir, and what producers are told.
 
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, ListOffsetsRequest, ListOffsetsResponse};
 
 use super::*;
 
@@ -89,4 +90,45 @@ fn the_batch_behind_a_refused_one_may_be_sent_again() {
         let producer = producers.next()?;
         ([send_as(producer, 0, -1), send_as(producer, 1, 1)] == [too_few; 2]).then_some(())
     });
+}
+
+#[test]
+fn list_offsets_answers_by_the_replica_id() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.produce("on both");
+    let leader = cluster.until_in_sync(&[1, 2]).leader_id.0;
+    let follower = 3 - leader;
+    let latest = |cluster: &Cluster, broker, replica_id| {
+        let partition = ListOffsetsPartition::default().with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(replica_id)).with_topics(vec![topic]);
+        let answer: ListOffsetsResponse = cluster.ask(broker, ApiKey::ListOffsets, 7, &request).unwrap();
+        (answer.topics[0].partitions[0].error_code, answer.topics[0].partitions[0].offset)
+    };
+    let refused = (ResponseError::NotLeaderOrFollower.code(), -1);
+    assert_eq!([-1, leader, -2].map(|id| latest(&cluster, follower, id)), [refused, refused, (0, 1)]);
+
+    // Below `min.insync.replicas` the high watermark stays behind the log end.
+    cluster.stop(follower);
+    cluster.until_in_sync(&[leader]);
+    cluster.produce_with(1, "on one");
+    assert_eq!([-1, follower, -2].map(|id| latest(&cluster, leader, id)), [(0, 1), (0, 2), (0, 2)]);
+}
+
+#[test]
+fn metadata_of_version_0_leaves_out_a_replica_that_is_down() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    let described = |cluster: &Cluster, version| {
+        let partition = partition_of(cluster.ask(1, ApiKey::Metadata, version, &about_the_topic()).unwrap()).unwrap();
+        (partition.error_code, partition.leader_id.0, partition.replica_nodes.len())
+    };
+    assert_eq!(described(&cluster, 0).0, 0);
+
+    cluster.stop(2);
+    let without_it = (ResponseError::ReplicaNotAvailable.code(), 1, 1);
+    eventually("the replica is left out", || (described(&cluster, 0) == without_it).then_some(()));
+    assert_eq!(described(&cluster, 1), (0, 1, 2));
 }

@@ -12,11 +12,9 @@ use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition, AskedTopic};
 
-use super::{Context, EARLIEST, LATEST, OnTopic, Reply, code_of, encode_with, partition_by_name};
+use super::{CONSUMER, Context, EARLIEST, LATEST, OnTopic, Reply, check_role, code_of, encode_with, partition_by_name};
 use crate::replica::partition::{Partition, PartitionError};
 
-/// The replica id of a consumer.
-const CONSUMER: i32 = -1;
 /// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
 /// rows in a MiB. Those behind are refused.
 const OFFSETS_MAX: usize = 1 << 20;
@@ -66,7 +64,7 @@ fn find(
         return Err(ResponseError::UnsupportedVersion);
     }
     let partition = partition_by_name(context, image, topic, asked.index)?;
-    partition.check_leader(ANY_EPOCH).map_err(|error| code_of(&error))?;
+    check_role(&partition, ANY_EPOCH, replica_id)?;
     // Kafka fails to make a list of fewer than no elements.
     let most = usize::try_from(asked.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
     let look_up = || look_up(&partition, asked.timestamp, most, context.node.now()).map_err(|error| code_of(&error));
