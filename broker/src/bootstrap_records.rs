@@ -1,13 +1,15 @@
 //! Metadata records that `milena storage format` leaves for the first leader of a new cluster.
 
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use milena_metadata::record::{Record, decode_all};
+use milena_metadata::record::{Record, decode_all, encode_all};
 use milena_storage::disk::Disk;
 
 /// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
-pub(crate) const FILE: &str = "bootstrap.records";
+const FILE: &str = "bootstrap.records";
 
 /// The records, or none if there is no such file.
 pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {
@@ -19,4 +21,14 @@ pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<R
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(unreadable(&error)),
     }
+}
+
+/// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written
+/// afterwards, which syncs the directory.
+pub(crate) fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
+    fs::create_dir_all(metadata_log_dir)?;
+    let path = metadata_log_dir.join(FILE);
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(path)?;
+    file.write_all(&encode_all(records))?;
+    file.sync_all()
 }

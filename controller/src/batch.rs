@@ -51,6 +51,7 @@ impl Deciding {
                 seed: self.random.next_u64(),
                 kraft_version: self.kraft_version,
                 kraft_refusal: self.kraft_refusal.as_deref(),
+                controller_versions: &[],
             };
             let decision = self.mutation_quotas.lock().decide(&context, request.operation);
             batch.add(decision, request.answer);

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record, Response,
-    decide::{MutationQuotas, bootstrap_records, raises_kraft_version},
+    decide::{MutationQuotas, formatted_records, raises_kraft_version},
     image::BrokerRegistration,
     record::{ClusterRecord, encode_all},
 };
@@ -230,8 +230,7 @@ impl Writer {
         let image = self.published.image();
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
-            records = bootstrap_records(&self.static_config);
-            records.extend_from_slice(&self.bootstrap_records);
+            records = formatted_records(&self.static_config, &self.bootstrap_records);
         }
         if image.cluster.is_none() {
             records.push(Record::Cluster(self.found_cluster()));

@@ -96,6 +96,7 @@ impl Controller {
             seed: 1,
             kraft_version: 1,
             kraft_refusal: None,
+            controller_versions: &[],
         };
         let decision = decide(&context, operation);
         self.commit(&decision.records);

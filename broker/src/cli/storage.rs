@@ -1,10 +1,11 @@
 //! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes.
 //!
-//! Formatting writes `meta.properties` and the users of `--add-scram`. The metadata log is made at the first start, with
-//! the features that this broker serves. So `--release-version` and `--feature` are checked and shown, but choose nothing.
+//! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
+//! cluster makes the metadata log from them.
 
 mod add_scram;
 mod beginning;
+mod levels;
 mod meta_properties;
 
 use std::{
@@ -22,6 +23,7 @@ use crate::config::{ServerConfig, Sources, load};
 
 use super::{fail, say};
 use beginning::Beginning;
+use levels::Levels;
 use meta_properties::MetaProperties;
 
 /// The subcommands of kafka-storage.sh.
@@ -184,7 +186,8 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
     let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse)?;
     let beginning = Beginning::new(arguments, &config)?;
     let users = arguments.add_scram.iter().map(|argument| add_scram::parse(argument)).collect::<Result<Vec<_>, _>>()?;
-    let levels = levels(version, &arguments.feature)?;
+    let levels = Levels::new(version, &arguments.feature)?;
+    let records = [levels.records(), users].concat();
     let mut empty = Vec::new();
     let mut formatted = Vec::new();
     for directory in directories(&config) {
@@ -219,7 +222,7 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
         say("All of the log directories are already formatted.");
         return Ok(());
     }
-    say(&format!("Bootstrap metadata: {}", bootstrap_metadata(version, &levels)));
+    say(&format!("Bootstrap metadata: {levels}"));
     for directory in empty {
         let is_of_metadata = directory == config.metadata_log_dir;
         let kind = if is_of_metadata { beginning.directory(config.node_id) } else { "data directory" };
@@ -231,55 +234,14 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
             meta.begin_with(controllers);
         }
         if is_of_metadata {
-            add_scram::write(&directory, &users)
-                .map_err(|error| format!("Error while writing the SCRAM users to {}: {error}", directory.display()))?;
+            crate::bootstrap_records::write(&directory, &records).map_err(|error| {
+                format!("Error while writing the first records to {}: {error}", directory.display())
+            })?;
         }
         meta.write(&directory)
             .map_err(|error| format!("Error while writing meta.properties file {}: {error}", directory.display()))?;
     }
     Ok(())
-}
-
-/// The features above level 0 that a cluster of this version would get, changed by `--feature`.
-fn levels(version: MetadataVersion, features: &[String]) -> Result<Vec<(&'static str, i16)>, String> {
-    let mut levels: Vec<(&str, i16)> =
-        FEATURES.iter().map(|(name, needed)| (*name, version.default_level(needed))).collect();
-    for text in features {
-        let (name, level) = text
-            .split_once('=')
-            .ok_or_else(|| format!("Can't parse feature=level string {text}: equals sign not found."))?;
-        let (name, level) = (name.trim(), level.trim());
-        let parsed: i16 = level
-            .parse()
-            .map_err(|_| format!("Can't parse feature=level string {text}: unable to parse {level} as a short."))?;
-        if name == "metadata.version" {
-            return Err("Use --release-version instead of --feature metadata.version=X to avoid ambiguity.".to_owned());
-        }
-        let Some(known) = levels.iter_mut().find(|(known, _)| *known == name) else {
-            let mut supported: Vec<&str> = FEATURES.iter().map(|(name, _)| *name).collect();
-            supported.sort_unstable();
-            return Err(format!("Unsupported feature: {name}. Supported features are: {}", supported.join(", ")));
-        };
-        known.1 = parsed;
-    }
-    levels.sort_unstable();
-    levels.retain(|(name, level)| *level > 0 && *name != "kraft.version");
-    Ok(levels)
-}
-
-fn bootstrap_metadata(version: MetadataVersion, levels: &[(&str, i16)]) -> String {
-    let records: Vec<String> = [("metadata.version", version.level)]
-        .iter()
-        .chain(levels)
-        .map(|(name, level)| {
-            format!("ApiMessageAndVersion(FeatureLevelRecord(name='{name}', featureLevel={level}) at version 0)")
-        })
-        .collect();
-    format!(
-        "BootstrapMetadata(records=[{}], metadataVersionLevel={}, source=format command)",
-        records.join(", "),
-        version.level
-    )
 }
 
 fn version_mapping(release_version: Option<&str>) -> Result<(), String> {

@@ -3,16 +3,10 @@
 //! The messages are those of `ScramParser`, without the parts that may repeat a password.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use milena_metadata::record::{Record, UserScramCredentialRecord, encode_all};
+use milena_metadata::record::{Record, UserScramCredentialRecord};
 use milena_metadata::scram::{ITERATIONS, ScramCredential, ScramMechanism};
-
-use crate::bootstrap_records::FILE;
 
 /// The record that one argument stands for.
 pub(super) fn parse(argument: &str) -> Result<Record, String> {
@@ -36,19 +30,6 @@ pub(super) fn parse(argument: &str) -> Result<Record, String> {
     }
     let credential = ScramCredential::new(mechanism, &salt, &salted, iterations);
     Ok(Record::UserScramCredential(UserScramCredentialRecord { name: user.into(), mechanism, credential }))
-}
-
-/// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written afterwards,
-/// which syncs the directory.
-pub(super) fn write(directory: &Path, records: &[Record]) -> io::Result<()> {
-    let path = directory.join(FILE);
-    if records.is_empty() {
-        return if path.exists() { fs::remove_file(path) } else { Ok(()) };
-    }
-    fs::create_dir_all(directory)?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(path)?;
-    file.write_all(&encode_all(records))?;
-    file.sync_all()
 }
 
 fn parts(list: &str) -> Result<BTreeMap<&str, &str>, &'static str> {

@@ -1,31 +1,43 @@
 //! The first records of a fresh cluster.
 //!
-//! As `BootstrapMetadata` and `ActivationRecordsGenerator` write them, as far as the features are served:
-//! metadata.version 30 (4.3-IV0), group.version 1, transaction.version 2, then eligible.leader.replicas.version 1 and, because of
-//! it, the cluster-wide `min.insync.replicas` that the controller's static configuration has.
+//! As `BootstrapMetadata` and `ActivationRecordsGenerator` write them: the feature levels, then the cluster-wide
+//! `min.insync.replicas` that eligible leader replicas need, then the users of `storage format --add-scram`.
 
 use std::collections::BTreeMap;
 
-use crate::image::{
-    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION,
-};
+use crate::image::{ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, SUPPORTED_FEATURES};
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
-/// The records that a cluster begins with.
+/// The records that a cluster begins with if it was not formatted.
 pub fn bootstrap_records(static_config: &BTreeMap<String, String>) -> Vec<Record> {
-    let min_insync_replicas = static_config.get("min.insync.replicas").map_or("1", |value| value.trim());
-    let feature =
-        |name: &str, feature_level| Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level });
-    vec![
-        feature(METADATA_VERSION, 30),
-        feature(GROUP_VERSION, 1),
-        feature(TRANSACTION_VERSION, 2),
-        feature(ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
-        Record::Config(ConfigRecord {
+    formatted_records(static_config, &[])
+}
+
+/// The records that a cluster begins with. A feature has its first level in `formatted`, or else its highest.
+pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[Record]) -> Vec<Record> {
+    let chosen = |name: &str| {
+        formatted.iter().find_map(|record| match record {
+            Record::FeatureLevel(feature) if &*feature.name == name => Some(feature.feature_level),
+            _ => None,
+        })
+    };
+    // The quorum keeps `kraft.version`.
+    let features = SUPPORTED_FEATURES.iter().filter(|(name, ..)| *name != KRAFT_VERSION);
+    let levels = features.map(|(name, _, max)| (*name, chosen(name).unwrap_or(*max))).filter(|(_, level)| *level > 0);
+    let mut records: Vec<Record> = levels
+        .map(|(name, feature_level)| Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level }))
+        .collect();
+
+    if chosen(ELIGIBLE_LEADER_REPLICAS_VERSION) != Some(0) {
+        let min_insync_replicas = static_config.get("min.insync.replicas").map_or("1", |value| value.trim());
+        records.push(Record::Config(ConfigRecord {
             resource_type: ConfigResourceType::Broker.id(),
             resource_name: "".into(),
             name: "min.insync.replicas".into(),
             value: Some(min_insync_replicas.into()),
-        }),
-    ]
+        }));
+    }
+
+    records.extend(formatted.iter().filter(|record| !matches!(record, Record::FeatureLevel(_))).cloned());
+    records
 }

@@ -63,10 +63,10 @@ use crate::topic_config::Layers;
 use mutation_quota::Allowance;
 
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
-pub use bootstrap::bootstrap_records;
+pub use bootstrap::{bootstrap_records, formatted_records};
 pub use mutation_quota::MutationQuotas;
 pub use topic_name::{InvalidTopicName, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name};
-pub use update_features::raises_kraft_version;
+pub use update_features::{ControllerVersions, raises_kraft_version};
 
 /// The most records that one operation may make (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const MAX_RECORDS_PER_USER_OP: usize = 10_000;
@@ -96,6 +96,8 @@ pub struct Context<'a> {
     pub kraft_version: i16,
     /// Why the quorum does not rise to a higher level.
     pub kraft_refusal: Option<&'a str>,
+    /// The levels of `milena.version` that the other members of the quorum support.
+    pub controller_versions: &'a [ControllerVersions],
 }
 
 impl<'a> Context<'a> {

@@ -3,8 +3,8 @@
 //! Versions 0-2: v0 can only upgrade (Kafka ignores its `allow_downgrade`), v1 adds the type of the change and
 //! validate_only, v2 answers no rows. `FeatureControlManager`: one
 //! update that cannot be made refuses them all with one top-level error. The order of checks: the type, a negative
-//! level, what the controller and then the brokers can serve, the direction, what `metadata.version` and
-//! `kraft.version` allow.
+//! level, what this controller, the brokers and the other controllers can serve, the direction, what
+//! `metadata.version` and `kraft.version` allow.
 //!
 //! `kraft.version` has no record here: the quorum keeps it, and rises before this decision if [`raises_kraft_version`].
 
@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
     ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, KRAFT_VERSION,
-    METADATA_VERSION, SUPPORTED_FEATURES,
+    METADATA_VERSION, MILENA_VERSION, SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
@@ -28,6 +28,19 @@ use super::{Context, Decision, Response};
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// The lowest `metadata.version` with eligible leader replicas: 4.0-IV1.
+const ELR_METADATA_VERSION: i16 = 23;
+
+/// The levels of `milena.version` that a member of the quorum supports. Controllers do not register: they name their
+/// levels whenever they connect to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ControllerVersions {
+    /// Its `node.id`.
+    pub node_id: i32,
+    /// The lowest and the highest level; `None` if the active controller has not heard from it.
+    pub supported: Option<(i16, i16)>,
+}
 
 /// Whether the request wants the quorum to be at another level.
 pub fn raises_kraft_version(version: i16, request: &UpdateFeaturesRequest) -> bool {
@@ -41,7 +54,7 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &UpdateFeatur
     let mut records = Vec::new();
     let mut error = None;
     for update in &request.feature_updates {
-        match update_one(context, version, update) {
+        match update_one(context, version, update).and_then(|changes| check_needs(context, request, update, changes)) {
             Ok(changes) => records.extend(changes),
             Err(refusal) => {
                 error = Some(refusal);
@@ -108,6 +121,14 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
             None => Ok(Vec::new()),
         };
     }
+    if name == MILENA_VERSION && level < present {
+        return refuse("The metadata log may hold records of the higher level.".to_owned());
+    }
+    if name == MILENA_VERSION
+        && let Some(reason) = context.controller_versions.iter().find_map(|controller| controller.refusal(level))
+    {
+        return refuse(reason);
+    }
     if name == METADATA_VERSION && level < present {
         // Records of the higher version may be in the log, and a lower one could not hold all they say.
         let reason = if upgrade_type == UNSAFE_DOWNGRADE {
@@ -124,6 +145,39 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
     }
     records.push(Record::FeatureLevel(FeatureLevelRecord { name: Arc::from(name), feature_level: level }));
     Ok(records)
+}
+
+/// Eligible leader replicas need a `metadata.version`, which the same request may raise (`Feature.validateVersion`).
+fn check_needs(
+    context: &Context<'_>,
+    request: &UpdateFeaturesRequest,
+    update: &FeatureUpdateKey,
+    changes: Vec<Record>,
+) -> Result<Vec<Record>, ApiError> {
+    let raised = request.feature_updates.iter().find(|other| other.feature.as_str() == METADATA_VERSION);
+    let metadata_version = raised.map_or(context.image.features.metadata_version(), |other| other.max_version_level);
+    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    if name == ELIGIBLE_LEADER_REPLICAS_VERSION && level > 0 && metadata_version < ELR_METADATA_VERSION {
+        let message = format!(
+            "Invalid update version {level} for feature {name}. {name} could not be set to {level} because it depends \
+             on {METADATA_VERSION} level {ELR_METADATA_VERSION}"
+        );
+        return Err(ApiError::new(ResponseError::InvalidUpdateVersion, message));
+    }
+    Ok(changes)
+}
+
+impl ControllerVersions {
+    fn refusal(&self, level: i16) -> Option<String> {
+        let id = self.node_id;
+        match self.supported {
+            Some((min, max)) if (min..=max).contains(&level) => None,
+            Some((min, max)) => {
+                Some(format!("Controller {id} only supports versions {}", FeaturesImage::range(min, max)))
+            }
+            None => Some(format!("Controller {id} has not been heard from. Start it, or remove it from the voters.")),
+        }
+    }
 }
 
 /// Why this node or a broker cannot serve the level (`QuorumFeatures.reasonNotSupported`).

@@ -18,6 +18,16 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that says how transactions end (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
+/// Milena's own feature. It says which metadata records and which messages between nodes may be used.
+///
+/// | level | what it allows |
+/// |---|---|
+/// | 0 | what releases without this feature read and write |
+/// | 1 | nodes rely on what the others report of their logs, voters and levels |
+pub const MILENA_VERSION: &str = "milena.version";
+/// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
+pub const MILENA_VERSION_MAX: i16 = 1;
+
 /// What this version can serve: (feature, lowest level, highest level).
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (METADATA_VERSION, 7, 30),
@@ -25,6 +35,7 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (GROUP_VERSION, 0, 1),
     (TRANSACTION_VERSION, 0, 2),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
+    (MILENA_VERSION, 0, MILENA_VERSION_MAX),
 ];
 
 /// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
@@ -53,6 +64,11 @@ impl FeaturesImage {
     /// The level of `metadata.version`.
     pub fn metadata_version(&self) -> i16 {
         self.level(METADATA_VERSION)
+    }
+
+    /// The level of [`MILENA_VERSION`]. Every node of the cluster supports it.
+    pub fn milena_version(&self) -> i16 {
+        self.level(MILENA_VERSION)
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

@@ -28,7 +28,7 @@ pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
+    MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 

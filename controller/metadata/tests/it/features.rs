@@ -3,7 +3,10 @@
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
-use milena_metadata::{Operation, Record, Response};
+use milena_metadata::decide::{ControllerVersions, formatted_records};
+use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_metadata::record::FeatureLevelRecord;
+use milena_metadata::{MetadataImage, Operation, Record, Response};
 
 use crate::support::{Cluster, text};
 
@@ -100,4 +103,51 @@ fn eligible_leader_replicas_bring_a_cluster_wide_min_insync_replicas() {
     cluster.apply(&[Record::Config(removed)]);
     assert_eq!(update(&mut cluster, 1, &[(ELR, 1, 1)]).0, 0);
     assert_eq!(&*cluster.image.configs.default_broker()["min.insync.replicas"], "1");
+}
+
+/// A cluster that was formatted with these levels.
+fn formatted(levels: &[(&str, i16)]) -> Cluster {
+    let record = |(name, feature_level): &(&str, i16)| {
+        Record::FeatureLevel(FeatureLevelRecord { name: (*name).into(), feature_level: *feature_level })
+    };
+    let mut cluster = Cluster::empty();
+    let records = formatted_records(&cluster.static_config, &levels.iter().map(record).collect::<Vec<_>>());
+    cluster.image = MetadataImage::from_records(&records, 9, 1);
+    cluster
+}
+
+#[test]
+fn a_cluster_begins_with_the_levels_of_its_format_and_else_with_the_highest() {
+    assert_eq!(formatted(&[]).image.features.milena_version(), MILENA_VERSION_MAX);
+
+    let image = formatted(&[("metadata.version", 21), (ELR, 0), (MILENA_VERSION, 0), ("share.version", 1)]).image;
+    let levels: Vec<(&str, i16)> = image.features.iter().map(|(name, level)| (&**name, level)).collect();
+    assert_eq!(levels, [("group.version", 1), ("metadata.version", 21), ("transaction.version", 2)]);
+    assert!(image.configs.default_broker().is_empty(), "only eligible leader replicas need a cluster-wide minimum");
+}
+
+#[test]
+fn eligible_leader_replicas_need_their_metadata_version() {
+    let mut cluster = formatted(&[("metadata.version", 21), (ELR, 0)]);
+    let (code, message, _) = update(&mut cluster, 1, &[(ELR, 1, 1)]);
+    assert_eq!(code, 95);
+    assert!(message.unwrap().ends_with("depends on metadata.version level 23"));
+    assert_eq!(update(&mut cluster, 1, &[(ELR, 1, 1), ("metadata.version", 23, 1)]).0, 0);
+}
+
+#[test]
+fn milenas_level_rises_only_when_every_controller_supports_it_and_never_falls() {
+    let mut cluster = formatted(&[(MILENA_VERSION, 0)]);
+    for (supported, reason) in
+        [(Some((0, 0)), "Controller 3 only supports versions 0"), (None, "Controller 3 has not been heard from")]
+    {
+        cluster.controller_versions = vec![ControllerVersions { node_id: 3, supported }];
+        let (code, message, _) = update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
+        assert!(code == 95 && message.as_deref().unwrap().contains(reason), "{message:?}");
+    }
+
+    cluster.controller_versions[0].supported = Some((0, 1));
+    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]).0, 0);
+    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 0, 3)]).0, 95);
+    assert_eq!(cluster.image.features.milena_version(), 1);
 }

@@ -32,6 +32,7 @@ pub(crate) struct Cluster {
     pub(crate) seed: u64,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<&'static str>,
+    pub(crate) controller_versions: Vec<milena_metadata::decide::ControllerVersions>,
 }
 
 impl Cluster {
@@ -40,7 +41,15 @@ impl Cluster {
         let static_config = BTreeMap::new();
         let records = bootstrap_records(&static_config);
         let image = MetadataImage::empty().apply(&records, records.len() as i64 - 1, 1).0;
-        Cluster { image, static_config, now: 0, seed: 7, kraft_version: 1, kraft_refusal: None }
+        Cluster {
+            image,
+            static_config,
+            now: 0,
+            seed: 7,
+            kraft_version: 1,
+            kraft_refusal: None,
+            controller_versions: Vec::new(),
+        }
     }
 
     /// Brokers 1 to `count`, unfenced.
@@ -63,6 +72,7 @@ impl Cluster {
             seed: self.seed,
             kraft_version: self.kraft_version,
             kraft_refusal: self.kraft_refusal,
+            controller_versions: &self.controller_versions,
         }
     }
 
