@@ -7,7 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use milena_metadata::{
-    Context, Decision, MetadataImage, Operation, Response, decide::MutationQuotas, record::encode_all,
+    Context, Decision, MetadataImage, Operation, Response,
+    decide::{ControllerVersions, MutationQuotas},
+    record::encode_all,
 };
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
@@ -32,6 +34,7 @@ pub(crate) struct Deciding {
     pub(crate) random: SmallRng,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<String>,
+    pub(crate) controller_versions: Vec<ControllerVersions>,
 }
 
 impl Deciding {
@@ -51,7 +54,7 @@ impl Deciding {
                 seed: self.random.next_u64(),
                 kraft_version: self.kraft_version,
                 kraft_refusal: self.kraft_refusal.as_deref(),
-                controller_versions: &[],
+                controller_versions: &self.controller_versions,
             };
             let decision = self.mutation_quotas.lock().decide(&context, request.operation);
             batch.add(decision, request.answer);

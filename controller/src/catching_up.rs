@@ -16,7 +16,7 @@ use milena_storage::disk::Disk;
 
 use crate::log::frame::LogId;
 
-const FILE: &str = "catching-up";
+pub(crate) const FILE: &str = "catching-up";
 
 /// Whether this node may vote.
 pub(crate) struct CatchingUp {

@@ -96,12 +96,18 @@ pub struct ControllerConfig {
     pub is_listener_optional: bool,
     /// Keys set in `server.properties`; decisions describe configs with their true source.
     pub static_config: BTreeMap<String, String>,
-    /// Written with the first records of a new cluster: the credentials of `storage format --add-scram`.
+    /// Written with the first records of a new cluster: the levels and the users that `storage format` has chosen.
     pub bootstrap_records: Vec<Record>,
     /// `initial.broker.registration.timeout.ms`: a start gives up when another controller has refused this node for so long.
     pub registration_timeout: Duration,
     /// `broker.session.timeout.ms`: after such a silence a broker is fenced.
     pub broker_session_timeout: Duration,
+    /// Whether a node counts as dead at once when it closes its connections and its port refuses a new one.
+    pub trusts_refused_connections: bool,
+    /// `controller.quorum.election.timeout.ms`
+    pub election_timeout: Duration,
+    /// `controller.quorum.fetch.timeout.ms`
+    pub fetch_timeout: Duration,
     /// Size in bytes at which a segment of the metadata log is closed. No configuration key sets it.
     pub segment_bytes: u64,
     /// A snapshot is made after so many entries of the log; half of them stay in the log for slow followers.
@@ -137,6 +143,9 @@ impl ControllerConfig {
             bootstrap_records: Vec::new(),
             registration_timeout: Duration::from_mins(1),
             broker_session_timeout: Duration::from_secs(3),
+            trusts_refused_connections: true,
+            election_timeout: Duration::from_secs(1),
+            fetch_timeout: Duration::from_secs(2),
             segment_bytes: 16 << 20,
             snapshot_entries: 4096,
             snapshot_bytes: 20 << 20,

@@ -3,11 +3,14 @@
 //! Its connections close, and nobody listens at its address any more. A closed connection alone is only a reason to look: the node may have closed it for
 //! reasons of its own. Silence, or a host that cannot be reached, proves nothing; such a broker has the time of its session.
 //!
+//! A proxy that restarts looks the same. An operator who sets `broker.session.timeout.ms` gets that time and no guess.
+//!
 //! A node with the controller role is looked for on its controllers' listener. Of a broker without it, clients' listeners are known, which may be out of
 //! reach for controllers. Such a broker keeps a connection to each of them (`peers::reversed`): while one is open, it lives.
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use milena_metadata::image::BrokerRegistration;
 use milena_net::PeerStream;
 use parking_lot::Mutex;
@@ -76,7 +79,9 @@ pub(crate) struct Deaths {
 impl Deaths {
     /// Begins with a look at all `brokers` that are controllers, too: the leader before this one may have noticed a death and then died itself.
     pub(crate) fn new(peers: Arc<Peers>, brokers: impl Iterator<Item = i32>) -> Self {
-        brokers.filter(|id| peers.address(*id).is_some()).for_each(|id| peers.departures.report(id));
+        brokers
+            .filter(|id| *id != peers.me.id && !peers.addresses_of(*id).is_empty())
+            .for_each(|id| peers.departures.report(id));
         Self { peers, looking: JoinSet::new() }
     }
 
@@ -86,12 +91,12 @@ impl Deaths {
             tokio::select! {
                 node_id = self.peers.departures.next() => {
                     // The registration of now: a process that starts meanwhile registers under another epoch.
-                    if let Some(broker) = living(node_id) {
+                    if let Some(broker) = living(node_id).filter(|_| self.peers.trusts_refused_connections) {
                         let peers = Arc::clone(&self.peers);
                         self.looking.spawn(async move {
-                            let is_dead = match peers.address(node_id) {
-                                Some(address) => is_controller_dead(&address).await,
-                                None => is_broker_dead(&peers, &broker).await,
+                            let is_dead = match &peers.addresses_of(node_id)[..] {
+                                [] => is_broker_dead(&peers, &broker).await,
+                                addresses => is_controller_dead(addresses).await,
                             };
                             is_dead.then_some((node_id, broker.epoch))
                         });
@@ -107,8 +112,12 @@ impl Deaths {
     }
 }
 
-/// Whether nobody listens any more at the address of a controller that closed a connection.
-pub(crate) async fn is_controller_dead(address: &VoterAddress) -> bool {
+/// Whether nothing listens any more at the addresses of a controller that closed a connection.
+pub(crate) async fn is_controller_dead(addresses: &[VoterAddress]) -> bool {
+    !addresses.is_empty() && !join_all(addresses.iter().map(is_closed)).await.contains(&false)
+}
+
+async fn is_closed(address: &VoterAddress) -> bool {
     for _ in 0..LOOKS_MAX {
         let mut stream = match PeerStream::connect(&address.host, address.port, CONNECT_TIMEOUT).await {
             Ok(stream) => stream,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a start waits to hear from the others that its disk is an older copy. Later it stops when it hears that.
+const INTRODUCTION: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a majority of new nodes waits for the rest.
 const GRACE: Duration = Duration::from_secs(3);
@@ -26,7 +27,7 @@ const SAY_AGAIN: Duration = Duration::from_secs(10);
 
 /// Why a node forms no cluster with others that are new.
 const LOST: &str = "the log dirs hold partitions, the metadata log that says what they are is gone, and no other controller has it. Bring the log dir with \
-     the metadata log back on one of them, or choose empty log.dirs";
+     the metadata log back on one of them, or choose new log.dirs and keep these";
 
 /// How to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +57,11 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
     loop {
         let mut heard = BTreeMap::new();
         let mut silent = Vec::new();
-        for (id, answer) in ask_all(peers, others).await {
+        let mut asking: FuturesUnordered<_> = others.iter().map(|node| ask(peers, *node)).collect();
+        // A slow node may be the one with a past. Only an answer that there is a quorum ends the wait for it.
+        while !heard.values().any(|standing| *standing == Standing::Formed)
+            && let Some((id, answer)) = asking.next().await
+        {
             match answer {
                 Ok(welcome) => {
                     // One that is starting may have lost its metadata: a new cluster must not pass for its old one.
@@ -90,28 +95,22 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
 
 /// Tells the others of this start, and hears from them if this disk is an older copy. A node that does not answer hears of it when it starts itself.
 pub(crate) async fn introduce(peers: &Arc<Peers>) {
-    ask_everybody(peers).await;
+    // By their ids alone: which disks they have is not known yet.
+    let asking = join_all(peers.others().map(|id| ask(peers, NodeId { id, directory_id: Uuid::nil() })));
+    let _ = tokio::time::timeout(INTRODUCTION, asking).await;
 }
 
 /// The node among the others, if there is one, that belongs to a cluster which this lone founder has never been in.
 pub(crate) async fn stranger(peers: &Arc<Peers>) -> Option<i32> {
-    let looks = peers.others().map(|id| async move { Some((id, Link::look_at(peers, id, CONNECT_TIMEOUT).await?)) });
+    let look = async |id| Some((id, Link::look_at(peers, &peers.address(id)?).await?.ok()?));
+    let looks = peers.others().map(&look);
     let is_strange = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != peers.me.directory_id);
     let mut seen = join_all(looks).await.into_iter().flatten();
     seen.find(|(_, welcome)| is_strange(welcome.founder)).map(|(id, _)| id)
 }
 
-/// By their ids alone: which disks they have is not known yet.
-async fn ask_everybody(peers: &Arc<Peers>) -> Vec<(i32, Result<Welcome, LinkError>)> {
-    let others: Vec<NodeId> = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() }).collect();
-    ask_all(peers, &others).await
-}
-
-async fn ask_all(peers: &Arc<Peers>, others: &[NodeId]) -> Vec<(i32, Result<Welcome, LinkError>)> {
-    let asked = others
-        .iter()
-        .map(|node| async { (node.id, Link::open(peers, *node, CONNECT_TIMEOUT).await.map(|link| link.welcome)) });
-    join_all(asked).await
+async fn ask(peers: &Arc<Peers>, node: NodeId) -> (i32, Result<Welcome, LinkError>) {
+    (node.id, Link::open(peers, node).await.map(|link| link.welcome))
 }
 
 #[cfg(test)]

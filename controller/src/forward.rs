@@ -16,6 +16,7 @@ use crate::{
         operation::Encoded,
         pool::Pool,
     },
+    raft::RaftNode,
     writer::{Request, SubmitError, Submitted},
 };
 
@@ -26,6 +27,7 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Sends requests on.
 pub(crate) struct Forwarder {
+    node: RaftNode,
     pool: Arc<Pool>,
     /// The writer's own queue.
     again: mpsc::WeakSender<Request>,
@@ -33,8 +35,8 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(crate) fn new(pool: Arc<Pool>, again: mpsc::WeakSender<Request>) -> Self {
-        Self { pool, again, under_way: JoinSet::new() }
+    pub(crate) fn new(node: RaftNode, pool: Arc<Pool>, again: mpsc::WeakSender<Request>) -> Self {
+        Self { node, pool, again, under_way: JoinSet::new() }
     }
 
     /// Has `leader` decide the request, and answers it.
@@ -44,9 +46,15 @@ impl Forwarder {
             request.answer(Err(SubmitError::NotController { leader: Some(leader) }));
             return;
         }
-        let (pool, again) = (Arc::clone(&self.pool), self.again.clone());
+        let (node, pool, again) = (self.node.clone(), Arc::clone(&self.pool), self.again.clone());
         self.under_way.spawn(async move {
-            match ask(&pool, leader, &request).await {
+            let outcome = tokio::select! {
+                biased;
+                outcome = ask(&pool, leader, &request) => outcome,
+                // A leader that stands still keeps its connections open.
+                () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
+            };
+            match outcome {
                 // Somebody else may lead by now. It may have been decided already: as with Kafka, it is then decided a second time.
                 Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown)
                     if request.deadline > Instant::now() + TRY_AGAIN =>

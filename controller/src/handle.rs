@@ -34,6 +34,7 @@ use crate::{
     raft::{OpenError, RaftNode},
     raft_answers::Answers,
     raft_snapshots::SnapshotLimits,
+    recovery::SET_ASIDE_DIRECTORY,
     starts::{OLDER_COPY, Starts},
     succession,
     voters::{VoterRefusal, VoterRequest},
@@ -133,7 +134,8 @@ impl Controller {
     /// Recovers the metadata log and starts the controller. A new node of several waits until a majority of them is there.
     ///
     /// [`Controller::image`] is then what this node last knew to be committed; it is complete once a [`Controller::submit`] was answered.
-    pub async fn start(config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
+    pub async fn start(mut config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
+        config.has_lost_log |= disk.metadata(&config.dir.join(SET_ASIDE_DIRECTORY)).is_ok();
         let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
         let starts = Starts::open(&config, Arc::clone(&disk), &env)?;
         if starts.is_refused() {
@@ -389,18 +391,20 @@ impl Parts {
                 }
             };
             // While it asks to be taken in, it says so itself.
-            tokio::join!(settling, leaderless::complain(&node, &peers));
+            tokio::join!(Box::pin(settling), leaderless::complain(&node, &peers), leaderless::search(&node, &peers));
         };
         tokio::select! {
             () = writer.run() => {}
             () = node.tick_in_company() => {}
             () = succession::succeed(&node, &peers) => {}
-            () = node.complete_voter_changes() => {}
+            () = node.send_heartbeats() => {}
+            () = node.resign_when_unfit() => {}
+            () = node.keep_voters() => {}
             () = node.make_snapshots(limits) => {}
             () = joining => {}
             // It does not heal: whoever waits is told at once.
             reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
-            // The others refuse this disk, and only an empty one helps.
+            // The others refuse this copy of the metadata log.
             () = peers.starts.until_refused() => tracing::error!("The controller stops: {}", StartError::OlderCopy),
             () = async {
                 // An error says that the last handle is gone.
@@ -435,10 +439,8 @@ impl Parts {
         }
         answers.begin(opened.node().clone());
         let joins_as = opened.joins_as();
-        if joins_as == Some(Role::Observer) {
-            // The same: the controllers send the log on connections that this node opens.
-            tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
-        }
+        // The same: the controllers may send the log on connections that this node opens.
+        tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
         Ok((opened.run().await?, joins_as))
     }
 

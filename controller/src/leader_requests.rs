@@ -45,10 +45,14 @@ impl Leader {
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = match leader {
                 Some(leader) if leader == self.node.member() => Some(self.answers.answer(request.clone()).await),
-                Some(leader) => match self.pool.call(leader, request, left + GRACE).await {
-                    Ok(answer) => Some(answer),
-                    Err(LinkError::NotSent(_)) => None,
-                    Err(LinkError::Broken(_)) => return Err(SubmitError::OutcomeUnknown),
+                Some(leader) => tokio::select! {
+                    biased;
+                    called = self.pool.call(leader, request, left + GRACE) => match called {
+                        Ok(answer) => Some(answer),
+                        Err(LinkError::NotSent(_)) => None,
+                        Err(LinkError::Broken(_)) => return Err(SubmitError::OutcomeUnknown),
+                    },
+                    () = self.node.replaced(leader) => None,
                 },
                 None => None,
             };

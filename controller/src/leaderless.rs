@@ -1,30 +1,74 @@
-//! Says whom this node waits for while the metadata quorum has no leader.
+//! A quorum without a leader: this node says whom it waits for, and looks for controllers that have moved.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
-use crate::{node::NodeId, peers::Peers, peers::link::Link, raft::RaftNode};
+use crate::{
+    node::NodeId,
+    peers::{self, Peers, link::Link},
+    raft::RaftNode,
+};
 
-/// An election takes less than a second.
+/// An election takes less.
 const PATIENCE: Duration = Duration::from_secs(5);
 const SAY_AGAIN: Duration = Duration::from_secs(10);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two searches for controllers.
+const SEARCH_AGAIN: Duration = Duration::from_secs(1);
+/// A complaint does not wait longer for a voter.
+const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// When a leader last spoke to this node.
+/// Which leader last spoke to this node, and when.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderHeard(Mutex<Option<Instant>>);
+pub(crate) struct LeaderHeard(watch::Sender<Option<(i32, Instant)>>);
 
 impl LeaderHeard {
     /// It speaks now.
-    pub(crate) fn note(&self) {
-        *self.0.lock() = Some(Instant::now());
+    pub(crate) fn note(&self, leader: i32) {
+        self.0.send_replace(Some((leader, Instant::now())));
     }
 
-    fn is_recent(&self) -> bool {
-        self.0.lock().is_some_and(|heard| heard.elapsed() < PATIENCE)
+    pub(crate) fn last(&self) -> Option<(i32, Instant)> {
+        *self.0.borrow()
+    }
+
+    fn is_within(&self, time: Duration) -> bool {
+        self.last().is_some_and(|(_, heard)| heard.elapsed() < time)
+    }
+
+    /// Waits until a leader has spoken after `since`. Cancel-safe.
+    pub(crate) async fn after(&self, since: Instant) {
+        // The sender lives as long as this borrow.
+        let _ = self.0.subscribe().wait_for(|last| last.is_some_and(|(_, heard)| heard > since)).await;
+    }
+
+    /// Waits until a leader has spoken after `since`, and has then been silent for `time`. Cancel-safe.
+    pub(crate) async fn lost(&self, since: Instant, time: Duration) {
+        self.after(since).await;
+        while let Some((_, heard)) = self.last().filter(|_| self.is_within(time)) {
+            sleep_until(heard + time).await;
+        }
+    }
+}
+
+/// Whether this node hears a leader. A leader that a majority hears is its own.
+async fn has_leader(node: &RaftNode, within: Duration) -> bool {
+    node.leader_heard.is_within(within) || timeout(within, node.is_heard()).await == Ok(true)
+}
+
+/// Asks behind `controller.quorum.bootstrap.servers` while there is no leader. If all controllers have moved, the
+/// addresses in the metadata log lead nowhere, and only a leader could change them. Runs until it is dropped.
+pub(crate) async fn search(node: &RaftNode, peers: &Arc<Peers>) {
+    loop {
+        node.in_company().await;
+        sleep(SEARCH_AGAIN).await;
+        if !peers.is_static() && !has_leader(node, SEARCH_AGAIN).await {
+            peers::find(peers).await;
+        }
     }
 }
 
@@ -33,8 +77,7 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
     loop {
         node.in_company().await;
         sleep(PATIENCE).await;
-        // A leader that a majority hears is its own.
-        if node.leader_heard.is_recent() || timeout(PATIENCE, node.is_heard()).await == Ok(true) {
+        if has_leader(node, PATIENCE).await {
             continue;
         }
         let voters = node.members().0.voters;
@@ -48,7 +91,10 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
 
 /// The voter, where it should be and why it does not answer; `None` if it does.
 async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Option<String> {
-    let error = Link::open(peers, voter, CONNECT_TIMEOUT).await.err()?;
+    let error = match timeout(ASK_TIMEOUT, Link::open(peers, voter)).await {
+        Ok(opened) => opened.err()?.to_string(),
+        Err(_) => "no answer in time".to_owned(),
+    };
     Some(format!("{} ({error})", peers.name(voter.id)))
 }
 

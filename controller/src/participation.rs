@@ -51,13 +51,13 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node. To grow this node into a cluster, start it first and the others with empty \
-         log dirs"
+        "node {other} belongs to a cluster that was formed without this node. To grow this node into a cluster, start it first and the others with new \
+         log dirs. Keep their present ones if clients have written to them"
     )]
     Stranger { other: i32 },
     #[error(
         "another controller answers at {address}, which controller.quorum.bootstrap.servers names, and this new node would begin a cluster of its own. To \
-         join the other, empty the log dirs and run \"milena storage format\" with --no-initial-controllers first"
+         join the other, choose new log dirs and run \"milena storage format\" with --no-initial-controllers first"
     )]
     Unformatted { address: String },
     #[error("{member} is not a member of the metadata quorum {members:?}")]
@@ -65,9 +65,9 @@ pub(crate) enum PartError {
 }
 
 const GROW_STATIC: &str = "controller.quorum.voters names several controllers, and this node is a cluster of its own. It grows when the others are started \
-     with empty log dirs: they join it and receive its metadata";
+     with new log dirs: they join it and receive its metadata";
 const GROW_DYNAMIC: &str = "controller.quorum.bootstrap.servers names several controllers, and this node is a cluster of its own. To let it grow, format \
-     the empty log dirs of the others with --no-initial-controllers, start them, and run kafka-metadata-quorum.sh add-controller on each";
+     new log dirs of the others with --no-initial-controllers, start them, and run kafka-metadata-quorum.sh add-controller on each";
 
 /// A founder that `controller.quorum.voters` names has no directory in its id: the others cannot know it.
 fn founder(id: i32) -> NodeId {
@@ -85,7 +85,9 @@ pub(crate) async fn part(
 ) -> Result<(NodeId, Part), PartError> {
     let me = peers.me;
     if peers.role == Role::Observer {
-        return Ok((me, Part::Newcomer(Role::Observer)));
+        // A founder that has lost the controller role keeps its vote until the quorum has removed it.
+        let is_founder = !has_joined && members.is_some_and(|members| members.voters.contains(&founder(me.id)));
+        return Ok((if is_founder { founder(me.id) } else { me }, Part::Newcomer(Role::Observer)));
     }
     let Some(members) = members else {
         if !peers.is_static()
@@ -99,9 +101,9 @@ pub(crate) async fn part(
         return Ok(if peers.is_static() { begin_static(peers).await } else { begin_dynamic(peers, beginning).await });
     };
     if members.voters.contains(&me) {
-        if members.voters.len() == 1 && peers.are_several_named() {
+        // A node that has joined or was recovered is not the founder that its metadata names.
+        if members.voters.len() == 1 && peers.are_several_named() && !has_joined {
             if peers.is_static() {
-                // The last voter of a dynamic quorum may have joined it: its founder is another node.
                 if let Some(other) = formation::stranger(peers).await {
                     return Err(PartError::Stranger { other });
                 }

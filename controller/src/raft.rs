@@ -14,7 +14,7 @@ use bytes::Bytes;
 use milena_protocol::types::Timestamp;
 use milena_storage::{disk::Disk, env::Env};
 use openraft::{
-    BasicNode, Config, Instant, Membership, Raft, SnapshotPolicy,
+    BasicNode, Config, Membership, Raft, SnapshotPolicy,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, Fatal},
     impls::{ProgressResponder, leader_id_std},
@@ -23,7 +23,7 @@ use openraft::{
     type_config::alias::WatchReceiverOf,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tokio::{sync::Mutex, time::timeout};
+use tokio::sync::Mutex;
 
 use crate::{
     catching_up::CatchingUp,
@@ -46,15 +46,12 @@ use crate::{
     raft_quorum::{learn_addresses, quorum_status},
     raft_state_machine::{SnapshotStore, StateMachine},
     starts::OLDER_COPY,
+    timers::Timers,
     voters::Introductions,
 };
 
-/// Whoever answered within this time is taken for running.
-const LIVING: Duration = Duration::from_secs(1);
 /// A file beside the log: this disk joined a quorum that existed.
-const JOINED: &str = "joined";
-/// How long a stop waits for another leader.
-const HAND_OVER: Duration = Duration::from_secs(1);
+pub(crate) const JOINED: &str = "joined";
 
 /// Encoded metadata records: one batch, one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,7 +137,8 @@ impl RaftNode {
             learn_addresses(&peers, &membership);
             Members { voters: membership.voter_ids().collect(), observers: membership.learner_ids().collect() }
         });
-        if peers.role == Role::Voter {
+        let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
+        if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
             peers.starts.begin(members.is_none() || catching_up.is_on());
             if members.is_some() {
                 formation::introduce(&peers).await;
@@ -150,18 +148,21 @@ impl RaftNode {
             }
         }
         let has_others = members.as_ref().is_some_and(|known| known.voters.len() + known.observers.len() > 1);
+        // A broker that is no controller counts no starts, so it cannot know whether this disk was a voter's once.
+        let may_have_voted = peers.role == Role::Observer && members.is_none();
         let (member, part) = part(&peers, &config.beginning, members, has_joined).await?;
         let failed = |error: io::Error| OpenError::Raft(error.to_string());
-        if matches!(part, Part::Newcomer(_)) && !has_joined {
+        if matches!(part, Part::Newcomer(_)) && member == peers.me && !has_joined {
             disk.replace(&joined, b"").map_err(failed)?;
         }
-        if part.is_late(peers.starts.is_reborn()) {
+        if part.is_late(may_have_voted || peers.starts.is_reborn()) {
             catching_up.begin().map_err(failed)?;
         }
         let log = RaftLog::new(view, queue);
         let state_machine = StateMachine::new(Arc::clone(&published), store.clone());
 
-        let raft_config = raft_config(config).validate().map_err(|error| OpenError::Raft(error.to_string()))?;
+        let raft_config =
+            raft_config(config, peers.timers).validate().map_err(|error| OpenError::Raft(error.to_string()))?;
         let network = Network(Arc::clone(&peers));
         let raft = Raft::build(member, Arc::new(raft_config), network, log.clone(), state_machine)
             .await
@@ -204,14 +205,6 @@ impl RaftNode {
         self.member
     }
 
-    /// The other members that this node, as the leader, has heard of lately.
-    pub(crate) fn living_others(&self) -> Vec<NodeId> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let heard = metrics.heartbeat.iter().flatten().filter(|(node, _)| **node != self.member);
-        heard.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < LIVING)).map(|(node, _)| *node).collect()
-    }
-
     /// Whether a majority has answered this leader lately. Without it another node may lead, and this one knows nothing of it.
     pub(crate) async fn is_heard(&self) -> bool {
         self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok()
@@ -239,7 +232,7 @@ impl RaftNode {
         }
     }
 
-    /// Lets Raft's clock tick only while there is somebody to send heartbeats to or to hear them from: a lone idle node is not woken 25 times a second.
+    /// Lets Raft's clock tick only while there is somebody to send heartbeats to or to hear them from: a lone idle node is not woken.
     /// Runs until it is dropped.
     pub(crate) async fn tick_in_company(&self) {
         let mut metrics = self.raft.server_metrics();
@@ -268,9 +261,10 @@ impl RaftNode {
         }
     }
 
-    /// Whether this node may stand for election: one that has lost the controller role may still be a voter in its log.
+    /// Whether this node may stand for election while it is a voter. One that has lost the controller role may, too:
+    /// its log may be the longest.
     pub(crate) fn may_lead(&self) -> bool {
-        self.peers.role == Role::Voter && !self.catching_up.is_on()
+        !self.catching_up.is_on()
     }
 
     /// Who leads, as this node hears of it.
@@ -312,32 +306,16 @@ impl RaftNode {
         }
     }
 
-    /// Lets another voter lead in the place of this node, so that nobody has to wait for an election when this one stops.
-    /// Returns whether one was asked.
-    pub(crate) async fn hand_over(&self) -> bool {
+    /// Stands for election if a majority has no leader and would vote for this node.
+    pub(crate) async fn stand(&self) -> Result<(), Fatal<TypeConfig>> {
+        self.raft.trigger().elect(true).await
+    }
+
+    /// Waits until another node than `leader` leads, and then for its answers that may still be under way. Cancel-safe.
+    pub(crate) async fn replaced(&self, leader: NodeId) {
         let mut watch = self.watch();
-        if watch.led_term().is_none() {
-            return false;
-        }
-        let living = self.living_others();
-        let next = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let (Members { voters, .. }, _) = self.members();
-            let logs = metrics.replication.iter().flatten().map(|(node, last)| (last.map(|last| last.index), *node));
-            logs.filter(|(_, node)| living.contains(node) && voters.contains(node)).max().map(|(_, node)| node)
-        };
-        let Some(next) = next else { return false };
-        let leaving = async {
-            if self.raft.trigger().transfer_leader(next).await.is_ok() {
-                while watch.leader() == Some(self.member) && watch.changed().await {}
-            }
-        };
-        // Without it the others elect somebody as after a crash.
-        if timeout(HAND_OVER, leaving).await.is_err() {
-            tracing::warn!("Node {} did not take over the metadata quorum in time", next.id);
-        }
-        true
+        while watch.leader().is_none_or(|now| now == leader) && watch.changed().await {}
+        tokio::time::sleep(self.peers.timers.heartbeat).await;
     }
 
     /// Stands for election in the place of a leader that has died. The others vote although they have heard from it a moment ago.
@@ -378,6 +356,11 @@ impl LeaderWatch {
     /// Who got this node's last vote. A leader has it in any case.
     pub(crate) fn voted_for(&self) -> NodeId {
         self.metrics.borrow_watched().vote.leader_id.voted_for
+    }
+
+    /// The term of this node's last vote.
+    pub(crate) fn term(&self) -> u64 {
+        self.metrics.borrow_watched().vote.leader_id.term
     }
 
     /// The term in which this node leads, if it does.
@@ -423,7 +406,12 @@ impl Opened {
 
     /// The role in which the quorum has yet to be asked to take this node in.
     pub(crate) fn joins_as(&self) -> Option<Role> {
-        if let Part::Newcomer(role) = self.part { Some(role) } else { None }
+        match self.part {
+            Part::Newcomer(role) => Some(role),
+            // It may have been removed from the voters since it was formatted.
+            Part::Late => Some(Role::Observer),
+            Part::Known | Part::Founder(_) => None,
+        }
     }
 
     /// Takes part.
@@ -457,8 +445,9 @@ async fn recorded_members(
     store: &SnapshotStore,
 ) -> Result<Option<Membership<NodeId, BasicNode>>, OpenError> {
     let failed = |error: io::Error| OpenError::Raft(error.to_string());
+    let in_snapshot = store.last().await.map_err(failed)?.map(|last| last.index);
     let in_log = view.entries.iter().rev().find_map(|entry| match &entry.payload {
-        Payload::Membership(bytes) => Some(bytes.clone()),
+        Payload::Membership(bytes) if Some(entry.id.index) > in_snapshot => Some(bytes.clone()),
         _ => None,
     });
     let recorded = match in_log {
@@ -493,17 +482,18 @@ fn refuse_kafka(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
     }
 }
 
-fn raft_config(config: &ControllerConfig) -> Config {
+fn raft_config(config: &ControllerConfig, timers: Timers) -> Config {
+    let ms = |time: Duration| time.as_millis() as u64;
     Config {
         cluster_name: config.cluster_id.clone().unwrap_or_default(),
-        // Also the time within which the answer to a heartbeat counts.
-        heartbeat_interval: 100,
-        election_timeout_min: 200,
-        election_timeout_max: 400,
+        // Raft waits as long for the answer to a heartbeat as between two of them. `raft_leading` sends more.
+        heartbeat_interval: ms(timers.heartbeat),
+        election_timeout_min: ms(timers.election),
+        election_timeout_max: ms(timers.lease),
         // A voter that lost its disk and was formatted as before is sent the log anew; it gives no vote until it has that (`catching_up`).
         allow_log_reversion: Some(true),
         // A leader that hears no majority stops holding others back from an election.
-        quorum_loss_probe_interval: Some(1000),
+        quorum_loss_probe_interval: Some(2 * ms(timers.lease)),
         backoff: "20ms 40ms ...200ms".to_owned(),
         enable_pre_vote: Some(true),
         // A leader that restarts stands for election like everybody: its term is a new one, and what its log holds is committed anew before it serves.

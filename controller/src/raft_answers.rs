@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use milena_metadata::decide::Operation;
+use milena_metadata::{decide::Operation, record::decode_all};
 use milena_storage::env::Clock;
 use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
@@ -20,10 +20,9 @@ use tokio::{
 use crate::{
     changes::Published,
     log::{
-        frame::{LogId, Vote},
+        frame::{LogId, Payload, Vote},
         snapshot::Snapshot,
     },
-    node::NodeId,
     peers::{
         Peers,
         answering::Answering,
@@ -61,7 +60,8 @@ impl Answers {
     /// From now on `node` answers.
     pub(crate) fn begin(&self, node: RaftNode) {
         // Called once, by the life of the controller's thread.
-        let _ = self.node.set(node);
+        let member = node.member();
+        let _ = (self.node.set(node), self.peers.member.set(member));
     }
 
     async fn submit(&self, operation: operation::Encoded, timeout_ms: u32) -> Answer {
@@ -82,10 +82,6 @@ impl Answers {
 }
 
 impl Answering for Answers {
-    fn member(&self) -> Option<NodeId> {
-        self.node.get().map(RaftNode::member)
-    }
-
     fn standing(&self) -> Standing {
         match self.node.get() {
             Some(node) if node.is_formed() => Standing::Formed,
@@ -112,6 +108,13 @@ impl Answering for Answers {
                 node.raft.pre_vote(request).await.map_or_else(refused, |response| voted(&response))
             }
             Request::Append { vote, previous, committed, entries } => {
+                let records = entries.iter().filter_map(|entry| match &entry.payload {
+                    Payload::Records(records) => Some(records),
+                    Payload::Blank | Payload::Membership(_) => None,
+                });
+                if let Some(refusal) = unreadable(node, vote, records) {
+                    return refusal;
+                }
                 let entries = match entries.into_iter().map(to_raft_entry).collect::<io::Result<_>>() {
                     Ok(entries) => entries,
                     Err(error) => return refused(error),
@@ -124,7 +127,7 @@ impl Answering for Answers {
                 };
                 let appended = node.raft.append_entries(request).await;
                 if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
-                    node.leader_heard.note();
+                    node.leader_heard.note(vote.node.id);
                 }
                 if appended.is_ok() && node.catching_up.is_on() {
                     node.catch_up(vote.term, committed);
@@ -162,6 +165,19 @@ fn refused(error: impl std::fmt::Display) -> Answer {
     Answer::Refused(error.to_string())
 }
 
+/// The refusal of records that this node could not apply. Once they were committed, it could not even start.
+fn unreadable<'a>(
+    node: &RaftNode,
+    leader: Vote,
+    mut records: impl Iterator<Item = &'a bytes::Bytes>,
+) -> Option<Answer> {
+    let error = records.find_map(|records| decode_all(records).err())?.to_string();
+    if node.peers.is_news(leader.node.id, &error) {
+        tracing::error!("This node cannot read the metadata that controller {} sends: {error}", leader.node.id);
+    }
+    Some(Answer::Refused(error))
+}
+
 fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
     Answer::Vote {
         vote: from_raft_vote(&response.vote),
@@ -181,6 +197,9 @@ async fn install(node: &RaftNode, vote: Vote, last: LogId, file: &bytes::Bytes) 
         Ok(membership) => membership,
         Err(error) => return refused(error),
     };
+    if let Some(refusal) = unreadable(node, vote, snapshot.records.iter()) {
+        return refusal;
+    }
     if !node.snapshots.receive(&snapshot).await {
         sleep(NO_ROOM).await;
         return refused("its disk is full");

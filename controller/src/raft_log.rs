@@ -6,7 +6,7 @@
 //! term, and an entry written under the committed vote stands behind it in the stream, so it cannot survive without it.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
@@ -25,6 +25,7 @@ use crate::{
         queue::{Durability, LogQueue},
         segments::View,
     },
+    membership,
     node::NodeId,
     raft::{MetadataBatch, TypeConfig},
 };
@@ -47,6 +48,11 @@ impl RaftLog {
     /// Whether the log lives on its reserve: nothing may make it longer that need not.
     pub(crate) async fn is_short_of_room(&self) -> bool {
         self.queue.is_short_of_room().await
+    }
+
+    /// The number of the write that the disk is busy with.
+    pub(crate) fn pending_write(&self) -> Option<u64> {
+        self.queue.pending_write()
     }
 
     /// The index of the last entry, purged ones included.
@@ -238,13 +244,15 @@ pub(crate) fn from_raft_entry(entry: EntryOf<TypeConfig>) -> io::Result<Entry> {
     Ok(Entry { id: from_raft_id(entry.log_id), payload })
 }
 
-/// As JSON: rare, small, and readable in a hex dump.
 pub(crate) fn encode_membership(membership: &Membership<NodeId, BasicNode>) -> io::Result<bytes::Bytes> {
-    Ok(serde_json::to_vec(membership)?.into())
+    let nodes = membership.nodes().map(|(id, node)| (*id, membership::Member { note: node.addr.clone() })).collect();
+    membership::Membership { voters: membership.get_joint_config().clone(), nodes }.encode()
 }
 
 pub(crate) fn decode_membership(bytes: &[u8]) -> io::Result<Membership<NodeId, BasicNode>> {
-    Ok(serde_json::from_slice(bytes)?)
+    let membership::Membership { voters, nodes } = membership::Membership::decode(bytes)?;
+    let nodes: BTreeMap<_, _> = nodes.into_iter().map(|(id, member)| (id, BasicNode::new(member.note))).collect();
+    Membership::new(voters, nodes).map_err(io::Error::other)
 }
 
 #[cfg(test)]

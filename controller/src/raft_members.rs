@@ -1,10 +1,11 @@
-//! Who takes part in the quorum: the leader takes nodes in, one after the other.
+//! Who takes part in the quorum: the leader takes nodes in, one after the other, and keeps the voters as they should be.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use openraft::{BasicNode, ChangeMembers, RaftMetrics, async_runtime::watch::WatchReceiver};
 
 use crate::{
+    fixed_voters::{Step, next_step},
     node::NodeId,
     participation::Members,
     peers::message::{Answer, Role},
@@ -13,16 +14,24 @@ use crate::{
 
 /// How long a newcomer may take to receive the log.
 const CATCH_UP: Duration = Duration::from_mins(1);
+/// Time between two looks at the voters.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 impl RaftNode {
-    /// Takes a node into the quorum, in the place of the member with its `node.id`. A voter, which `controller.quorum.voters` must name, is answered when
-    /// it votes.
+    /// Takes a node into the quorum, in the place of the member with its `node.id`. A fixed voter with a new disk is answered when it votes. Any other
+    /// node begins as an observer.
     pub(crate) async fn admit(&self, newcomer: NodeId, role: Role) -> Answer {
         let _one_at_a_time = self.admitting.lock().await;
         let watch = self.watch();
         if watch.led_term().is_none() {
             return Answer::NotLeader { leader: watch.leader() };
         }
+        let (members, is_changing) = self.members();
+        // Also a voter that has lost the controller role: it votes until it is removed.
+        if members.voters.contains(&newcomer) && !is_changing {
+            return self.forget_observers(newcomer).await.map_or_else(Answer::Refused, |()| Answer::Joined);
+        }
+
         // A voter whose disk was replaced and whose configuration still names the voters: an administrator decides about its vote.
         let is_known = !self.peers.is_static() && self.peers.address(newcomer.id).is_some();
         let role = if is_known { Role::Observer } else { role };
@@ -38,29 +47,20 @@ impl RaftNode {
                 ));
             }
         }
-        let (members, is_changing) = self.members();
-        let with_role = match role {
-            Role::Voter => &members.voters,
-            Role::Observer => &members.observers,
-        };
-        // A voter of a dynamic quorum that crashed before it heard of its vote asks as an observer.
-        let votes = !self.peers.is_static() && members.voters.contains(&newcomer);
-        if (votes || with_role.contains(&newcomer)) && !is_changing {
-            return Answer::Joined;
-        }
         let is_another = |living: &NodeId| living.id == newcomer.id && *living != newcomer;
         if newcomer.id == self.member.id || self.living_others().iter().any(is_another) {
             return Answer::Refused(format!("another node with node.id {} is running", newcomer.id));
         }
-        let taken_in = match role {
-            Role::Voter => {
-                tracing::info!("Taking node {} into the metadata quorum", newcomer.id);
-                self.take_in_voter(newcomer).await
-            }
-            Role::Observer => {
-                tracing::info!("Node {} observes the metadata quorum", newcomer.id);
-                self.take_in_observer(newcomer).await
-            }
+
+        let taken_in = if role == Role::Voter && members.voters.iter().any(|voter| voter.id == newcomer.id) {
+            tracing::info!("Taking node {} into the metadata quorum", newcomer.id);
+            self.replace_voter(newcomer).await
+        } else if members.observers.contains(&newcomer) {
+            Ok(())
+        } else {
+            tracing::info!("Node {} observes the metadata quorum", newcomer.id);
+            let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;
+            added.map(drop).map_err(|error| error.to_string())
         };
         match taken_in {
             Ok(()) => self.forget_observers(newcomer).await.map_or_else(Answer::Refused, |()| Answer::Joined),
@@ -68,17 +68,44 @@ impl RaftNode {
         }
     }
 
-    /// An observer needs nobody's patience. It may have voted, or have taken the place of a node that did.
-    async fn take_in_observer(&self, newcomer: NodeId) -> Result<(), String> {
-        let voters = self.members().0.voters;
-        // From a dynamic quorum an administrator removes the voter whose disk was replaced.
-        let is_replaced = |voter: &NodeId| *voter == newcomer || (self.peers.is_static() && voter.id == newcomer.id);
-        let others: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !is_replaced(voter)).collect();
-        if others != voters {
-            self.raft.change_membership(others, false).await.map_err(|error| error.to_string())?;
+    /// Completes a change of the voters that an earlier leader began, and lets fixed voters follow the files. Runs until
+    /// it is dropped.
+    pub(crate) async fn keep_voters(&self) {
+        loop {
+            self.leading_others().await;
+            // What earlier leaders wrote is committed once this node has applied an entry of its own term.
+            if self.leadership().await.is_ok() {
+                self.look_at_voters().await;
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
         }
-        let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;
-        added.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn look_at_voters(&self) {
+        // A change of this leader holds the lock until it is complete.
+        let _one_at_a_time = self.admitting.lock().await;
+        let (Members { voters, .. }, is_changing) = self.members();
+        let (peers, me) = (&self.peers, self.member);
+        let profile = |id| if id == me.id { Some(peers.profile.clone()) } else { peers.profiles.of(id) };
+        let step = if is_changing {
+            // A change takes two entries. Between them the quorum needs both majorities, and refuses other changes.
+            Some(Step::Change(voters))
+        } else {
+            next_step(me, &voters, &self.caught_up(), profile).filter(|_| peers.is_static())
+        };
+
+        match step {
+            // A voter that is removed goes on as an observer.
+            Some(Step::Change(voters)) => match self.raft.change_membership(voters.clone(), true).await {
+                Ok(_) => {
+                    let ids: Vec<i32> = voters.iter().map(|voter| voter.id).collect();
+                    tracing::info!("The voters of the metadata quorum are now {ids:?}");
+                }
+                Err(error) => tracing::debug!("A change of the voters was not completed: {error}"),
+            },
+            Some(Step::HandOver(ids)) => _ = self.hand_over_to(|id| ids.contains(&id)).await,
+            None => {}
+        }
     }
 
     /// Removes observers whose place `newcomer` has taken: their disks were replaced.
@@ -93,7 +120,7 @@ impl RaftNode {
     }
 
     /// The newcomer votes once it has the log: until then the quorum could stand still for want of its vote.
-    async fn take_in_voter(&self, newcomer: NodeId) -> Result<(), String> {
+    async fn replace_voter(&self, newcomer: NodeId) -> Result<(), String> {
         // The address is taken from each node's own configuration.
         let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;
         let added = added.map_err(|error| error.to_string())?.log_id.index;

@@ -28,6 +28,8 @@ use crate::{
 
 /// How long a peer may take to receive and write entries.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Large entries get more time, for a network of this speed.
+const BYTES_PER_SECOND: usize = 100_000;
 
 /// Makes clients of peers.
 pub(crate) struct Network(pub(crate) Arc<Peers>);
@@ -43,7 +45,9 @@ impl Peer {
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Answer, Unreachable<TypeConfig>> {
         // Taken out, so that a call that is dropped leaves no connection with an answer under way.
         let mut kept = self.link.take();
-        kept.take_if(|link| !link.is_usable(&self.peers));
+        if kept.take_if(|link| !link.is_usable(&self.peers)).is_some() {
+            self.peers.lasting.note(self.node, false);
+        }
         let link = match kept {
             Some(link) => Ok(link),
             None => self.open(timeout).await,
@@ -55,6 +59,7 @@ impl Peer {
             }),
             Err(error) => Err(error),
         };
+        self.peers.lasting.note(self.node, called.is_ok());
         match called {
             Ok(Answer::Refused(reason)) => Err(self.unreachable(&reason)),
             Ok(answer) => Ok(answer),
@@ -102,7 +107,7 @@ impl Peer {
         request: Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(request, option.soft_ttl()).await? {
+        match self.call(request, option.hard_ttl()).await? {
             Answer::Vote { vote, granted, last } => {
                 if self.is_older_copy(|it| it.went_beyond(last)) {
                     return Err(self.unreachable("its log has lost entries").into());
@@ -138,13 +143,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // A heartbeat must not wait for long, but a large entry may take longer than the time between two of them.
-        let patience = if request.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
         let (previous, committed) = (request.prev_log_id.map(from_raft_id), request.leader_commit.map(from_raft_id));
         let last = request.entries.last().map(|entry| from_raft_id(entry.log_id)).or(previous);
         let vote = from_raft_vote(&request.vote);
-        let entries = request.entries.into_iter().map(from_raft_entry).collect::<io::Result<_>>();
+        let entries = request.entries.into_iter().map(from_raft_entry).collect::<io::Result<Vec<_>>>();
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
+
+        let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
+        let writing =
+            APPEND_TIMEOUT.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
+        let patience = if entries.is_empty() { option.hard_ttl() } else { writing };
         match self.call(Request::Append { vote, previous, committed, entries }, patience).await? {
             Answer::Append(Appended::All) => {
                 self.acknowledged(vote.term, last, committed);

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use milena_metadata::{
     MetadataDelta, MetadataImage,
+    image::{MILENA_VERSION, MILENA_VERSION_MAX},
     record::{decode_all, encode_all},
 };
 use milena_storage::{disk::Disk, env::DiskThreads};
@@ -98,6 +99,11 @@ impl SnapshotStore {
         }
     }
 
+    /// The last entry of the newest snapshot.
+    pub(crate) async fn last(&self) -> io::Result<Option<LogId>> {
+        self.run(|_, _, newest| Ok(*newest.lock().unwrap_or_else(PoisonError::into_inner))).await
+    }
+
     pub(crate) async fn read(&self) -> io::Result<Option<Snapshot>> {
         self.run(move |disk, dir, newest| {
             let newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -144,6 +150,7 @@ impl StateMachine {
             io::Result::Ok(before.apply(&records, offset, id.term as i32))
         };
         let (image, delta) = if is_small { apply() } else { self.store.aside(apply).await? }?;
+        check_level(&image)?;
         self.published.publish(image, delta, id);
         Ok(())
     }
@@ -193,6 +200,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, snapshot: Snapshot) -> io::Result<()> {
         let last = snapshot.last;
         let image = image_of(&snapshot).map_err(io::Error::other)?;
+        check_level(&image)?;
         tracing::info!("Snapshot of the metadata at offset {} received from the leader", image.offset);
         self.store.write(move || snapshot).await?;
         let delta = MetadataDelta::between(&self.published.image(), &image);
@@ -258,17 +266,32 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
+/// Refuses the metadata of a later release.
+fn check_level(image: &MetadataImage) -> io::Result<()> {
+    let level = image.features.milena_version();
+    if level <= MILENA_VERSION_MAX {
+        return Ok(());
+    }
+    let supported = format!("this release supports 0 to {MILENA_VERSION_MAX}");
+    Err(io::Error::other(format!("the cluster has {MILENA_VERSION} {level}, and {supported}. Upgrade this node")))
+}
+
 fn is_full(error: &io::Error) -> bool {
     let of_log = error.get_ref().and_then(|error| error.downcast_ref::<MetadataLogError>());
     of_log.is_some_and(MetadataLogError::is_full)
 }
 
-fn snapshot_of(image: &MetadataImage, last: LogId, membership: Bytes, membership_at: Option<LogId>) -> Snapshot {
+pub(crate) fn snapshot_of(
+    image: &MetadataImage,
+    last: LogId,
+    membership: Bytes,
+    membership_at: Option<LogId>,
+) -> Snapshot {
     let records = image.records().chunks(RECORDS_PER_CHUNK).map(|chunk| encode_all(chunk).into()).collect();
     Snapshot { last, membership, membership_at, offset: image.offset, records }
 }
 
-fn image_of(snapshot: &Snapshot) -> Result<MetadataImage, String> {
+pub(crate) fn image_of(snapshot: &Snapshot) -> Result<MetadataImage, String> {
     let mut records = Vec::new();
     for chunk in &snapshot.records {
         records.extend(decode_all(chunk).map_err(|error| error.to_string())?);

@@ -1,9 +1,9 @@
 //! A success means visible: the answer to a change waits until all living nodes act on it, but never long.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
     changes::Published,
@@ -14,6 +14,10 @@ use crate::{
 
 /// Who has not applied a change by then is told of it later than the client.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// The question to a distant node goes on after the answer to the client, so that its connection is kept.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum changes whose questions go on like that.
+const LINGERING_MAX: usize = 16;
 
 /// Holds answers back until all nodes have caught up with them.
 pub(crate) struct Spread {
@@ -34,13 +38,17 @@ impl Spread {
             answers.send(&Ok::<i64, SubmitError>(offset));
             return;
         }
+        let lingers = self.under_way.len() < LINGERING_MAX;
         let (pool, published) = (Arc::clone(&self.pool), Arc::clone(&self.published));
         self.under_way.spawn(async move {
             let message = Message::Reach { offset, timeout_ms: PATIENCE.as_millis() as u32 };
-            let asked = others.iter().map(|node| pool.call(*node, &message, PATIENCE));
-            let all = join(published.reached(offset), join_all(asked));
-            let _ = tokio::time::timeout(PATIENCE, all).await;
+            let asked = others.iter().map(|node| pool.call(*node, &message, CALL_TIMEOUT));
+            let mut all = pin!(join(published.reached(offset), join_all(asked)));
+            let is_late = timeout(PATIENCE, &mut all).await.is_err();
             answers.send(&Ok(offset));
+            if is_late && lingers {
+                let _ = timeout(CALL_TIMEOUT, all).await;
+            }
         });
     }
 }

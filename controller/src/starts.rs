@@ -24,13 +24,13 @@ use crate::{
     older_copy::{Acknowledged, Start},
 };
 
-const FILE: &str = "starts";
+pub(crate) const FILE: &str = "starts";
 /// Of how many disks the newest start is remembered: more than any quorum has seen.
 const DISKS_MAX: usize = 1000;
 
 /// Why a node is refused, and what helps.
-pub(crate) const OLDER_COPY: &str = "its disk is an older or a second copy, such as a restored backup, and may lack what the node has acknowledged. Empty its log.dirs and start it anew: it \
-     gets the metadata from the others";
+pub(crate) const OLDER_COPY: &str = "its disk is an older or a second copy, such as a restored backup, and may lack what the node has acknowledged. Run \"milena storage recover --join\" \
+     on it: it then keeps its partitions and gets the metadata from the others";
 
 /// A node whose disk is an older copy of the one that this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -81,10 +81,19 @@ enum Stage {
 #[derive(Debug, PartialEq, Eq)]
 struct Other {
     newest: Start,
-    /// Not on disk: a leader that restarts has a new term, and has acknowledged nothing to itself.
+    /// What the newest start has acknowledged. Not on disk: a leader that restarts has a new term.
     acknowledged: Option<Acknowledged>,
+    /// What earlier starts have acknowledged. Only this proves a loss: a running process does not become an older copy,
+    /// and its answers on several connections overtake each other.
+    before: Option<Acknowledged>,
     /// The start that was refused last, to log it once.
     refused: Option<Uuid>,
+}
+
+impl Other {
+    fn new(newest: Start) -> Self {
+        Self { newest, acknowledged: None, before: None, refused: None }
+    }
 }
 
 impl Starts {
@@ -151,12 +160,12 @@ impl Starts {
                 Some(known) if known.newest == start => return Ok(()),
                 Some(known) if remembers => {
                     // An emptied disk has nothing of what it acknowledged before, and is not asked for it.
-                    known.acknowledged = known.acknowledged.filter(|_| known.newest.life == start.life);
+                    let so_far = known.acknowledged.take().into_iter().chain(known.before).reduce(Acknowledged::and);
+                    known.before = so_far.filter(|_| known.newest.life == start.life);
                     known.newest = start;
                 }
                 None if remembers && has_room => {
-                    let other = Other { newest: start, acknowledged: None, refused: None };
-                    state.others.insert(node.directory_id, other);
+                    state.others.insert(node.directory_id, Other::new(start));
                 }
                 Some(_) | None => return Ok(()),
             }
@@ -199,7 +208,7 @@ impl Starts {
         }
     }
 
-    /// Refuses a disk from now on if `has_lost` finds that its log lacks what was acknowledged: it is an older copy that was made after the last start.
+    /// Refuses a disk from now on if `has_lost` finds that its log lacks what an earlier start acknowledged: it is an older copy that was made after the last start.
     /// Returns whether it is one.
     pub(crate) fn judge(
         self: &Arc<Self>,
@@ -209,7 +218,7 @@ impl Starts {
         {
             let mut state = self.state.lock();
             let Some(known) = state.others.get_mut(&node.directory_id) else { return false };
-            if start != Some(known.newest) || !known.acknowledged.as_ref().is_some_and(has_lost) {
+            if start != Some(known.newest) || !known.before.as_ref().is_some_and(has_lost) {
                 return false;
             }
             // As if the disk that it was copied from had been started once more.
@@ -333,7 +342,7 @@ impl State {
             ["other", disk, life, number, id] => {
                 let id = id.parse().ok()?;
                 let newest = Start { life: life.parse().ok()?, number: number.parse().ok()?, id };
-                self.others.insert(disk.parse().ok()?, Other { newest, acknowledged: None, refused: None });
+                self.others.insert(disk.parse().ok()?, Other::new(newest));
             }
             _ => return None,
         }
@@ -450,15 +459,30 @@ mod tests {
         let entry = |index| LogId { term: 1, index };
         let end = (node(2), running.tell().await);
         other.acknowledged(end, 1, Some(entry(9)), None);
-        assert!(!other.judge(end, |it| it.had(1, entry(10))), "it never had this one");
 
         let restored = start(2, &copy);
         assert!(connect(&restored, 2, &other).await, "its number is right");
         let end = (node(2), restored.tell().await);
+        assert!(!other.judge(end, |it| it.had(1, entry(10))), "it never had this one");
         assert!(other.judge(end, |it| it.had(1, entry(9))));
         assert!(!other.is_current(end.0, end.1), "its connections end");
         assert!(!connect(&restored, 2, &other).await);
         assert!(restored.is_refused());
+    }
+
+    /// A vote that arrived behind the acknowledgement of the new leader's first entry banned a healthy node.
+    #[tokio::test]
+    async fn a_late_answer_of_a_running_process_proves_no_loss() {
+        let (leader, disk) = (start(1, &empty_disk()), empty_disk());
+        let entry = |term, index| Some(LogId { term, index });
+        for term in [1, 2] {
+            let voter = start(2, &disk);
+            assert!(connect(&voter, 2, &leader).await);
+            let end = (node(2), voter.tell().await);
+            let (voted_with, appended) = (entry(term - 1, term * 9 - 9), entry(term, term * 9));
+            leader.acknowledged(end, term, appended, appended);
+            assert!(!leader.judge(end, |it| it.went_beyond(voted_with)));
+        }
     }
 
     #[tokio::test]

@@ -1,70 +1,98 @@
-//! Elects another leader at once when the process of the present one has ended.
+//! Elects a leader sooner than Raft's own timeouts, which are long enough for slow networks and disks.
 //!
-//! Without this the voters wait until the leader has been silent for an election timeout. Here it is proven dead as a broker is (`deaths`): it closed its
-//! connection, and its port refuses a new one. Silence proves nothing, so a busy machine elects nobody.
+//! A leader counts as dead as a broker does (`deaths`): it closed its connection, and its port refuses a new one. Raft
+//! lets a leader name its successor, for whom the others vote although they have heard from the leader a moment ago. A
+//! voter that finds the leader dead takes itself for named. A wrong guess costs a change of leaders.
 //!
-//! Raft lets a leader name its successor, for whom the others vote although they have heard from the leader a moment ago. A voter that finds the leader
-//! dead takes itself for named.
+//! After that, after a start and when the leader's lease has ended, a voter stands for election a few times, with
+//! pauses that double. Each attempt begins with a pre-vote, so it does not disturb a leader that a majority hears.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use tokio::time::sleep;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use crate::{deaths::is_controller_dead, node::NodeId, peers::Peers, raft::RaftNode};
 
-/// An election takes less, unless the disks are slow.
+/// An election takes less, unless the network or the disks are slow.
 const TURN: Duration = Duration::from_millis(100);
 
 /// Runs until it is dropped.
 pub(crate) async fn succeed(node: &RaftNode, peers: &Arc<Peers>) {
     let mut departed = peers.departures.newest();
-    // The sender is in `peers`.
-    while departed.changed().await.is_ok() {
-        let id = *departed.borrow_and_update();
-        let Some(leader) = node.watch().leader().filter(|leader| leader.id == id) else { continue };
-        let Some(turns) = turns(node.members().0.voters.iter(), leader, node.member()) else { continue };
-        let Some(address) = peers.address(id) else { continue };
-        if !node.may_lead() || !is_controller_dead(&address).await {
-            continue;
+    loop {
+        let since = Instant::now();
+        tokio::select! {
+            biased;
+            () = node.leader_heard.after(since) => {}
+            () = hurry(node, peers.timers.election) => {}
         }
-        sleep(TURN * turns.start).await;
-        for _ in turns {
-            let watch = node.watch();
-            // Another voter has got this one's vote, or this one leads.
-            if ![leader, node.member()].contains(&watch.voted_for()) || watch.led_term().is_some() {
-                break;
-            }
-            tracing::info!(
-                "The process of controller {id}, which led the metadata quorum, has ended: standing for election"
-            );
-            if node.stand_as_successor().await.is_err() {
-                return std::future::pending().await;
-            }
-            sleep(TURN).await;
+        tokio::select! {
+            biased;
+            () = replace_dead_leader(node, peers, &mut departed) => {}
+            () = node.leader_heard.lost(since, peers.timers.lease) => {}
         }
     }
 }
 
-/// When a voter stands for election, counted in [`TURN`]s: one after the other, or each would vote for itself. The first one fails if the next has more
-/// of the log. It has used up its vote then, so the next one may need two attempts. `None` for a node without a vote.
-fn turns<'a>(voters: impl Iterator<Item = &'a NodeId>, leader: NodeId, own: NodeId) -> Option<Range<u32>> {
-    let place = voters.filter(|voter| **voter != leader).position(|voter| *voter == own)?;
-    let place = u32::try_from(place).ok()?;
-    Some(if place == 0 { 0..1 } else { 2 * place - 1..2 * place + 1 })
+/// Stands for election until this node leads, or until the pauses are as long as Raft's own.
+async fn hurry(node: &RaftNode, election_timeout: Duration) {
+    let watch = node.watch();
+    let mut pause = TURN;
+    while pause < election_timeout && node.members().0.voters.len() != 1 {
+        let term = watch.term();
+        sleep(rand::random_range(pause..pause * 2)).await;
+        // A new term shows an election under way, which gets the next pause to end.
+        let stands = watch.term() == term && node.may_lead();
+        if watch.led_term().is_some() || (stands && node.stand().await.is_err()) {
+            return;
+        }
+        pause *= 2;
+    }
+}
+
+/// Returns when the leader has been found dead, and this node has had its turn.
+async fn replace_dead_leader(node: &RaftNode, peers: &Arc<Peers>, departed: &mut watch::Receiver<i32>) {
+    // The sender is in `peers`.
+    while departed.changed().await.is_ok() {
+        let id = *departed.borrow_and_update();
+        let watch = node.watch();
+        let Some(leader) = watch.leader().filter(|leader| leader.id == id) else { continue };
+        let Some(turn) = turn(node.members().0.voters.iter(), leader, node.member()) else { continue };
+        if !peers.trusts_refused_connections || !node.may_lead() || !is_controller_dead(&peers.addresses_of(id)).await {
+            continue;
+        }
+
+        sleep(TURN * turn).await;
+        // Another voter may have got this one's vote meanwhile.
+        if watch.voted_for() == leader {
+            tracing::info!(
+                "The process of controller {id}, which led the metadata quorum, has ended: standing for election"
+            );
+            // An error says that Raft has stopped.
+            let _ = node.stand_as_successor().await;
+        }
+        return;
+    }
+}
+
+/// When a voter stands for election, counted in [`TURN`]s: one after the other, or each would vote for itself. `None` for
+/// a node without a vote.
+fn turn<'a>(voters: impl Iterator<Item = &'a NodeId>, leader: NodeId, own: NodeId) -> Option<u32> {
+    voters.filter(|voter| **voter != leader).position(|voter| *voter == own)?.try_into().ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
 
     #[test]
     fn survivors_stand_one_after_the_other() {
-        let voter = |id| NodeId { id, directory_id: Uuid::nil() };
-        let voters = [1, 2, 3, 4].map(voter);
-        let turns = |own| turns(voters.iter(), voter(2), voter(own));
-        assert_eq!([1, 3, 4].map(turns), [Some(0..1), Some(1..3), Some(3..5)]);
-        assert_eq!([2, 5].map(turns), [None, None], "the dead one and an observer");
+        let voters = [1, 2, 3, 4].map(NodeId::from);
+        let turn = |own| turn(voters.iter(), NodeId::from(2), NodeId::from(own));
+        assert_eq!([1, 3, 4].map(turn), [Some(0), Some(1), Some(2)]);
+        assert_eq!([2, 5].map(turn), [None, None], "the dead one and an observer");
     }
 }

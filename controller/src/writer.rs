@@ -14,9 +14,9 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record, Response,
-    decide::{MutationQuotas, formatted_records, raises_kraft_version},
-    image::BrokerRegistration,
-    record::{ClusterRecord, encode_all},
+    decide::{ControllerVersions, MutationQuotas, formatted_records, raises_kraft_version},
+    image::{BrokerRegistration, MILENA_VERSION, MILENA_VERSION_MAX},
+    record::{ClusterRecord, FeatureLevelRecord, encode_all},
 };
 use milena_protocol::kafka_uuid;
 use milena_storage::{
@@ -162,7 +162,7 @@ impl Writer {
         again: mpsc::WeakSender<Request>,
     ) -> Self {
         Self {
-            forwarder: Forwarder::new(Arc::clone(&pool), again),
+            forwarder: Forwarder::new(node.clone(), Arc::clone(&pool), again),
             spread: Spread::new(pool, Arc::clone(&published)),
             newest: Newest::default(),
             gave_way: None,
@@ -230,7 +230,12 @@ impl Writer {
         let image = self.published.image();
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
-            records = formatted_records(&self.static_config, &self.bootstrap_records);
+            // Voters of an earlier release may found the cluster with this one.
+            let supported = self.controller_versions().into_iter().filter_map(|it| it.supported).map(|(_, max)| max);
+            let lower = supported.min().filter(|max| *max < MILENA_VERSION_MAX);
+            let level = lower.map(|feature_level| FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level });
+            let formatted = [self.bootstrap_records.clone(), Vec::from_iter(level.map(Record::FeatureLevel))].concat();
+            records = formatted_records(&self.static_config, &formatted);
         }
         if image.cluster.is_none() {
             records.push(Record::Cluster(self.found_cluster()));
@@ -240,10 +245,10 @@ impl Writer {
             sleep(CUT_OFF_PAUSE).await;
             return true;
         }
-        // A node that has lost the broker role may still be registered as one.
-        let own_broker = self.peers.incarnation_id.map(|_| self.node_id);
-        let mut sessions =
-            Sessions::begin(&self.published.image(), own_broker, self.broker_session_timeout, Instant::now());
+        let mut sessions = Sessions::begin(&self.published.image(), self.broker_session_timeout, Instant::now());
+        if let Some((last_leader, heard)) = self.node.leader_heard.last() {
+            sessions.silent_since(last_leader, heard, Instant::now());
+        }
         let mut deaths =
             Deaths::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
         let mut balance = Balance::begin(&self.static_config, Instant::now());
@@ -314,7 +319,9 @@ impl Writer {
                 sessions.heard(request.broker_id.0, request.broker_epoch, now);
             }
         }
-        let is_active = |id, epoch| image.brokers.get(id).is_some_and(|broker| !broker.fenced && broker.epoch == epoch);
+        // The broker of a lone node sends no heartbeats. A node that has lost the broker role may still be registered.
+        let is_lone = |id| id == self.node_id && self.peers.incarnation_id.is_some() && !self.node.has_company();
+        let is_active = |id, epoch| is_registered(id, epoch) && image.brokers.is_unfenced(id) && !is_lone(id);
         for (broker_id, broker_epoch) in sessions.ended(now, is_active) {
             tracing::info!("Fencing broker {broker_id} at epoch {broker_epoch} because its session is over");
             self.ask_itself(Operation::FenceBroker { broker_id, broker_epoch });
@@ -337,6 +344,15 @@ impl Writer {
         let first = wanted.next().filter(|_| self.peers.is_static())?;
         let validate_only = first.validate_only && wanted.all(|request| request.validate_only);
         self.node.make_dynamic(validate_only).await.err()
+    }
+
+    /// The levels that the other voters support, and the observers that run. An observer that returns with an earlier
+    /// release is refused.
+    fn controller_versions(&self) -> Vec<ControllerVersions> {
+        let members = self.node.members().0.voters.into_iter().chain(self.node.living_others());
+        let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
+        let supported = |id| self.peers.profiles.of(id).map(|profile| profile.levels);
+        others.map(|node_id| ControllerVersions { node_id, supported: supported(node_id) }).collect()
     }
 
     /// The cluster that begins here. Its id was given to this node, or is chosen now.
@@ -369,6 +385,7 @@ impl Writer {
             random: SmallRng::from_rng(&mut self.random),
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
+            controller_versions: self.controller_versions(),
         };
         let decided = if are_small {
             Ok(deciding.run(due))

@@ -37,6 +37,7 @@ struct Node {
     /// The ports that `controller.quorum.bootstrap.servers` names.
     bootstrap: Vec<u16>,
     joins_by_itself: bool,
+    is_controller: bool,
     /// `controller.quorum.voters`
     voters: Vec<VoterAddress>,
 }
@@ -55,6 +56,7 @@ impl Node {
             beginning: QuorumBeginning::Joining,
             bootstrap: vec![ports[0]],
             joins_by_itself: false,
+            is_controller: true,
             voters: Vec::new(),
         };
         (1..).zip(&ports).map(node).collect()
@@ -102,6 +104,9 @@ impl Node {
         config.listeners =
             vec![ListenAddress { hosts: vec!["127.0.0.1".to_owned()], port: self.port, access: Default::default() }];
         config.endpoints = self.endpoints();
+        if !self.is_controller {
+            (config.is_controller, config.listeners, config.endpoints) = Default::default();
+        }
         config.beginning = self.beginning.clone();
         config.bootstrap_servers = self.bootstrap.iter().map(|port| ("127.0.0.1".to_owned(), *port)).collect();
         config.joins_by_itself = self.joins_by_itself;
@@ -375,4 +380,52 @@ async fn a_static_quorum_becomes_dynamic_and_stays_so_with_its_old_configuration
     wait_for("1 observes", async || members(&controllers[1]).await == (vec![2, 3], vec![1])).await;
     nodes[0].add(&controllers[0]).await.unwrap();
     assert_eq!(members(&controllers[0]).await, (vec![1, 2, 3], vec![]));
+}
+
+/// Nodes that name each other as bootstrap servers and have formed a quorum.
+async fn running(nodes: &mut [Node]) -> Vec<Controller> {
+    let ports: Vec<u16> = nodes.iter().map(|node| node.port).collect();
+    nodes.iter_mut().for_each(|node| node.bootstrap.clone_from(&ports));
+    let controllers = join_all(nodes.iter().map(Node::start)).await;
+    for controller in &controllers {
+        decide(controller).await;
+    }
+    controllers
+}
+
+/// The leader looked for it at its old address, so it never got the metadata.
+#[tokio::test]
+async fn a_removed_controller_becomes_a_broker_and_a_controller_again() {
+    let mut nodes = Node::named(3);
+    let mut controllers = running(&mut nodes).await;
+    nodes[2].remove(&controllers[0]).await.unwrap();
+    for is_controller in [false, true] {
+        stop(controllers.remove(2)).await;
+        nodes[2].is_controller = is_controller;
+        controllers.push(nodes[2].start().await);
+        // Each new leader writes an entry.
+        stop(controllers.remove(0)).await;
+        controllers.insert(0, nodes[0].start().await);
+        let offset = decide(&controllers[0]).await;
+        wait_for("node 3 has the metadata", async || controllers[2].image().offset >= offset).await;
+        decide(&controllers[2]).await;
+    }
+    nodes[2].add(&controllers[0]).await.unwrap();
+    assert_eq!(members(&controllers[0]).await, (vec![1, 2, 3], vec![]));
+}
+
+/// The metadata log had the old addresses, and only a leader could change them.
+#[tokio::test]
+async fn controllers_that_have_all_moved_find_each_other_by_the_bootstrap_servers() {
+    let mut nodes = Node::named(3);
+    let controllers = running(&mut nodes).await;
+    let elsewhere = Node::new(3);
+    join_all(controllers.into_iter().map(stop)).await;
+    nodes.iter_mut().zip(&elsewhere).for_each(|(node, place)| node.port = place.port);
+
+    let controllers = running(&mut nodes).await;
+    let has_moved = async || {
+        controllers[0].quorum().voters.into_iter().map(|it| it.endpoints).eq(nodes.iter().map(Node::endpoints))
+    };
+    wait_for("the metadata log has the new addresses", has_moved).await;
 }

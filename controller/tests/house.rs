@@ -31,6 +31,7 @@ fn only_the_raft_files_name_openraft() {
         "raft.rs",
         "raft_answers.rs",
         "raft_crash_test.rs",
+        "raft_leading.rs",
         "raft_log.rs",
         "raft_members.rs",
         "raft_network.rs",

@@ -17,6 +17,7 @@ pub mod quota;
 pub mod reassignment;
 pub mod recently_used;
 pub mod record;
+pub mod recovery;
 pub mod scram;
 pub mod topic_config;
 

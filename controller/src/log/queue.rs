@@ -45,6 +45,8 @@ struct Request {
 struct Waiting {
     requests: VecDeque<Request>,
     draining: bool,
+    /// How many batches the disk has begun to write.
+    batches: u64,
 }
 
 struct Shared {
@@ -77,6 +79,12 @@ impl LogQueue {
         }
         self.push(Vec::new(), Durability::Written, Box::new(|_| {})).await;
         true
+    }
+
+    /// The number of the write that the disk is busy with. A number that stays shows a disk that hangs.
+    pub(crate) fn pending_write(&self) -> Option<u64> {
+        let waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.draining.then_some(waiting.batches)
     }
 
     /// Queues frames behind all that were queued before. Waits only while the queue is full; the callback tells the rest.
@@ -115,6 +123,7 @@ impl Shared {
                     waiting.draining = false;
                     return;
                 }
+                waiting.batches += 1;
                 std::mem::take(&mut waiting.requests)
             };
             let result = write_batch(&mut segments, batch.make_contiguous());

@@ -34,7 +34,7 @@ pub enum MetadataLogError {
         source: io::Error,
     },
     /// Bytes that had been durable cannot be read any more.
-    #[error("the metadata log is damaged at byte {position} of {}, where acknowledged metadata was written; restore the disk or remove the whole data directory", path.display())]
+    #[error("the metadata log is damaged at byte {position} of {}, where acknowledged metadata was written. If other controllers run, \"milena storage recover --join\" lets this node take the metadata from them. A single node needs this file from a backup. Keep the log dirs: they hold the records", path.display())]
     Damaged {
         /// The damaged file.
         path: PathBuf,
@@ -418,6 +418,6 @@ fn remove(disk: &dyn Disk, dir: &Path, path: &Path) -> Result<(), MetadataLogErr
 }
 
 /// Names the file and what was tried in an error of the disk.
-pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataLogError {
+pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataLogError {
     move |source| MetadataLogError::Io { action, path: path.to_owned(), source }
 }

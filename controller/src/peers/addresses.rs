@@ -1,7 +1,7 @@
 //! Where the other controllers listen.
 //!
 //! `controller.quorum.voters` says it for a static quorum. A dynamic quorum keeps it in the metadata log, which is right whatever the configuration says. A node that has no log yet asks the addresses in
-//! `controller.quorum.bootstrap.servers`, which name no ids, who answers there, and what the quorum is.
+//! `controller.quorum.bootstrap.servers`, which name no ids, who answers there, and what the quorum is. So does a node that hears no leader: all controllers may have moved.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ use crate::{
     voters::{DYNAMIC, STATIC},
 };
 
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Addresses of controllers by `node.id`.
 #[derive(Debug)]
@@ -43,6 +43,8 @@ pub(super) struct Addresses {
     /// The listener whose protocol this node speaks to others.
     listener_name: String,
     found: Mutex<BTreeMap<i32, VoterAddress>>,
+    /// At which of the bootstrap servers each controller has answered last.
+    answered: Mutex<BTreeMap<i32, VoterAddress>>,
     /// What [`Controller::announce`](crate::Controller::announce) said last.
     announced: Mutex<Vec<VoterAddress>>,
     changed: Notify,
@@ -56,6 +58,7 @@ impl Addresses {
             bootstrap: config.bootstrap_servers.clone(),
             listener_name: config.listener_name.clone(),
             found: Mutex::default(),
+            answered: Mutex::default(),
             announced: Mutex::default(),
             changed: Notify::new(),
         };
@@ -118,6 +121,22 @@ impl Addresses {
 }
 
 impl Peers {
+    /// Where a node may listen for other nodes, the likeliest address first. Empty for a node that is only a broker.
+    pub(crate) fn addresses_of(&self, node_id: i32) -> Vec<VoterAddress> {
+        if self.profiles.of(node_id).is_some_and(|profile| !profile.is_controller) {
+            return Vec::new();
+        }
+        let answered = self.addresses.answered.lock().get(&node_id).cloned();
+        let mut addresses: Vec<VoterAddress> = self.addresses.of(node_id).into_iter().chain(answered).collect();
+        addresses.dedup();
+        addresses
+    }
+
+    /// Waits until more controllers may be known. Only one that was created before that is sure to end.
+    pub(crate) fn addresses_changed(&self) -> impl Future<Output = ()> {
+        self.addresses.changed()
+    }
+
     /// Whether the configuration names several controllers.
     pub(crate) fn are_several_named(&self) -> bool {
         self.addresses.configured.len().max(self.addresses.bootstrap.len()) > 1
@@ -164,7 +183,7 @@ pub(crate) async fn find(peers: &Arc<Peers>) -> Found {
 
 /// Whether a node answers at an endpoint.
 pub(crate) async fn is_there(peers: &Arc<Peers>, node: NodeId, endpoint: &Endpoint) -> bool {
-    let link = Link::greet(peers, &endpoint.host, endpoint.port, node.id, ASK_TIMEOUT).await;
+    let link = Link::greet(peers, &endpoint.host, endpoint.port, node.id).await;
     link.is_ok_and(|link| link.welcome.node == node)
 }
 
@@ -172,7 +191,7 @@ pub(crate) async fn is_there(peers: &Arc<Peers>, node: NodeId, endpoint: &Endpoi
 /// A node whose file names several was formatted to begin alone.
 pub(crate) async fn another(peers: &Arc<Peers>) -> Option<String> {
     let [(host, port)] = &peers.addresses.bootstrap[..] else { return None };
-    Link::is_another(peers, host, *port, ASK_TIMEOUT).await.then(|| format!("{host}:{port}"))
+    Link::is_another(peers, host, *port).await.then(|| format!("{host}:{port}"))
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -181,12 +200,13 @@ fn is_loopback(host: &str) -> bool {
 
 /// Notes who answers at an address, and the controllers that it knows.
 async fn ask(peers: &Arc<Peers>, host: &str, port: u16) -> Option<NodeId> {
-    let mut link = Link::greet(peers, host, port, ANYBODY, ASK_TIMEOUT).await.ok()?;
+    let mut link = Link::greet(peers, host, port, ANYBODY).await.ok()?;
     let node = link.welcome.node;
     if node == peers.me {
         return Some(node);
     }
     let address = VoterAddress { node_id: node.id, host: host.to_owned(), port };
+    peers.addresses.answered.lock().insert(node.id, address.clone());
     {
         let mut found = peers.addresses.found.lock();
         let known = found.entry(node.id).or_insert_with(|| address.clone());

@@ -3,6 +3,7 @@
 
 use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use milena_net::{
     PeerStream,
     listener::{Incoming, Listener, is_out_of_descriptors},
@@ -21,21 +22,18 @@ use super::{
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
-use crate::node::NodeId;
 
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);
 /// A caller that does not introduce itself is let go.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that was started again may have to wait until no other process is found with its disk.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
+const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum connections of a socket that have not introduced themselves. A new one displaces the oldest.
 const STRANGERS_MAX: usize = 256;
 
 /// What answers requests.
 pub(crate) trait Answering: Send + Sync + 'static {
-    /// As whom this node takes part in the quorum.
-    fn member(&self) -> Option<NodeId>;
     /// What this node knows of a quorum.
     fn standing(&self) -> Standing;
     /// Answers one request.
@@ -143,10 +141,11 @@ async fn converse(
         Ok(()) => Ok(Welcome {
             cluster_id: peers.cluster_id(),
             node: peers.me,
-            member: answering.member(),
+            member: peers.member.get().copied(),
             founder: peers.founder(),
             standing: answering.standing(),
             start: peers.starts.tell().await,
+            profile: peers.profile.clone(),
         }),
         Err(refusal) => Err(refusal),
     };
@@ -157,7 +156,7 @@ async fn converse(
     let _connected = peers.connected(&hello);
     match answer_requests(stream, caller, peers, &hello, answering).await {
         Ok(Some(stream)) => {
-            peers.reversed.add(Link::reversed(stream, hello));
+            peers.reversed.add(Link::reversed(stream, &hello));
             Ok(())
         }
         ended => {
@@ -182,13 +181,18 @@ async fn accept_caller(peers: &Peers, hello: &Hello) -> Result<(), Refusal> {
         return Err(Refusal { reason, newest: None });
     }
     let heard = peers.starts.heard(hello.from, hello.start).await;
-    heard.map_err(|older| Refusal { reason: older.to_string(), newest: Some(older.newest) })
+    heard.map_err(|older| Refusal { reason: older.to_string(), newest: Some(older.newest) })?;
+    peers.profiles.note(hello.from.id, &hello.profile);
+    Ok(())
 }
 
 /// Whether another process answers with the caller's disk at the node's address. A copy that somebody starts for a look must not displace the node.
 async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
-    peers.starts.is_news(hello.from, hello.start)
-        && Link::start_of(peers, hello.from, LOOK_TIMEOUT).await.is_some_and(|start| Some(start) != hello.start)
+    if !peers.starts.is_news(hello.from, hello.start) {
+        return false;
+    }
+    let found = timeout(LOOK_TIMEOUT, Link::start_of(peers, hello.from)).await;
+    found.ok().flatten().is_some_and(|start| Some(start) != hello.start)
 }
 
 /// Answers until the connection ends, or returns it when the caller wants to answer on it.
@@ -199,19 +203,26 @@ async fn answer_requests(
     hello: &Hello,
     answering: &impl Answering,
 ) -> io::Result<Option<PeerStream>> {
+    let said = hello.as_welcome();
     while let Some(message) = stream.receive(MESSAGE_BYTES_MAX).await? {
-        if !peers.starts.is_current(hello.from, hello.start) || caller.refusal(peers).is_some() {
-            // An older copy, or its ACL was removed. It hears why when it connects again.
+        if !peers.talks_to(&said) || caller.refusal(peers).is_some() {
+            // An older copy or release, or its ACL was removed. It hears why when it connects again.
             return Ok(None);
         }
-        let request = Request::decode(message).ok_or(io::ErrorKind::InvalidData)?;
-        if request == Request::Reverse {
-            return Ok(Some(stream));
-        }
-        let answer = answering.answer(request).await;
+        let Some(answer) = answer_message(message, answering).await else { return Ok(Some(stream)) };
         stream.send(&answer.encode()).await?;
     }
     Ok(None)
+}
+
+/// The answer to a message; `None` if the sender wants to turn the connection round.
+pub(super) async fn answer_message(message: Bytes, answering: &impl Answering) -> Option<Answer> {
+    match Request::decode(message) {
+        Some(Request::Reverse) => None,
+        Some(request) => Some(answering.answer(request).await),
+        // A closed connection would look like the end of this process.
+        None => Some(Answer::Refused("its release does not know this message".to_owned())),
+    }
 }
 
 /// Why the caller is not talked to.
@@ -236,17 +247,22 @@ fn refusal(peers: &Peers, hello: &Hello) -> Option<String> {
     if caller == me {
         return Some(format!("two nodes have node.id {me}. Give one of them another"));
     }
-    peers.foreign(caller, hello.cluster_id.as_deref(), hello.founder)
+    peers.objection(&hello.as_welcome())
 }
 
 #[cfg(test)]
 mod tests {
-    use milena_metadata::{MetadataImage, Record, record::ClusterRecord};
+    use milena_metadata::{
+        MetadataImage, Record,
+        image::MILENA_VERSION,
+        record::{ClusterRecord, FeatureLevelRecord},
+    };
     use uuid::Uuid;
 
     use super::*;
     use crate::changes::Published;
     use crate::config::ControllerConfig;
+    use crate::node::NodeId;
 
     fn published() -> Arc<Published> {
         Arc::new(Published::new(Arc::new(MetadataImage::empty())))
@@ -258,13 +274,8 @@ mod tests {
         let peers = Peers::on_empty_disk(&config, published());
         let node = |id| NodeId { id, directory_id: Uuid::from_u128(9) };
         let hello = |from, to, cluster_id: Option<&str>| Hello {
-            version: VERSION,
             cluster_id: cluster_id.map(str::to_owned),
-            founder: None,
-            from: node(from),
-            to,
-            start: None,
-            incarnation_id: None,
+            ..Hello::new(node(from), to)
         };
         assert_eq!(refusal(&peers, &hello(2, 1, Some("here"))), None);
         assert_eq!(refusal(&peers, &hello(2, 1, None)), None, "a new node");
@@ -282,6 +293,13 @@ mod tests {
         let founded_by = |founder| Hello { founder: Some(Uuid::from_u128(founder)), ..hello(2, 1, Some("here")) };
         assert_eq!(refusal(&peers, &founded_by(1)), None);
         assert!(refusal(&peers, &founded_by(2)).unwrap().contains("founded"), "another cluster with the same id");
+
+        let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 1 };
+        let image = MetadataImage::from_records(&[Record::FeatureLevel(level)], 1, 1);
+        let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
+        assert!(refusal(&peers, &hello(2, 1, None)).unwrap().contains("node 2 supports 0 to 0. Upgrade"));
+        assert_eq!(refusal(&peers, &Hello { profile: peers.profile.clone(), ..hello(2, 1, None) }), None);
+
         config.cluster_id = None;
         assert_eq!(
             refusal(&Peers::on_empty_disk(&config, published()), &hello(2, 1, Some("there"))),

@@ -1,6 +1,7 @@
 //! How two nodes begin a connection on the controller's listener, as bytes.
 //!
 //! A [`Hello`] has a key that no API of Kafka has, so that it is told from a Kafka client's request. It names the version of all messages that follow.
+//! Both greetings grow at their ends: a reader ignores what it does not know, and takes what is missing for unsaid.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -8,6 +9,7 @@ use uuid::Uuid;
 use super::fields::{
     get_flag, get_node, get_start, get_text, get_uuid, put_flag, put_node, put_start, put_text, put_uuid, rest,
 };
+use super::profile::Profile;
 use crate::{
     log::frame::{get_option, put_option},
     node::NodeId,
@@ -16,7 +18,7 @@ use crate::{
 
 /// In the place of an API key.
 pub(crate) const KEY: i16 = 0x4D4C;
-/// Version of the messages; a node speaks with nodes of its own version only.
+/// Version of the greeting. New messages do not raise it: they wait for a level of `milena.version` ([`Profile`]).
 pub(crate) const VERSION: u16 = 1;
 
 /// In the place of a `node.id`: the caller knows an address and not who is there.
@@ -38,6 +40,9 @@ pub(crate) struct Hello {
     pub(crate) start: Option<Start>,
     /// With what id the caller's broker registers; None without a broker, and from an older release.
     pub(crate) incarnation_id: Option<Uuid>,
+    /// As whom the caller takes part in the quorum; None while it starts, and from an older release.
+    pub(crate) member: Option<NodeId>,
+    pub(crate) profile: Profile,
 }
 
 /// What a node knows of a quorum.
@@ -64,6 +69,7 @@ pub(crate) struct Welcome {
     pub(crate) standing: Standing,
     /// The start of a controller.
     pub(crate) start: Option<Start>,
+    pub(crate) profile: Profile,
 }
 
 /// Why a node does not answer.
@@ -75,6 +81,35 @@ pub(crate) struct Refusal {
 }
 
 impl Hello {
+    /// The least that a caller says.
+    pub(crate) fn new(from: NodeId, to: i32) -> Self {
+        let (cluster_id, founder, start, incarnation_id, member) = (None, None, None, None, None);
+        Self {
+            version: VERSION,
+            cluster_id,
+            founder,
+            from,
+            to,
+            start,
+            incarnation_id,
+            member,
+            profile: Profile::UNSAID,
+        }
+    }
+
+    /// What the caller has said of itself.
+    pub(crate) fn as_welcome(&self) -> Welcome {
+        Welcome {
+            cluster_id: self.cluster_id.clone(),
+            node: self.from,
+            member: self.member.or(Some(self.from)),
+            founder: self.founder,
+            standing: Standing::New,
+            start: self.start,
+            profile: self.profile.clone(),
+        }
+    }
+
     pub(crate) fn encode(&self) -> BytesMut {
         let mut buffer = BytesMut::new();
         buffer.put_i16(KEY);
@@ -85,6 +120,8 @@ impl Hello {
         buffer.put_i32(self.to);
         put_option(&mut buffer, self.start.as_ref(), put_start);
         put_option(&mut buffer, self.incarnation_id.as_ref(), |out, id| put_uuid(out, *id));
+        put_option(&mut buffer, self.member.as_ref(), |out, member| put_node(out, *member));
+        self.profile.put(&mut buffer);
         buffer
     }
 
@@ -94,22 +131,15 @@ impl Hello {
         (body.try_get_i16().ok()? == KEY).then_some(())?;
         let version = body.try_get_u16().ok()?;
         if version != VERSION {
-            return Some(Self {
-                version,
-                cluster_id: None,
-                founder: None,
-                from: NodeId::default(),
-                to: 0,
-                start: None,
-                incarnation_id: None,
-            });
+            return Some(Self { version, ..Self::new(NodeId::default(), 0) });
         }
         let cluster_id = Some(get_text(body)?).filter(|id| !id.is_empty());
         let founder = Some(get_uuid(body)?).filter(|id| !id.is_nil());
         let (from, to) = (get_node(body)?, body.try_get_i32().ok()?);
         let start = get_option(rest(body), get_start)?;
         let incarnation_id = get_option(rest(body), get_uuid)?;
-        Some(Self { version, cluster_id, founder, from, to, start, incarnation_id })
+        let (member, profile) = (get_option(rest(body), get_node)?, Profile::get(rest(body))?);
+        Some(Self { version, cluster_id, founder, from, to, start, incarnation_id, member, profile })
     }
 }
 
@@ -126,6 +156,7 @@ impl Welcome {
                 put_uuid(&mut buffer, welcome.founder.unwrap_or_default());
                 buffer.put_u8(welcome.standing as u8);
                 put_option(&mut buffer, welcome.start.as_ref(), put_start);
+                welcome.profile.put(&mut buffer);
             }
             Err(refusal) => {
                 put_flag(&mut buffer, false);
@@ -150,7 +181,8 @@ impl Welcome {
             2 => Standing::Formed,
             _ => return None,
         };
-        Some(Ok(Self { cluster_id, node, member, founder, standing, start: get_option(rest(body), get_start)? }))
+        let (start, profile) = (get_option(rest(body), get_start)?, Profile::get(rest(body))?);
+        Some(Ok(Self { cluster_id, node, member, founder, standing, start, profile }))
     }
 }
 
@@ -164,43 +196,42 @@ mod tests {
     const START: Start = Start { life: 1, number: 5, id: Uuid::from_u128(7) };
 
     #[test]
-    fn greetings_arrive_as_they_were_sent() {
-        for (cluster_id, start) in [(None, None), (Some("cluster".to_owned()), Some(START))] {
-            let hello = Hello {
-                version: VERSION,
-                cluster_id: cluster_id.clone(),
-                founder: Some(Uuid::from_u128(3)),
-                from: NODE,
-                to: 4,
-                start,
-                incarnation_id: start.map(|start| start.id),
-            };
-            assert_eq!(Hello::decode(hello.encode().freeze()), Some(hello));
-            let (member, standing) = (Some(NODE), Standing::New);
-            let welcome = Ok(Welcome { cluster_id, node: NODE, member, founder: None, standing, start });
-            assert_eq!(Welcome::decode(Welcome::encode(&welcome).freeze()), Some(welcome));
-            let refusal = Err(Refusal { reason: "another cluster".to_owned(), newest: start });
-            assert_eq!(Welcome::decode(Welcome::encode(&refusal).freeze()), Some(refusal));
+    fn greetings_arrive_as_they_were_sent_also_with_fields_of_a_later_release() {
+        let profile = Profile { levels: (0, 3), is_controller: false, voters: [1, 2].into() };
+        let full = Hello {
+            cluster_id: Some("cluster".to_owned()),
+            founder: Some(Uuid::from_u128(3)),
+            start: Some(START),
+            incarnation_id: Some(START.id),
+            member: Some(NODE),
+            profile,
+            ..Hello::new(NODE, 4)
+        };
+        for (hello, later) in [(Hello::new(NODE, 4), &[][..]), (full, &[1, 2, 3])] {
+            let longer = |bytes: BytesMut| Bytes::from([&bytes[..], later].concat());
+            let refusal = Refusal { reason: "another cluster".to_owned(), newest: hello.start };
+            for answer in [Ok(hello.as_welcome()), Err(refusal)] {
+                assert_eq!(Welcome::decode(longer(Welcome::encode(&answer))), Some(answer));
+            }
+            assert_eq!(Hello::decode(longer(hello.encode())), Some(hello));
         }
     }
 
     #[test]
-    fn greetings_of_a_release_without_starts_are_understood() {
-        // The last byte says that there is no start; that release does not send it.
-        let cut = |bytes: BytesMut| {
-            let end = bytes.len() - 1;
-            bytes.freeze().slice(..end)
-        };
-        let (cluster_id, founder, start, incarnation_id) = (None, None, None, None);
-        let hello = Hello { version: VERSION, cluster_id, founder, from: NODE, to: 4, start, incarnation_id };
-        let without_incarnation = cut(hello.encode());
-        assert_eq!(Hello::decode(without_incarnation.slice(..without_incarnation.len() - 1)), Some(hello.clone()));
-        assert_eq!(Hello::decode(without_incarnation), Some(hello));
-        let (member, standing) = (Some(NODE), Standing::Formed);
-        let welcome = Ok(Welcome { cluster_id: None, node: NODE, member, founder: None, standing, start: None });
-        assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome))), Some(welcome));
+    fn greetings_of_earlier_releases_are_understood() {
+        // They end before the profile, or before one of the bytes that say "none" in front of it.
+        const PROFILE_BYTES: usize = 10;
+        let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
+        let hello = Hello::new(NODE, 4);
+        for nones in 0..=3 {
+            assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
+        }
+        let welcome = Ok(hello.as_welcome());
+        for nones in 0..=1 {
+            assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
+        }
         let refusal = Err(Refusal { reason: "another cluster".to_owned(), newest: None });
-        assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal))), Some(refusal));
+        assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal), 1)), Some(refusal));
     }
 
     proptest! {

@@ -78,7 +78,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{changes::Published, config::ControllerConfig, node::NodeId, peers::greeting::VERSION};
+    use crate::{changes::Published, config::ControllerConfig, node::NodeId};
 
     const RUNNING: Uuid = Uuid::from_u128(7);
 
@@ -103,15 +103,8 @@ mod tests {
     }
 
     fn hello(id: i32, incarnation: Option<u128>) -> Hello {
-        Hello {
-            version: VERSION,
-            cluster_id: None,
-            founder: None,
-            from: NodeId { id, directory_id: Uuid::from_u128(9) },
-            to: 1,
-            start: None,
-            incarnation_id: incarnation.map(Uuid::from_u128),
-        }
+        let from = NodeId { id, directory_id: Uuid::from_u128(9) };
+        Hello { incarnation_id: incarnation.map(Uuid::from_u128), ..Hello::new(from, 1) }
     }
 
     #[test]

@@ -4,7 +4,12 @@
 //! each of these cost a handshake, distant or busy nodes would never keep a leader. So an opening or a call goes on when
 //! Raft has given up, and its connection serves the next call. These tasks end by their timeouts, or with the controller.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tokio::{
@@ -19,14 +24,16 @@ use super::{
 };
 use crate::node::NodeId;
 
-/// How long an opening or a call goes on at least.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a call goes on at least.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum unused connections to one node.
 const SPARE_MAX: usize = 16;
 
 /// The unused connections to all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Lasting {
+pub(crate) struct Lasting {
+    /// The nodes whose last call has failed.
+    failing: Mutex<BTreeSet<NodeId>>,
     nodes: Mutex<BTreeMap<NodeId, Spare>>,
     changed: Notify,
 }
@@ -36,6 +43,19 @@ struct Spare {
     links: Vec<Link>,
     /// One handshake at a time: more of them would slow a busy node further.
     is_opening: bool,
+}
+
+impl Lasting {
+    /// Notes whether a call has reached the node.
+    pub(crate) fn note(&self, node: NodeId, is_reached: bool) {
+        let mut failing = self.failing.lock();
+        _ = if is_reached { failing.remove(&node) } else { failing.insert(node) };
+    }
+
+    /// Whether the last call to the node has failed.
+    pub(crate) fn is_failing(&self, node: NodeId) -> bool {
+        self.failing.lock().contains(&node)
+    }
 }
 
 /// An unused connection to `node`, or the next one that becomes ready. Cancel-safe.
@@ -103,7 +123,7 @@ async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError>
 }
 
 async fn open_spare(peers: Arc<Peers>, node: NodeId, caller: oneshot::Sender<LinkError>) {
-    match Link::open(&peers, node, PATIENCE).await {
+    match Link::reach(&peers, node).await {
         Ok(link) => keep(&peers, node, link),
         // The caller may have given up.
         Err(error) => drop(caller.send(error)),

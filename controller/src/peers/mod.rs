@@ -1,7 +1,7 @@
 //! The other controllers: where they are, connections to them, and what they ask of this node.
 //!
 //! `greeting` and `message` hold what is said, `link` carries it, `answering` accepts connections on the controller's listener. Raft, forwarded operations and admission
-//! each use connections of their own, so that a large answer never looks like a dead node. `reversed` holds connections of brokers that do not listen.
+//! each use connections of their own, so that a large answer never looks like a dead node. `reversed` holds connections that the other end has opened.
 
 mod access;
 mod addresses;
@@ -14,11 +14,12 @@ pub(crate) mod link;
 pub(crate) mod message;
 pub(crate) mod operation;
 pub(crate) mod pool;
+pub(crate) mod profile;
 mod quorum_fields;
 pub(crate) mod reversed;
 mod turned_away;
 
-use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicBool};
 
 use milena_net::Connector;
 use uuid::Uuid;
@@ -33,20 +34,37 @@ use crate::{
     endpoints::Endpoints,
     node::NodeId,
     peers::{
-        addresses::Addresses, incarnations::Incarnations, lasting::Lasting, message::Role, reversed::Reversed,
+        addresses::Addresses,
+        greeting::Welcome,
+        incarnations::Incarnations,
+        lasting::Lasting,
+        message::Role,
+        profile::{Profile, Profiles},
+        reversed::Reversed,
         turned_away::TurnedAway,
     },
     refusals::Refusals,
     starts::Starts,
+    timers::Timers,
 };
 
-const HOW_TO_JOIN: &str = "To join another cluster, a node needs empty log.dirs";
+const HOW_TO_JOIN: &str =
+    "To join another cluster, a node needs new log.dirs. Keep its present ones: they may hold the only copy of records";
 
 /// What this node knows of itself and of the others; shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Peers {
     /// This node, with the id of its disk.
     pub(crate) me: NodeId,
+    /// As whom it takes part in the quorum, once it does.
+    pub(crate) member: OnceLock<NodeId>,
+    /// What it says of its release and its configuration.
+    pub(crate) profile: Profile,
+    /// What the others have said of theirs.
+    pub(crate) profiles: Profiles,
+    pub(crate) timers: Timers,
+    /// Whether a port that refuses connections shows that a process has ended.
+    pub(crate) trusts_refused_connections: bool,
     /// With what id this node's broker registers.
     pub(crate) incarnation_id: Option<Uuid>,
     /// What `process.roles` wants this node to do in the quorum.
@@ -55,8 +73,8 @@ pub(crate) struct Peers {
     pub(crate) endpoints: Endpoints,
     addresses: Addresses,
     connector: Connector,
-    lasting: Lasting,
-    /// Connections of nodes that do not listen.
+    pub(crate) lasting: Lasting,
+    /// Connections that other nodes have opened to answer on them.
     pub(crate) reversed: Reversed,
     /// Unknown on a new node, until it hears of a cluster or forms one.
     cluster_id: Mutex<Option<String>>,
@@ -81,6 +99,11 @@ impl Peers {
     pub(crate) fn new(config: &ControllerConfig, published: Arc<Published>, starts: Arc<Starts>) -> Arc<Self> {
         Arc::new(Self {
             me: NodeId { id: config.node_id, directory_id: config.directory_id },
+            member: OnceLock::new(),
+            profile: Profile::of(config),
+            profiles: Profiles::default(),
+            timers: Timers::new(config.election_timeout, config.fetch_timeout),
+            trusts_refused_connections: config.trusts_refused_connections,
             incarnation_id: config.incarnation_id,
             role: if config.is_controller { Role::Voter } else { Role::Observer },
             reversed: Reversed::default(),
@@ -148,6 +171,22 @@ impl Peers {
         self.published.image().cluster.as_ref().map(|cluster| cluster.founder)
     }
 
+    /// Whether the log is to tell of a fault of another node. It tells once a minute.
+    pub(crate) fn is_news(&self, node_id: i32, fault: &str) -> bool {
+        self.turned_away.is_news(node_id, fault, tokio::time::Instant::now())
+    }
+
+    /// Why this node does not talk to one that has said this of itself. The answer may change while a connection is open.
+    fn objection(&self, other: &Welcome) -> Option<String> {
+        let (id, level) = (other.node.id, self.published.image().features.milena_version());
+        self.foreign(id, other.cluster_id.as_deref(), other.founder).or_else(|| other.profile.lacks(id, level))
+    }
+
+    /// Whether a connection to a node that has said this of itself may still be used.
+    fn talks_to(&self, other: &Welcome) -> bool {
+        self.starts.is_current(other.node, other.start) && self.objection(other).is_none()
+    }
+
     /// Why another node does not belong to this node's cluster, and what to do. One that knows no cluster yet is welcome.
     /// Clusters may have the same id by accident, as all containers without `CLUSTER_ID` do; then their founders differ.
     fn foreign(&self, other: i32, cluster_id: Option<&str>, founder: Option<Uuid>) -> Option<String> {
@@ -162,7 +201,8 @@ impl Peers {
         let (ours, theirs) = (self.founder()?, founder?);
         (ours != theirs).then(|| {
             format!(
-                "nodes {other} and {me} belong to two clusters with the same id, founded by two nodes. {HOW_TO_JOIN}"
+                "nodes {other} and {me} belong to two clusters with the same id: two nodes have founded them, or one was \
+                 recovered without the other node. {HOW_TO_JOIN}"
             )
         })
     }

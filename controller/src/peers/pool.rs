@@ -11,8 +11,8 @@ use super::{
 };
 use crate::node::NodeId;
 
-/// Whoever does not accept a connection in this time is taken for dead.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum unused connections to one node.
+const IDLE_MAX: usize = 32;
 
 /// Connections of this node to others.
 #[derive(Debug)]
@@ -28,20 +28,22 @@ impl Pool {
 
     /// Asks `to` and waits for its answer.
     pub(crate) async fn call(&self, to: NodeId, request: &Request, timeout: Duration) -> Result<Answer, LinkError> {
-        let kept = self.take(to);
-        let mut link = match kept {
-            Some(link) => link,
-            None => Link::open(&self.peers, to, CONNECT_TIMEOUT.min(timeout)).await?,
-        };
+        let opening =
+            async { if let Some(link) = self.take(to) { Ok(link) } else { Link::reach(&self.peers, to).await } };
+        let opened = tokio::time::timeout(timeout, opening).await;
+        let mut link = opened.map_err(|_| LinkError::NotSent("no answer in time".to_owned()))??;
         let answer = link.call(request, timeout).await?;
-        self.idle.lock().entry(to).or_default().push(link);
+        let mut idle = self.idle.lock();
+        let links = idle.entry(to).or_default();
+        links.truncate(IDLE_MAX - 1);
+        links.push(link);
         Ok(answer)
     }
 
     fn take(&self, to: NodeId) -> Option<Link> {
         let mut idle = self.idle.lock();
         let links = idle.get_mut(&to)?;
-        links.retain_mut(Link::is_idle);
+        links.retain_mut(|link| link.is_usable(&self.peers));
         links.pop()
     }
 }

@@ -1,8 +1,10 @@
-//! Connections on which the caller answers: a broker without the controller role has no listener for controllers, and no firewall must let them through
-//! to it.
+//! Connections on which the caller answers. A broker without the controller role has no listener for controllers, and
+//! the port of a controller may be out of the leader's reach. As in Kafka, a node needs only its own connections to get
+//! the metadata.
 //!
-//! Such a broker keeps one unused connection to every controller, so that whichever leads can send the metadata log at once. When a controller begins to
-//! use one, the broker opens the next.
+//! Every node keeps one unused connection to every controller, so that whichever leads can send the metadata log at
+//! once. When a controller begins to use one, the node opens the next. It closes none: a new one may be impossible, for
+//! example while the name server is down.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,23 +15,26 @@ use std::{
 
 use milena_net::PeerStream;
 use parking_lot::Mutex;
-use tokio::{sync::Notify, task::JoinSet, time::timeout};
+use tokio::{
+    sync::{Notify, oneshot},
+    task::JoinSet,
+    time::timeout,
+};
 use uuid::Uuid;
 
 use super::{
     Peers,
-    answering::Answering,
+    answering::{Answering, answer_message},
+    greeting::Welcome,
     link::{Link, MESSAGE_BYTES_MAX},
-    message::Request,
 };
 use crate::node::NodeId;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After a controller could not be reached.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
-/// A connection that nobody has used for this long is replaced: a controller that was restarted does not know it any more.
-const UNUSED_MAX: Duration = Duration::from_secs(10);
-/// More unused connections of one node are its mistake.
+/// An unused connection gets a successor after this time: a controller whose machine was restarted does not know it.
+const RENEW: Duration = Duration::from_secs(10);
+/// Maximum unused connections of one node. A new one displaces the oldest.
 const UNUSED_PER_NODE: usize = 4;
 
 /// Connections of other nodes that wait for a request.
@@ -57,11 +62,11 @@ impl Reversed {
     }
 
     /// Waits for a connection to `node`. Cancel-safe.
-    pub(super) async fn take(&self, node: NodeId) -> Link {
+    pub(super) async fn take(&self, peers: &Peers, node: NodeId) -> Link {
         loop {
             // Before the look, so that none is missed.
             let added = self.added.notified();
-            if let Some(link) = self.newest(node) {
+            if let Some(link) = self.newest(peers, node) {
                 return link;
             }
             added.await;
@@ -80,11 +85,14 @@ impl Reversed {
         unused.values_mut().flatten().any(|link| link.incarnation_id == Some(id) && link.is_idle())
     }
 
-    fn newest(&self, node: NodeId) -> Option<Link> {
+    /// The newest connection to `node`. An id without a directory stands for any disk.
+    pub(super) fn newest(&self, peers: &Peers, node: NodeId) -> Option<Link> {
+        let is_meant = |disk: &NodeId| *disk == node || (disk.id == node.id && node.directory_id.is_nil());
         let mut unused = self.unused.lock();
-        let links = unused.get_mut(&node)?;
-        links.retain_mut(Link::is_idle);
-        links.pop()
+        unused.iter_mut().filter(|(disk, _)| is_meant(disk)).find_map(|(_, links)| {
+            links.retain_mut(|link| link.is_usable(peers));
+            links.pop()
+        })
     }
 }
 
@@ -103,40 +111,47 @@ pub(crate) async fn serve(peers: Arc<Peers>, answering: Arc<impl Answering>) {
 }
 
 async fn serve_one(peers: Arc<Peers>, id: i32, answering: Arc<impl Answering>) {
-    let mut in_use = JoinSet::new();
+    let mut open = JoinSet::new();
     loop {
-        while in_use.try_join_next().is_some() {}
-        match first_request(&peers, id).await {
-            Ok(Some((stream, request))) => {
-                in_use.spawn(answer_all(stream, request, Arc::clone(&answering)));
-            }
-            Ok(None) => {}
-            // Whoever waits for a controller says so.
-            Err(_) => tokio::time::sleep(TRY_AGAIN).await,
+        while open.try_join_next().is_some() {}
+        let mut is_refused = true;
+        if let Ok(link) = Link::open(&peers, NodeId { id, directory_id: Uuid::nil() }).await
+            && let Ok((stream, controller)) = link.reverse().await
+        {
+            let (on_use, used) = oneshot::channel();
+            open.spawn(answer_all(stream, controller, on_use, Arc::clone(&peers), Arc::clone(&answering)));
+            is_refused = matches!(timeout(RENEW, used).await, Ok(Err(_)));
+        }
+        if is_refused {
+            // Other tasks say which controller this node waits for.
+            tokio::time::sleep(TRY_AGAIN).await;
         }
     }
 }
 
-/// Opens a connection and waits until it is used; `None` if that takes too long.
-async fn first_request(peers: &Arc<Peers>, id: i32) -> io::Result<Option<(PeerStream, Request)>> {
-    let node = NodeId { id, directory_id: Uuid::nil() };
-    let link = Link::open(peers, node, CONNECT_TIMEOUT).await.map_err(io::Error::other)?;
-    let mut stream = link.reverse().await?;
-    match timeout(UNUSED_MAX, next_request(&mut stream)).await {
-        Ok(request) => Ok(Some((stream, request?))),
-        Err(_) => Ok(None),
-    }
-}
-
-async fn next_request(stream: &mut PeerStream) -> io::Result<Request> {
-    let message = stream.receive(MESSAGE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    Request::decode(message).ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-async fn answer_all(mut stream: PeerStream, mut request: Request, answering: Arc<impl Answering>) -> io::Result<()> {
-    loop {
-        let answer = answering.answer(request).await;
-        stream.send(&answer.encode()).await?;
-        request = timeout(UNUSED_MAX, next_request(&mut stream)).await??;
+/// Answers until the controller closes the connection, or the system finds that its machine is gone.
+async fn answer_all(
+    mut stream: PeerStream,
+    controller: Welcome,
+    on_use: oneshot::Sender<()>,
+    peers: Arc<Peers>,
+    answering: Arc<impl Answering>,
+) {
+    let mut on_use = Some(on_use);
+    let answered = async {
+        while let Some(message) = stream.receive(MESSAGE_BYTES_MAX).await?
+            && peers.talks_to(&controller)
+        {
+            // The next connection may be open already.
+            let _ = on_use.take().map(|on_use| on_use.send(()));
+            let Some(answer) = answer_message(message, &*answering).await else { break };
+            stream.send(&answer.encode()).await?;
+        }
+        io::Result::Ok(())
+    };
+    // A broken connection ends like a closed one.
+    let _ = answered.await;
+    if on_use.is_none() {
+        peers.departures.report(controller.node.id);
     }
 }

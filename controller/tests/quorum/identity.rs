@@ -70,7 +70,7 @@ async fn an_old_node_does_not_start_beside_a_cluster_that_was_formed_without_it(
     let mut config = nodes.config(1);
     config.cluster_id = Some(cluster_id);
     let refused = try_to_start_on(&nodes.disks[0], 1, config).await.map(drop).expect_err("there is another cluster");
-    assert!(refused.to_string().contains("start it first and the others with empty log dirs"), "{refused}");
+    assert!(refused.to_string().contains("start it first and the others with new log dirs"), "{refused}");
 }
 
 /// Nobody ended the session of the broker in the leader's own process, also when that had none any more.

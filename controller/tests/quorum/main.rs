@@ -3,10 +3,11 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests stand outside of test functions")]
 
 mod identity;
+mod operators;
+mod releases;
 
 use std::{
-    io::{Read as _, Write as _},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -409,18 +410,6 @@ async fn end(node: Controller) {
     node.shutdown().await;
 }
 
-/// Opens a connection in the name of a node, as the controllers' messages begin, and closes it.
-fn greet_and_leave(port: u16, id: i32) {
-    let (key, version, nothing, anybody) = (0x4D4C_u16, 1_u16, [0; 16], -1_i32);
-    let no_cluster = [&0_u32.to_be_bytes()[..], &nothing].concat();
-    let node = [&id.to_be_bytes()[..], &nothing].concat();
-    let hello = [&key.to_be_bytes()[..], &version.to_be_bytes(), &no_cluster, &node, &anybody.to_be_bytes()].concat();
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.write_all(&[&(hello.len() as u32).to_be_bytes()[..], &hello].concat()).unwrap();
-    // With the answer it is clear that the greeting was understood.
-    socket.read_exact(&mut [0; 5]).unwrap();
-}
-
 /// The controllers know of such a broker what its clients know. Sessions last an hour here, too.
 #[tokio::test]
 async fn a_broker_without_the_controller_role_is_fenced_when_its_process_has_ended() {
@@ -434,7 +423,7 @@ async fn a_broker_without_the_controller_role_is_fenced_when_its_process_has_end
     let hidden = nodes.start_observer(5, &empty_disk()).await;
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     broker_at(&hidden, 5, vec![closed]).await;
-    greet_and_leave(nodes.voters[0].port, 5);
+    drop(releases::greet(nodes.voters[0].port, 5, Some(1)).unwrap());
 
     drop(listener);
     end(ending).await;

@@ -1,0 +1,114 @@
+//! The metadata with which a survivor begins a new quorum after the majority of the old one is gone for good.
+//!
+//! The old quorum may have gone on without the survivor. Clients and logs may know its later leader epochs, broker epochs
+//! and producer ids, so all of them leap ahead. Partitions keep their surviving replicas only, and so accept `acks=all`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::UNASSIGNED_DIRECTORY;
+use crate::image::MetadataImage;
+use crate::record::{NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
+
+/// How far leader epochs, partition epochs and the quorum's term leap.
+pub const EPOCH_LEAP: i32 = 1_000_000;
+/// How far producer ids and the metadata offset leap. Broker epochs are offsets.
+const ID_LEAP: i64 = 1_000_000_000;
+
+/// A topic and the index of a partition.
+pub type Name = (Arc<str>, i32);
+
+/// The new metadata, and what it costs.
+#[derive(Debug, Clone)]
+pub struct Recovered {
+    /// What the new quorum begins with.
+    pub image: MetadataImage,
+    /// Partitions that lose replicas and keep one that was in sync.
+    pub in_sync: Vec<Name>,
+    /// Partitions whose surviving replicas were all out of sync.
+    pub behind: Vec<Name>,
+    /// Partitions without a surviving replica. They stay offline.
+    pub lost: Vec<Name>,
+}
+
+/// Leaves the brokers in `gone` behind. `founder` is the new identity, which the disks of the old quorum do not have.
+pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Recovered {
+    let (mut in_sync, mut behind, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+    let mut records = image.records();
+    records.retain(|record| !matches!(record, Record::RegisterBroker(broker) if gone.contains(&broker.broker_id)));
+    for record in &mut records {
+        match record {
+            Record::Cluster(cluster) => cluster.founder = founder,
+            Record::Partition(partition) => {
+                let name =
+                    image.topics.by_id(partition.topic_id).map(|it| (Arc::clone(&it.name), partition.partition_id));
+                match shrink(partition, gone, image) {
+                    Fate::Whole => {}
+                    Fate::InSync => in_sync.extend(name),
+                    Fate::Behind => behind.extend(name),
+                    Fate::Lost => lost.extend(name),
+                }
+                partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_LEAP);
+                partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
+            }
+            _ => {}
+        }
+    }
+
+    let ids = &image.producer_ids;
+    records.push(Record::ProducerIds(ProducerIdsRecord {
+        broker_id: ids.last_broker_id,
+        broker_epoch: ids.last_broker_epoch,
+        next_producer_id: ids.next_producer_id + ID_LEAP,
+    }));
+    let image = MetadataImage::from_records(&records, image.offset + ID_LEAP, image.epoch);
+    Recovered { image, in_sync, behind, lost }
+}
+
+enum Fate {
+    Whole,
+    InSync,
+    Behind,
+    Lost,
+}
+
+/// Takes the brokers in `gone` out of a partition.
+fn shrink(partition: &mut PartitionRecord, gone: &BTreeSet<i32>, image: &MetadataImage) -> Fate {
+    let survives = |id: &i32| !gone.contains(id);
+    if partition.replicas.iter().all(survives) {
+        return Fate::Whole;
+    }
+    if !partition.replicas.iter().any(survives) {
+        partition.leader = NO_LEADER;
+        partition.directories.fill(UNASSIGNED_DIRECTORY);
+        return Fate::Lost;
+    }
+
+    let places = partition.replicas.iter().zip(&partition.directories);
+    partition.directories = places.filter(|(id, _)| survives(id)).map(|(_, directory)| *directory).collect();
+    partition.replicas.retain(survives);
+    partition.isr.retain(survives);
+    // A reassignment ends here: all surviving replicas stay.
+    (partition.adding_replicas, partition.removing_replicas) = (Vec::new(), Vec::new());
+    partition.last_known_elr = None;
+    let eligible: Vec<i32> = partition.eligible_leader_replicas.take().into_iter().flatten().filter(survives).collect();
+
+    let mut fate = Fate::InSync;
+    if !partition.isr.is_empty() {
+        partition.eligible_leader_replicas = (!eligible.is_empty()).then_some(eligible);
+    } else if let Some(first) = eligible.first() {
+        partition.isr = vec![*first];
+    } else {
+        fate = Fate::Behind;
+        // Among several, the controller elects the longest log once all have reported.
+        if partition.replicas.len() == 1 || !image.features.elr_enabled() {
+            partition.isr = vec![partition.replicas[0]];
+        }
+    }
+    if !partition.isr.contains(&partition.leader) {
+        partition.leader = partition.isr.iter().copied().find(|id| image.brokers.is_unfenced(*id)).unwrap_or(NO_LEADER);
+    }
+    fate
+}

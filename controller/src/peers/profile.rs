@@ -1,0 +1,81 @@
+//! What a node says of its release and its configuration whenever it connects, and what the others have said.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+use parking_lot::Mutex;
+
+use super::fields::{get_flag, get_vec, put_flag, put_vec};
+use crate::{
+    config::ControllerConfig,
+    log::frame::{get_option, put_option},
+};
+
+/// Maximum nodes that are remembered: anybody can say any `node.id`.
+const NODES_MAX: usize = 10_000;
+
+/// The release and the configuration of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Profile {
+    /// The lowest and the highest level of `milena.version` that it supports.
+    pub(crate) levels: (i16, i16),
+    /// Whether it has the controller role, and so a listener for other nodes.
+    pub(crate) is_controller: bool,
+    /// The ids in its `controller.quorum.voters`.
+    pub(crate) voters: BTreeSet<i32>,
+}
+
+impl Profile {
+    /// That of a release which sends none. It may be a controller.
+    pub(super) const UNSAID: Self = Self { levels: (0, 0), is_controller: true, voters: BTreeSet::new() };
+
+    pub(super) fn of(config: &ControllerConfig) -> Self {
+        let voters = config.voters.iter().map(|voter| voter.node_id).collect();
+        Self { levels: (0, MILENA_VERSION_MAX), is_controller: config.is_controller, voters }
+    }
+
+    /// Why the node cannot take part in a cluster at this level.
+    pub(super) fn lacks(&self, node_id: i32, level: i16) -> Option<String> {
+        let (min, max) = self.levels;
+        let advice = if level > max { "Upgrade that node" } else { "Raise the level with an earlier release first" };
+        (!(min..=max).contains(&level)).then(|| {
+            format!("the cluster has {MILENA_VERSION} {level}, and node {node_id} supports {min} to {max}. {advice}")
+        })
+    }
+
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        put_option(out, Some(self), |out, profile| {
+            out.put_i16(profile.levels.0);
+            out.put_i16(profile.levels.1);
+            put_flag(out, profile.is_controller);
+            put_vec(out, &Vec::from_iter(&profile.voters), |out, id| out.put_i32(**id));
+        });
+    }
+
+    pub(super) fn get(body: &mut Bytes) -> Option<Self> {
+        let said = get_option(body, |body| {
+            let (levels, is_controller) = ((body.try_get_i16().ok()?, body.try_get_i16().ok()?), get_flag(body)?);
+            let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
+            Some(Self { levels, is_controller, voters })
+        });
+        Some(said?.unwrap_or(Self::UNSAID))
+    }
+}
+
+/// The last profile of each node that this process has talked to.
+#[derive(Debug, Default)]
+pub(crate) struct Profiles(Mutex<BTreeMap<i32, Profile>>);
+
+impl Profiles {
+    pub(super) fn note(&self, node_id: i32, profile: &Profile) {
+        let mut profiles = self.0.lock();
+        if profiles.len() < NODES_MAX || profiles.contains_key(&node_id) {
+            profiles.insert(node_id, profile.clone());
+        }
+    }
+
+    pub(crate) fn of(&self, node_id: i32) -> Option<Profile> {
+        self.0.lock().get(&node_id).cloned()
+    }
+}

@@ -1,0 +1,110 @@
+//! What the leader of the quorum does beside deciding: it sends heartbeats, and it lets another voter lead when it stops
+//! or is unfit.
+
+use std::collections::BTreeSet;
+
+use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{node::NodeId, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
+
+impl RaftNode {
+    /// Waits until this node leads other members. Cancel-safe.
+    pub(crate) async fn leading_others(&self) {
+        let mut watch = self.watch();
+        while watch.led_term().is_none() || !self.has_company() {
+            if !watch.changed().await {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Sends heartbeats while this node leads. Runs until it is dropped.
+    pub(crate) async fn send_heartbeats(&self) {
+        loop {
+            self.leading_others().await;
+            // An error says that Raft has stopped.
+            let _ = self.raft.trigger().heartbeat().await;
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    /// Lets another voter lead while this node's disk hangs, or if this node has lost the controller role: brokers cannot
+    /// connect to it. Runs until it is dropped.
+    pub(crate) async fn resign_when_unfit(&self) {
+        let mut write = (None, Instant::now());
+        loop {
+            self.leading_others().await;
+            let pending = self.log.pending_write();
+            if pending != write.0 {
+                write = (pending, Instant::now());
+            }
+
+            if pending.is_some() && write.1.elapsed() >= self.peers.timers.lease * 2 {
+                tracing::warn!("The disk of the metadata log has not answered for {:.0?}", write.1.elapsed());
+                self.hand_over().await;
+                write.1 = Instant::now();
+            } else if !self.peers.profile.is_controller {
+                self.hand_over().await;
+            }
+            sleep(HEARTBEAT_INTERVAL * 5).await;
+        }
+    }
+
+    /// The other members that answer this node, their leader.
+    pub(crate) fn living_others(&self) -> Vec<NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let heard = metrics.heartbeat.iter().flatten().filter(|(node, _)| **node != self.member);
+        let heard = heard.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < self.peers.timers.lease));
+        heard.map(|(node, _)| *node).filter(|node| !self.peers.lasting.is_failing(*node)).collect()
+    }
+
+    /// This leader, and the living members that have all that it has applied.
+    pub(crate) fn caught_up(&self) -> BTreeSet<NodeId> {
+        let living = self.living_others();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let logs = metrics.replication.iter().flatten().filter(|(_, last)| **last >= metrics.last_applied);
+        logs.map(|(node, _)| *node).filter(|node| living.contains(node)).chain([self.member]).collect()
+    }
+
+    /// Lets another controller lead in the place of this node, so that the others need not wait for an election.
+    /// Returns whether one was asked.
+    pub(crate) async fn hand_over(&self) -> bool {
+        self.hand_over_to(|id| !self.peers.addresses_of(id).is_empty()).await
+    }
+
+    /// The same, to the voter with the longest log among those that are `eligible`.
+    pub(crate) async fn hand_over_to(&self, eligible: impl Fn(i32) -> bool) -> bool {
+        let mut watch = self.watch();
+        if watch.led_term().is_none() {
+            return false;
+        }
+        let (living, voters) = (self.living_others(), self.members().0.voters);
+        let next = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let logs = metrics.replication.iter().flatten().map(|(node, last)| (last.map(|last| last.index), *node));
+            logs.filter(|(_, node)| living.contains(node) && voters.contains(node) && eligible(node.id)).max()
+        };
+        let Some((_, next)) = next else { return false };
+
+        let leaving = async {
+            if self.raft.trigger().transfer_leader(next).await.is_err() {
+                return;
+            }
+            // The other one may stop at the same time.
+            while watch.leader() == Some(self.member) && !self.peers.lasting.is_failing(next) {
+                if timeout(HEARTBEAT_INTERVAL, watch.changed()).await == Ok(false) {
+                    return;
+                }
+            }
+        };
+        // Without it the others elect a leader as after a crash.
+        if timeout(self.peers.timers.election, leaving).await.is_err() {
+            tracing::warn!("Node {} did not take over the metadata quorum in time", next.id);
+        }
+        true
+    }
+}

@@ -1,0 +1,178 @@
+//! A stopped node leaves a quorum whose majority is gone for good: it begins a new one from its own metadata log, or it
+//! sets that log aside to receive another.
+//!
+//! The new quorum begins with one snapshot, so a crash leaves either the old quorum's log or the new one's. Nodes that
+//! join receive that snapshot, and never an entry that names the old founder.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use futures_util::future::join_all;
+use milena_metadata::{MetadataImage, record::decode_all, recovery::EPOCH_LEAP};
+use milena_storage::{disk::Disk, env::Env};
+
+use crate::{
+    changes::Published,
+    config::{ControllerConfig, VoterAddress},
+    log::{
+        METADATA_DIRECTORY,
+        frame::{Frame, LogId, Payload, Vote},
+        segments::{MetadataLogError, Segments, failed},
+        snapshot,
+    },
+    member_note::MemberNote,
+    membership::{Member, Membership},
+    node::NodeId,
+    peers::{Peers, greeting::Standing, link::Link},
+    raft::JOINED,
+    raft_state_machine::{image_of, snapshot_of},
+    starts::Starts,
+};
+
+/// Holds the metadata logs that were set aside, in the metadata log dir. A node that has it never founds a cluster.
+pub const SET_ASIDE_DIRECTORY: &str = "milena-metadata.old";
+
+/// Why a node cannot be recovered.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The metadata log cannot be read or written.
+    #[error(transparent)]
+    Log(#[from] MetadataLogError),
+    /// Its content makes no sense.
+    #[error("the metadata log cannot be read: {0}")]
+    Unreadable(String),
+    /// There is nothing to begin with.
+    #[error("{} holds no metadata of a cluster", .0.display())]
+    Empty(PathBuf),
+}
+
+fn unreadable(error: impl ToString) -> RecoveryError {
+    RecoveryError::Unreadable(error.to_string())
+}
+
+/// The metadata log of a node that does not run. The caller holds the lock of its log dirs.
+pub struct Recovery {
+    config: ControllerConfig,
+    disk: Arc<dyn Disk>,
+    segments: Segments,
+    /// The highest term and the highest index that the node knows.
+    reached: LogId,
+    membership: Membership,
+    image: MetadataImage,
+}
+
+impl Recovery {
+    /// Reads the whole log. Entries that this node did not know to be committed count, too: the others may have
+    /// committed them.
+    pub fn open(config: ControllerConfig, disk: Arc<dyn Disk>) -> Result<Self, RecoveryError> {
+        let dir = config.dir.join(METADATA_DIRECTORY);
+        disk.metadata(&dir).map_err(|_| RecoveryError::Empty(config.dir.clone()))?;
+        let (segments, view) = Segments::open(Arc::clone(&disk), &dir, config.segment_bytes)?;
+        let snapshot = snapshot::recover(&*disk, &dir)?.map(|last| snapshot::read(&*disk, &dir, last)).transpose()?;
+
+        let mut image = snapshot.as_ref().map_or_else(|| Ok(MetadataImage::empty()), image_of).map_err(unreadable)?;
+        let (mut last, mut membership) = snapshot.map(|snapshot| (snapshot.last, snapshot.membership)).unzip();
+        let in_snapshot = last.map(|last| last.index);
+        for entry in view.entries.iter().filter(|entry| Some(entry.id.index) > in_snapshot) {
+            let mut records = Vec::new();
+            match &entry.payload {
+                Payload::Records(bytes) => records = decode_all(bytes).map_err(unreadable)?,
+                Payload::Membership(bytes) => membership = Some(bytes.clone()),
+                Payload::Blank => {}
+            }
+            image = image.apply(&records, image.offset + records.len().max(1) as i64, entry.id.term as i32).0;
+            last = Some(entry.id);
+        }
+
+        let Some((last, membership)) = last.zip(membership).filter(|_| image.cluster.is_some()) else {
+            return Err(RecoveryError::Empty(config.dir));
+        };
+        let reached = LogId { term: view.marks.vote.map_or(0, |vote| vote.term).max(last.term), ..last };
+        let membership = Membership::decode(&membership).map_err(unreadable)?;
+        Ok(Self { config, disk, segments, reached, membership, image })
+    }
+
+    /// All that this node knows of the cluster.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// The ids of the old quorum's voters.
+    pub fn voters(&self) -> BTreeSet<i32> {
+        self.membership.members().voters.iter().map(|voter| voter.id).collect()
+    }
+
+    /// The controllers that run and belong to a quorum, wherever the log or the configuration expects one. A new node
+    /// that waits to join does not count.
+    pub async fn answering(&self, env: &Env) -> Result<BTreeSet<String>, RecoveryError> {
+        let starts = Starts::open(&self.config, Arc::clone(&self.disk), env)?;
+        let peers = Peers::new(&self.config, Arc::new(Published::new(Arc::new(MetadataImage::empty()))), starts);
+        let notes = self.membership.nodes.iter().map(|(node, member)| (node.id, MemberNote::parse(&member.note)));
+        let notes: Vec<(i32, MemberNote)> = notes.collect();
+        peers.learn_addresses(notes.iter().map(|(id, note)| (*id, &note.endpoints)));
+
+        let ids = self.voters().into_iter().chain(peers.others()).filter(|id| *id != self.config.node_id);
+        let anybody = |(host, port): &(String, u16)| VoterAddress { node_id: -1, host: host.clone(), port: *port };
+        let addresses = ids.filter_map(|id| peers.address(id)).chain(self.config.bootstrap_servers.iter().map(anybody));
+        let look = async |address: VoterAddress| {
+            let is_new = Link::look_at(&peers, &address)
+                .await?
+                .is_ok_and(|it| it.standing != Standing::Formed && it.founder.is_none());
+            (!is_new).then(|| format!("{}:{}", address.host, address.port))
+        };
+        let answering = join_all(addresses.map(&look)).await.into_iter().flatten();
+        // A controller that refuses this node's credentials runs, too.
+        Ok(answering.chain(peers.refusals.oldest()).collect())
+    }
+
+    /// Makes this node the only voter of a quorum that begins with `image`.
+    pub fn found(mut self, image: &MetadataImage) -> Result<(), RecoveryError> {
+        let (disk, dir) = (&*self.disk, self.config.dir.join(METADATA_DIRECTORY));
+        let me = NodeId { id: self.config.node_id, directory_id: self.config.directory_id };
+        let last = LogId { term: self.reached.term + EPOCH_LEAP as u64, index: self.reached.index + 1 };
+        let own = self.membership.nodes.iter().find(|(node, _)| node.id == me.id);
+        let member: Member = own.map(|(_, member)| member.clone()).unwrap_or_default();
+        let membership = Membership { voters: vec![BTreeSet::from([me])], nodes: BTreeMap::from([(me, member)]) };
+        let snapshot = snapshot_of(image, last, membership.encode().map_err(unreadable)?, Some(last));
+
+        // No log may be newer than the vote.
+        self.segments.write(&[Frame::Vote(Vote { term: last.term, node: me, committed: false })])?;
+        self.segments.sync()?;
+        snapshot::write(disk, &dir, &snapshot)?;
+        self.segments.write(&[Frame::Purge(last)])?;
+        self.segments.sync()?;
+
+        disk.replace(&dir.join(JOINED), b"").map_err(failed("write", &dir))?;
+        // These say what the node owed to the old quorum.
+        for name in [crate::catching_up::FILE, crate::starts::FILE] {
+            match disk.remove_file(&dir.join(name)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(failed("remove", &dir)(error).into());
+                }
+                _ => {}
+            }
+        }
+        Ok(disk.sync_dir(&dir).map_err(failed("sync", &dir))?)
+    }
+}
+
+/// Moves the metadata log in `dir` out of the way, and returns where it is now. At its next start the node asks the
+/// other controllers for theirs. Its partitions stay.
+pub fn set_metadata_aside(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, RecoveryError> {
+    let (log, aside) = (dir.join(METADATA_DIRECTORY), dir.join(SET_ASIDE_DIRECTORY));
+    disk.metadata(&log).map_err(|_| RecoveryError::Empty(dir.to_owned()))?;
+    let moving = || {
+        disk.create_dir_all(&aside)?;
+        disk.sync_dir(dir)?;
+        let mut names = (1_u32..).map(|number| aside.join(number.to_string()));
+        let place = names.find(|place| disk.metadata(place).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+        disk.rename(&log, &place)?;
+        disk.sync_dir(&aside)?;
+        disk.sync_dir(dir).map(|()| place)
+    };
+    Ok(moving().map_err(failed("move", &log))?)
+}

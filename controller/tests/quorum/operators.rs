@@ -1,0 +1,158 @@
+//! What operators do to a quorum: they change its voters in the files, close a port, and recover it from one node.
+
+use milena_controller::{Recovery, set_metadata_aside};
+use milena_metadata::recovery::recover;
+
+use super::*;
+
+impl Nodes {
+    /// Starts a node whose file names these voters. It is only a broker if it is not among them.
+    async fn start_among(&self, id: i32, voters: &[i32]) -> Controller {
+        let mut config = self.config(id);
+        config.voters.retain(|voter| voters.contains(&voter.node_id));
+        config.is_controller = voters.contains(&id);
+        config.listeners.retain(|_| config.is_controller);
+        self.start_with(id, config).await
+    }
+
+    async fn start_each(&self, ids: &[i32], voters: &[i32]) -> Vec<Controller> {
+        futures_util::future::join_all(ids.iter().map(|id| self.start_among(*id, voters))).await
+    }
+}
+
+async fn end_all(controllers: Vec<Controller>) {
+    futures_util::future::join_all(controllers.into_iter().map(end)).await;
+}
+
+/// Waits until all of them have applied the change to these voters.
+async fn wait_for_voters(controllers: &[Controller], ids: &[i32]) {
+    let has = |it: &Controller| it.has_settled_voters() && it.quorum().voters.iter().map(|it| &it.node.id).eq(ids);
+    wait_for(|| controllers.iter().all(has)).await;
+    broker(&controllers[0], ELSEWHERE).await;
+}
+
+/// The dead voter still counted, so the next failure ended the quorum.
+#[tokio::test]
+async fn a_dead_voter_is_replaced_in_the_files() {
+    let nodes = Nodes::new(4);
+    let mut controllers = nodes.start_each(&[1, 2, 3], &[1, 2, 3]).await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    create_topic(&controllers[0], "before").await;
+    end_all(controllers).await;
+
+    controllers = nodes.start_each(&[1, 2], &[1, 2, 4]).await;
+    controllers.push(nodes.start_among(4, &[1, 2, 4]).await);
+    wait_for_voters(&controllers, &[1, 2, 4]).await;
+    end(controllers.remove(0)).await;
+    create_topic(&controllers[1], "after").await;
+    wait_for_topics(&controllers[1], &["before", "after"]).await;
+}
+
+/// The two that are only brokers now are needed for the old majority, and may have the longest log.
+#[tokio::test]
+async fn three_voters_become_one_and_three_again() {
+    let nodes = Nodes::new(3);
+    let mut controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    end(controllers.remove(0)).await;
+    create_topic(&controllers[0], "without-1").await;
+    end_all(controllers).await;
+
+    controllers = nodes.start_each(&[1, 2, 3], &[1]).await;
+    wait_for_voters(&controllers, &[1]).await;
+    end_all(controllers.split_off(1)).await;
+    create_topic(&controllers[0], "alone").await;
+    end_all(controllers).await;
+
+    controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    end(controllers.remove(0)).await;
+    create_topic(&controllers[0], "again").await;
+    wait_for_topics(&controllers[1], &["without-1", "alone", "again"]).await;
+}
+
+/// It got no metadata any more, although its own connections worked.
+#[tokio::test]
+async fn a_voter_whose_port_is_out_of_reach_gets_the_metadata_and_votes() {
+    let nodes = Nodes::new(3);
+    let mut controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    end(controllers.remove(2)).await;
+    let mut hidden = nodes.config(3);
+    hidden.listeners[0].port = 0;
+    let hidden = nodes.start_with(3, hidden).await;
+    create_topic(&controllers[0], "new").await;
+    wait_for_topics(&hidden, &["new"]).await;
+
+    end(controllers.remove(0)).await;
+    create_topic(&controllers[0], "with-its-vote").await;
+}
+
+#[tokio::test]
+async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
+    let nodes = Nodes::new(3);
+    let mut controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    create_topic(&controllers[0], "before").await;
+    end(controllers.remove(0)).await;
+    create_topic(&controllers[0], "lost").await;
+
+    let open = || Recovery::open(nodes.config(1), Arc::new(nodes.disks[0].clone())).unwrap();
+    let env = Env { clock: Arc::new(ManualClock::new(0)), disk_threads: Arc::new(InlineThreads), seed: 0 };
+    assert_eq!(open().answering(&env).await.unwrap().len(), 2);
+    end_all(controllers).await;
+    let recovery = open();
+    assert!(recovery.answering(&env).await.unwrap().is_empty());
+    let image = recover(recovery.image(), &[2, 3].into(), Uuid::from_u128(77)).image;
+    recovery.found(&image).unwrap();
+
+    let survivor = nodes.start(1).await;
+    create_topic(&survivor, "after").await;
+    // Together the old disks are a cluster again, but another one.
+    let old = nodes.start_each(&[2, 3], &[1, 2, 3]).await;
+    create_topic(&old[0], "elsewhere").await;
+    wait_for(|| old[0].refusal().is_some_and(|reason| reason.contains("recovered"))).await;
+    end_all(old).await;
+
+    for disk in &nodes.disks[1..] {
+        set_metadata_aside(disk, Path::new("/data")).unwrap();
+    }
+    controllers = nodes.start_each(&[2, 3], &[1, 2, 3]).await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    end(survivor).await;
+    create_topic(&controllers[0], "without").await;
+    let image = controllers[0].image();
+    let known = ["before", "after", "lost", "elsewhere"].map(|name| has_topic(&image, name));
+    assert_eq!(known, [true, true, false, false]);
+}
+
+/// A proxy that restarted counted as a death.
+#[tokio::test]
+async fn a_closed_port_ends_no_session_that_the_operator_has_set() {
+    let nodes = Nodes::new(3);
+    let start = async |id| {
+        nodes.start_with(id, ControllerConfig { trusts_refused_connections: false, ..nodes.config(id) }).await
+    };
+    let mut controllers = futures_util::future::join_all([1, 2, 3].map(&start)).await;
+    for (id, controller) in (1..).zip(&controllers) {
+        broker(controller, id).await;
+    }
+    end(controllers.remove(leader_of(&controllers))).await;
+    // Each of these changes comes behind a fencing that the new leader would decide at once.
+    for index in 0..20 {
+        create_topic(&controllers[0], &format!("topic-{index}")).await;
+    }
+    assert_eq!(controllers[0].image().brokers.alive().count(), 3);
+}
+
+/// It was exempt, and led its partitions for ever while it answered nothing.
+#[tokio::test]
+async fn the_broker_of_the_active_controller_has_a_session() {
+    let nodes = Nodes::new(1);
+    let config = ControllerConfig { broker_session_timeout: Duration::from_millis(500), ..nodes.config(1) };
+    let controller = nodes.start_with(1, config).await;
+    let observer = nodes.start_observer(2, &empty_disk()).await;
+    wait_for(|| observer.has_company()).await;
+    broker(&controller, 1).await;
+    wait_for(|| !controller.image().brokers.is_unfenced(1)).await;
+}
