@@ -194,6 +194,22 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     })
 }
 
+/// Locks the log dirs of a node that does not run, and describes its controller as a start would.
+pub(crate) async fn open_stopped(
+    mut config: ServerConfig,
+    disk: &Arc<dyn Disk>,
+    env: &Env,
+) -> Result<(ControllerConfig, Directories), StartError> {
+    let sasl = Sasl::load(&config)?;
+    config.tls.load()?;
+    let descriptors = Descriptors::new(1, 0);
+    let found = log_dirs::open(&mut config, disk, &descriptors).await?;
+    let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, &env.clock)?;
+    let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, disk, &descriptors)?;
+    security::of_controller(&mut of_quorum, &config, &sasl)?;
+    Ok((of_quorum, directories))
+}
+
 /// The names and addresses that a listener binds.
 fn hosts(bind: &Bind) -> Vec<String> {
     match bind {
@@ -243,6 +259,9 @@ fn describe_quorum(
     controller.is_listener_optional = config.process_roles.broker;
     controller.registration_timeout = config.quorum.registration_timeout;
     controller.broker_session_timeout = config.quorum.session_timeout;
+    controller.trusts_refused_connections = !config.quorum.is_session_timeout_set;
+    controller.election_timeout = config.quorum.election_timeout;
+    controller.fetch_timeout = config.quorum.fetch_timeout;
     controller.snapshot_bytes = config.quorum.snapshot_bytes;
     controller.snapshot_interval = config.quorum.snapshot_interval;
     let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };

@@ -385,7 +385,9 @@ async fn a_static_quorum_becomes_dynamic_and_stays_so_with_its_old_configuration
 /// Nodes that name each other as bootstrap servers and have formed a quorum.
 async fn running(nodes: &mut [Node]) -> Vec<Controller> {
     let ports: Vec<u16> = nodes.iter().map(|node| node.port).collect();
-    nodes.iter_mut().for_each(|node| node.bootstrap.clone_from(&ports));
+    for node in &mut *nodes {
+        node.bootstrap.clone_from(&ports);
+    }
     let controllers = join_all(nodes.iter().map(Node::start)).await;
     for controller in &controllers {
         decide(controller).await;

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_sasl::{ClientError, ClientExchange, ClientStep, Login, Opening};
 use milena_tls::Tls;
@@ -55,16 +54,6 @@ impl Connector {
             timeout(HANDSHAKE_TIMEOUT.max(self.setup.timeout), Box::pin(self.secure(&mut stream, host))).await??;
         }
         Ok(stream)
-    }
-
-    /// [`Connector::open`] with another time to accept.
-    ///
-    /// # Errors
-    /// The same.
-    pub async fn connect(&self, host: &str, port: u16, accept_timeout: Duration) -> io::Result<PeerStream> {
-        let mut connector = self.clone();
-        (connector.setup.timeout, connector.setup.timeout_max) = (accept_timeout, accept_timeout);
-        connector.open(host, port).await
     }
 
     async fn secure(&self, stream: &mut PeerStream, host: &str) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes.
+//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `recover`.
 //!
 //! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
 //! cluster makes the metadata log from them.
@@ -7,6 +7,7 @@ mod add_scram;
 mod beginning;
 mod levels;
 mod meta_properties;
+mod recover;
 
 use std::{
     collections::BTreeSet,
@@ -51,6 +52,8 @@ pub(super) enum Command {
     },
     /// Print a random UUID.
     RandomUuid,
+    /// Begin a new quorum on this stopped node, after the majority of the controllers is gone for good.
+    Recover(recover::Arguments),
 }
 
 #[derive(Debug, Args)]
@@ -91,6 +94,7 @@ pub(super) fn run(command: &Command) -> ExitCode {
         Command::Format(arguments) => format(arguments),
         Command::VersionMapping { release_version } => version_mapping(release_version.as_deref()),
         Command::FeatureDependencies { feature } => feature_dependencies(feature),
+        Command::Recover(arguments) => recover::run(arguments),
         Command::RandomUuid => {
             say(&kafka_uuid::encode(random_uuid()));
             Ok(())

@@ -146,11 +146,13 @@ const SPOKEN_FOR: [&str; 11] = [
 ];
 
 /// Keys that are honoured though a prefix above covers them.
-const HONOURED: [&str; 4] = [
+const HONOURED: [&str; 6] = [
     "inter.broker.listener.name",
     "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.auto.join.enable",
+    "controller.quorum.election.timeout.ms",
+    "controller.quorum.fetch.timeout.ms",
 ];
 
 /// Refuses what must not start; returns one warning for each reason, with the keys it is about.

@@ -41,6 +41,12 @@ pub struct QuorumConfig {
     pub heartbeat_interval: Duration,
     /// `broker.session.timeout.ms`; if that is not set, 9 s or what the heartbeats need.
     pub session_timeout: Duration,
+    /// Whether the file sets `broker.session.timeout.ms`. Only that time then ends a session.
+    pub is_session_timeout_set: bool,
+    /// `controller.quorum.election.timeout.ms`.
+    pub election_timeout: Duration,
+    /// `controller.quorum.fetch.timeout.ms`.
+    pub fetch_timeout: Duration,
     /// `initial.broker.registration.timeout.ms`.
     pub registration_timeout: Duration,
     /// `metadata.log.max.record.bytes.between.snapshots`.

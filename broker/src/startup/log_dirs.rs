@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_controller::METADATA_DIRECTORY;
+use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
@@ -159,7 +159,7 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             if meta.version == 0 {
                 return Err(StartError::OfZooKeeper(dir));
             }
-            if config.is_one_of_several() {
+            if config.is_one_of_several() || disk.metadata(&config.metadata_log_dir.join(SET_ASIDE_DIRECTORY)).is_ok() {
                 has_lost_metadata = true;
                 continue;
             }

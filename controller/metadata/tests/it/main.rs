@@ -21,6 +21,8 @@ mod reassignments;
 #[cfg(test)]
 mod records;
 #[cfg(test)]
+mod recovery;
+#[cfg(test)]
 mod replicas;
 #[cfg(test)]
 mod security;

@@ -32,7 +32,7 @@ pub(crate) struct Cluster {
     pub(crate) seed: u64,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<&'static str>,
-    pub(crate) controller_versions: Vec<milena_metadata::decide::ControllerVersions>,
+    pub(crate) controller_versions: Vec<decide::ControllerVersions>,
 }
 
 impl Cluster {

@@ -1,0 +1,136 @@
+//! `milena storage recover`: a survivor begins a new quorum, and other nodes with old disks join it.
+
+use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
+
+use clap::Args;
+use milena_controller::{ControllerConfig, METADATA_DIRECTORY, Recovery, set_metadata_aside};
+use milena_metadata::recovery::{Name, Recovered, recover};
+use milena_storage::{OsDisk, disk::Disk, env::Env};
+
+use super::{load_file, random_uuid, say};
+use crate::startup::open_stopped;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Arguments {
+    /// The Kafka configuration file to use.
+    #[arg(long, short)]
+    config: PathBuf,
+    /// Other controllers whose disks have survived, and that will join the new quorum.
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',', conflicts_with = "join")]
+    keep: Vec<i32>,
+    /// Begin no quorum: set this node's metadata log aside, so that it takes the metadata of the running controllers.
+    #[arg(long)]
+    join: bool,
+    /// Do it. Without this option the command only says what it would do.
+    #[arg(long)]
+    yes: bool,
+}
+
+type Outcome = Result<(), Box<dyn Error>>;
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    runtime.block_on(Box::pin(open(arguments))).map_err(|error| error.to_string())
+}
+
+async fn open(arguments: &Arguments) -> Outcome {
+    let config = load_file(&arguments.config)?;
+    let log = config.metadata_log_dir.join(METADATA_DIRECTORY);
+    let owner =
+        log.metadata().map_err(|error| format!("This node has no metadata log in {}: {error}", log.display()))?.uid();
+    if owner != rustix::process::geteuid().as_raw() {
+        return Err(format!("{} belongs to user {owner}. Run this command as that user.", log.display()).into());
+    }
+
+    let (disk, env): (Arc<dyn Disk>, _) = (Arc::new(OsDisk), crate::env::system());
+    // The locks keep the node from starting meanwhile.
+    let (controller, _locked) = open_stopped(config, &disk, &env).await?;
+    if arguments.join { join(arguments, &controller, &*disk) } else { found(arguments, controller, disk, &env).await }
+}
+
+fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &dyn Disk) -> Outcome {
+    let id = controller.node_id;
+    say(&format!(
+        "Node {id} keeps its partitions and takes the metadata of the running controllers. Its replicas then follow \
+         their leaders: records that only this node has may be removed from them. Replicas that the new metadata does \
+         not give it are kept as -stray."
+    ));
+    if !arguments.yes {
+        say("Nothing was changed. To go on, add --yes.");
+        return Ok(());
+    }
+
+    let place = set_metadata_aside(disk, &controller.dir)?;
+    say(&format!("The metadata log is in {} now. Start node {id}.", place.display()));
+    Ok(())
+}
+
+async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dyn Disk>, env: &Env) -> Outcome {
+    let id = controller.node_id;
+    if !controller.is_controller {
+        return Err(format!(
+            "Node {id} is no controller. Recover a controller and then use --join here. If none has survived, give this \
+             node the controller role first."
+        )
+        .into());
+    }
+    let recovery = Recovery::open(controller, disk)?;
+    let mut gone = recovery.voters();
+    if gone.iter().eq([&id]) {
+        return Err(format!("Node {id} is the only voter of its quorum and needs no other. Start it.").into());
+    }
+    if let Some(unknown) = arguments.keep.iter().find(|kept| !gone.contains(kept)) {
+        return Err(format!("Node {unknown} is not among the voters {}. Brokers need no --keep.", list(&gone)).into());
+    }
+    gone.retain(|voter| *voter != id && !arguments.keep.contains(voter));
+
+    let answering = recovery.answering(env).await?;
+    if !answering.is_empty() {
+        return Err(format!(
+            "Other controllers answer: {}. If they are a majority with node {id}, start it and nothing is lost. If not, \
+             stop them, and name them with --keep.",
+            list(&answering)
+        )
+        .into());
+    }
+
+    let recovered = recover(recovery.image(), &gone, random_uuid());
+    say(&describe(id, &gone, recovery.image().offset, &recovered).join("\n"));
+    if !arguments.yes {
+        say("Nothing was changed. If one more disk can be brought back, try that first: a majority loses nothing.");
+        say("To confirm that the others are gone for good, add --yes.");
+        return Ok(());
+    }
+
+    recovery.found(&recovered.image)?;
+    say(&format!("Node {id} is the only voter now. Start it first, and then new nodes with empty log dirs."));
+    say("On each other node that has survived, run \"milena storage recover --join\" before you start it again.");
+    Ok(())
+}
+
+/// What the recovery does, and what it may lose.
+fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
+    let mut lines = vec![
+        format!("Node {id} begins a new quorum without the nodes {}. It refuses their disks.", list(gone)),
+        "Never start these disks again: together they would serve as a second cluster.".to_owned(),
+        format!("Changes of the metadata after offset {offset} are lost."),
+        format!(
+            "{} partitions keep a replica that was in sync at that offset. Records written without it are lost.",
+            recovered.in_sync.len()
+        ),
+    ];
+    let mut name_all = |partitions: &[Name], fate: &str| {
+        if !partitions.is_empty() {
+            lines.push(format!("{} partitions {fate}:", partitions.len()));
+            lines.extend(partitions.iter().map(|(topic, index)| format!("  {topic}-{index}")));
+        }
+    };
+    name_all(&recovered.behind, "keep only replicas that were out of sync, and lose their newest records");
+    name_all(&recovered.lost, "have no replica left, and stay offline");
+    lines
+}
+
+fn list(items: &BTreeSet<impl ToString>) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
