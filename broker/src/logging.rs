@@ -7,15 +7,18 @@
 
 pub mod lifecycle;
 mod loggers;
+mod raft;
 
 use std::{
     fmt::{self, Write as _},
     io::Write as _,
     sync::LazyLock,
+    time::Instant,
 };
 
 use arc_swap::ArcSwap;
 use jiff::{Timestamp, tz::TimeZone};
+use parking_lot::Mutex;
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::{Field, Visit},
@@ -29,12 +32,15 @@ use tracing_subscriber::{
 };
 
 pub use loggers::{alter_loggers, describe_loggers};
+use raft::RaftErrors;
 
 /// The levels in force; changed while the broker runs by [`alter_loggers`].
 static LEVELS: LazyLock<ArcSwap<Levels>> = LazyLock::new(|| ArcSwap::from_pointee(Levels::from_environment(&[])));
 
+static RAFT_ERRORS: LazyLock<Mutex<RaftErrors>> = LazyLock::new(Mutex::default);
+
 /// Loggers that speak of a library's inner life below this level.
-const LIBRARIES: [(&str, LevelFilter); 1] = [("openraft", LevelFilter::ERROR)];
+const LIBRARIES: [(&str, LevelFilter); 1] = [(raft::LOGGER, LevelFilter::ERROR)];
 
 /// What is let through: a level for the root, and for loggers by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,24 +123,36 @@ impl<S: Subscriber> Layer<S> for Log4j {
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let line = line(Timestamp::now(), &self.time_zone, event);
+        let Some(level) = level_of(event.metadata()) else { return };
+        let line = line(Timestamp::now(), &self.time_zone, level, event);
         // Nobody is left to tell when stdout is gone.
         let _ = std::io::stdout().lock().write_all(line.as_bytes());
     }
 }
 
-fn line(now: Timestamp, time_zone: &TimeZone, event: &Event<'_>) -> String {
+/// The level at which an enabled event is printed, if it is.
+fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
+    if !raft::is_error(metadata) {
+        return Some(*metadata.level());
+    }
+
+    let level = RAFT_ERRORS.lock().level(metadata.callsite(), Instant::now());
+    let levels = LEVELS.load();
+    (level <= levels.root.max(levels.of(metadata.target()))).then_some(level)
+}
+
+fn line(now: Timestamp, time_zone: &TimeZone, level: Level, event: &Event<'_>) -> String {
     let metadata = event.metadata();
     let mut line = String::with_capacity(160);
     let time = now.to_zoned(time_zone.clone());
-    let _ = write!(line, "[{}] {} ", time.strftime("%Y-%m-%d %H:%M:%S,%3f"), level(*metadata.level()));
+    let _ = write!(line, "[{}] {} ", time.strftime("%Y-%m-%d %H:%M:%S,%3f"), name_of(level));
     let mut fields = Fields { message: String::new(), others: String::new() };
     event.record(&mut fields);
     let _ = writeln!(line, "{}{} ({})", fields.message, fields.others, metadata.target().replace("::", "."));
     line
 }
 
-const fn level(level: Level) -> &'static str {
+const fn name_of(level: Level) -> &'static str {
     match level {
         Level::ERROR => "ERROR",
         Level::WARN => "WARN",
@@ -200,7 +218,7 @@ mod tests {
     impl<S: Subscriber> Layer<S> for Capture {
         fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
             let now = Timestamp::from_millisecond(1_787_392_800_123).unwrap();
-            self.0.lock().unwrap().push(line(now, &TimeZone::UTC, event));
+            self.0.lock().unwrap().push(line(now, &TimeZone::UTC, *event.metadata().level(), event));
         }
     }
 

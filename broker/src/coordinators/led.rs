@@ -141,6 +141,10 @@ impl<S: Shard> Led<S> {
         let this = Arc::clone(self);
         let mut active = match crate::env::spawn_blocking(move || this.load()).await.ok()? {
             Ok(active) => active,
+            // A partition that this broker no longer leads may be truncated or deleted during the load.
+            Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {
+                return None;
+            }
             Err(error) => {
                 let name = &self.partition.topic_partition;
                 tracing::error!(target: "kafka.coordinator", "{name} cannot be loaded, what it keeps has no coordinator: {error}");

@@ -1,6 +1,9 @@
 //! Kafka's error codes and messages.
 
+use std::io::ErrorKind;
+
 use kafka_protocol::ResponseError;
+use milena_storage::error::StorageError;
 
 use crate::replica::partition::{PartitionError, Refusal};
 
@@ -24,6 +27,13 @@ pub(super) fn denial_message(error: ResponseError) -> &'static str {
 pub(super) fn code_of(error: &PartitionError) -> ResponseError {
     match error {
         PartitionError::Refused(refusal) => code_of_refusal(*refusal),
+        // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.
+        PartitionError::Storage(StorageError::Offline) => ResponseError::KafkaStorageError,
+        // Retention or the deletion of a topic can remove a file between the plan of a read and the read.
+        PartitionError::Storage(StorageError::Disk(error)) if error.source.kind() == ErrorKind::NotFound => {
+            tracing::warn!(target: "kafka.server.ReplicaManager", "{error}");
+            ResponseError::KafkaStorageError
+        }
         PartitionError::Storage(error) => {
             tracing::error!(target: "kafka.server.ReplicaManager", "{error}");
             ResponseError::KafkaStorageError

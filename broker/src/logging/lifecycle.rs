@@ -121,6 +121,7 @@ pub fn readvertised(listeners: &str) {
 
 /// A signal ends the process; shutting down begins.
 pub fn terminating(node_id: i32, roles: ProcessRoles, signal: &str) {
+    super::RAFT_ERRORS.lock().is_stopping = true;
     info!(
         target: "org.apache.kafka.common.utils.LoggingSignalHandler",
         "Terminating process due to signal {signal}"

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use milena_protocol::Timestamp;
 use milena_storage::disk::Disk;
+use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
 use tokio::sync::watch;
 
@@ -146,7 +147,8 @@ fn retain(node: &Node, partition: &Partition, now: Timestamp) {
             partition.fetch_waiters.wake_all();
             node.replicas.schedule_deletion(partition.log_dir(), deletion);
         }
-        Ok(None) => {}
+        // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.
+        Ok(None) | Err(StorageError::Offline) => {}
         Err(error) => {
             tracing::error!(target: "kafka.log.LogManager", "retention of {}: {error}", partition.topic_partition);
         }

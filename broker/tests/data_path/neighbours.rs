@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 
 use super::node::{Node, batch};
 
@@ -114,4 +115,31 @@ fn cordoned_log_dirs_take_no_new_partitions() {
     let directories = node.directories("t-");
     assert_eq!(directories.len(), 4);
     assert!(directories.iter().all(|directory| directory.starts_with(&node.log_dirs[0])), "{directories:?}");
+}
+
+/// Retention met the logs of a topic that was being deleted, and logged a failure of the disk for each.
+#[test]
+fn deleting_topics_during_retention_and_stopping_log_no_error() {
+    let mut node = Node::new(1);
+    node.overrides = vec!["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=1"];
+    let mut broker = node.start();
+    let (mut client, pid) = (broker.connect(), broker.pid());
+
+    let (_, said) = std::thread::scope(|scope| {
+        let reading = scope.spawn(|| broker.ended());
+        let deleting = scope.spawn(|| {
+            // Retention runs once a second.
+            let began = Instant::now();
+            while began.elapsed() < Duration::from_secs(4) {
+                client.create_topic("t", 100, &[]);
+                assert_eq!(client.delete_topic("t"), 0);
+            }
+        });
+        let deleted = deleting.join();
+        kill_process(pid, Signal::TERM).unwrap();
+        deleted.unwrap();
+        reading.join().unwrap()
+    });
+
+    assert!(said.contains("shut down completed") && !said.contains(" ERROR "), "{said}");
 }
