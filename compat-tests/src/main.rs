@@ -18,6 +18,7 @@ mod faults;
 mod guides;
 mod java;
 mod load;
+mod logged_errors;
 mod planted;
 mod questions;
 mod raw;

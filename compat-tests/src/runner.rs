@@ -16,6 +16,7 @@ use crate::{
     context::Context,
     deviations::{Deviations, Normalised, OWN_TOOLS, glob},
     java::SharedJvm,
+    logged_errors::LoggedErrors,
     print_line,
     recording::Recordings,
     scenarios::Scenario,
@@ -152,13 +153,23 @@ struct Results {
 struct Side {
     kind: Kind,
     cluster: Box<dyn Cluster>,
+    errors: LoggedErrors,
 }
 
 impl Side {
     fn start(kind: Kind, tools: &Tools, config: Config) -> Outcome<Self> {
         let mut cluster = kind.create(tools, config)?;
         cluster.start()?;
-        Ok(Self { kind, cluster })
+        Ok(Self { kind, cluster, errors: LoggedErrors::default() })
+    }
+
+    /// The ERROR lines that Milena has logged since the last scenario, except those that a scenario has declared.
+    fn unexpected_errors(&mut self, scenario: &Scenario) -> Vec<String> {
+        if matches!(self.kind, Kind::Kafka(_)) {
+            return Vec::new();
+        }
+        self.errors.declare(scenario.errors);
+        self.errors.unexpected(&self.cluster.log())
     }
 
     /// What was seen, and why the scenario ended before its end, if it did.
@@ -232,6 +243,7 @@ impl Tests<'_> {
             Ok(found) => trouble.extend(found),
             Err(error) => trouble.push(error.to_string()),
         }
+        trouble.extend(sides.iter_mut().flat_map(|side| side.unexpected_errors(scenario)));
         if !trouble.is_empty() && self.plan.log {
             for side in sides {
                 print_line(&format!("---- log of {}\n{}", side.kind.name(), side.cluster.log()));

@@ -152,6 +152,23 @@ impl Fault {
             )
     }
 
+    /// Parts of the ERROR lines that it may cause. A fault of a disk may cause any; a dead or silent node causes none.
+    pub(crate) fn errors(self) -> &'static [&'static str] {
+        match self {
+            Self::FullDisk(_)
+            | Self::SlowDisk(_)
+            | Self::FailingDisk(_)
+            | Self::PowerCut
+            | Self::LastReplicaStanding(_)
+            | Self::OldBackup(_)
+            | Self::Wipe(_)
+            | Self::WipeOthers(_)
+            | Self::SnapshotDuringChange(_)
+            | Self::MajorityWiped(_) => &[""],
+            _ => &[],
+        }
+    }
+
     /// Breaks something and mends it. The cluster may need more time to recover than this takes.
     pub(crate) fn strike(
         self,

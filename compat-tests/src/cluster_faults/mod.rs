@@ -31,7 +31,9 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use crate::{
     Outcome,
     cluster::{Program, Tools},
-    crash_groups, print_line,
+    crash_groups,
+    logged_errors::LoggedErrors,
+    print_line,
 };
 use clients::Clients;
 use fault::Fault;
@@ -161,6 +163,7 @@ fn live(
     story: &mut Vec<String>,
 ) -> Outcome {
     let mut first = first.is_possible(nodes, network).then_some(first);
+    let mut errors = LoggedErrors::default();
     for _ in 0..random.random_range(FAULTS) {
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
         let fault = first.take().unwrap_or_else(|| Fault::choose(random, nodes, network));
@@ -170,6 +173,7 @@ fn live(
             nodes.until_whole(clients.all_topics())?;
         }
         story.push(fault.to_string());
+        errors.declare(fault.errors());
         fault.strike(nodes, network, clients.topics(), random)?;
         clients.change(random)?;
     }
@@ -179,5 +183,6 @@ fn live(
     // The session of a broker that was cut off may have ended only now.
     nodes.until_whole(topics)?;
     nodes::ids().try_for_each(|id| nodes.stop(id))?;
-    topics.iter().try_for_each(|topic| nodes.compare_logs(topic, PARTITIONS))
+    topics.iter().try_for_each(|topic| nodes.compare_logs(topic, PARTITIONS))?;
+    network.nodes().try_for_each(|id| errors.check(&nodes.node(id).log()))
 }

@@ -15,11 +15,14 @@ use std::{
 use crate::{
     Outcome,
     cluster::{Release, Tools},
+    logged_errors::LoggedErrors,
     print_line, side_by_side,
 };
 use page::Page;
 
 const GUIDES: [&str; 4] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security"];
+/// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
+const ERRORS: &[(&str, &[&str])] = &[];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says.
@@ -30,18 +33,43 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
     let pages = GUIDES.map(|name| (name.trim_start_matches("../"), folder.join(name).with_extension("md")));
-    side_by_side::run("guides", &pages, only, |_, path| follow(&Page::parse(&fs::read_to_string(path)?), tools))
+    side_by_side::run("guides", &pages, only, |name, path| {
+        follow(name, &Page::parse(&fs::read_to_string(path)?), tools)
+    })
 }
 
-fn follow(page: &Page, tools: &Tools) -> Outcome {
+fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     let (installed, folder, downloaded) = (tempfile::tempdir()?, tempfile::tempdir()?, tools.dir.canonicalize()?);
     symlink(tools.milena.canonicalize()?, installed.path().join("milena"))?;
     symlink(downloaded.join("telegraf/bin/telegraf"), installed.path().join("telegraf"))?;
     let mut shell = apart(&page.script());
-    shell.current_dir(&folder).env_clear().env("HOME", folder.path());
+    shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());
     shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
     shell.env("KAFKA_HOME", downloaded.join(format!("kafka-{}", Release::V3_9_1.version())));
-    Ok(page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?)
+    page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?;
+
+    let logs = broker_logs(folder.path())?;
+    if logs.is_empty() {
+        return Err("no broker's log is in the guide's folder".into());
+    }
+    let mut errors = LoggedErrors::default();
+    ERRORS.iter().filter(|(guide, _)| *guide == name).for_each(|(_, texts)| errors.declare(texts));
+    errors.check(&logs)
+}
+
+/// The output of the brokers that `-daemon` or `milena cluster` started in this folder or below it.
+fn broker_logs(folder: &Path) -> Outcome<String> {
+    let mut logs = String::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.file_type()?.is_dir() {
+            logs += &broker_logs(&entry.path())?;
+        } else if name == "kafkaServer.out" || name.starts_with("node-") && name.rsplit('.').next() == Some("log") {
+            logs += &String::from_utf8_lossy(&fs::read(entry.path())?);
+        }
+    }
+    Ok(logs)
 }
 
 /// A shell with a network and processes of its own.

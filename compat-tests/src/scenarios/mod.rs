@@ -66,6 +66,8 @@ pub(crate) struct Scenario {
     pub(crate) alone: bool,
     /// Where it runs, if the cluster has three nodes: nowhere, if it is about one node.
     pub(crate) on_three_nodes: Placement,
+    /// Parts of the ERROR lines that its faults cause. Any other ERROR line of Milena fails the scenario.
+    pub(crate) errors: &'static [&'static str],
     pub(crate) run: fn(&mut Context<'_>) -> Outcome,
     /// Where it is declared.
     pub(crate) place: &'static Location<'static>,
@@ -81,7 +83,7 @@ const fn shared(name: &'static str, run: fn(&mut Context<'_>) -> Outcome) -> Sce
 #[track_caller]
 const fn with(name: &'static str, config: Config, run: fn(&mut Context<'_>) -> Outcome) -> Scenario {
     let (reference, on_three_nodes) = (Release::V4_3_1, Placement::ByRole);
-    Scenario { name, config, reference, alone: false, on_three_nodes, run, place: Location::caller() }
+    Scenario { name, config, reference, alone: false, on_three_nodes, errors: &[], run, place: Location::caller() }
 }
 
 /// A scenario with a cluster of its own.
@@ -109,6 +111,11 @@ impl Scenario {
     /// It is about one node: its files, its settings, its restarts, or that there are no others.
     const fn about_one_node(self) -> Self {
         Self { on_three_nodes: Placement::OneNode, ..self }
+    }
+
+    /// It causes a fault on purpose, which Milena logs at ERROR with one of these texts.
+    const fn causes_errors(self, errors: &'static [&'static str]) -> Self {
+        Self { errors, ..self }
     }
 
     /// Its clients find leaders and coordinators, wherever they are.

@@ -24,7 +24,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("classic_group/rejoining", rejoining),
     shared("classic_group/protocols", protocols),
     shared("classic_group/followers-wait-for-the-leader", waiting),
-    shared("classic_group/assignments-that-do-not-fit", too_large),
+    shared("classic_group/assignments-that-do-not-fit", too_large)
+        .causes_errors(&["records were refused: The record batch size"]),
     shared("classic_group/static-members", static_members),
     shared("classic_group/static-members-leave", static_members_leave),
 ];
