@@ -11,6 +11,7 @@ mod daemon;
 mod docker;
 mod health;
 mod provision;
+mod repair;
 mod replicate;
 mod serve;
 mod signals;
@@ -89,6 +90,8 @@ enum Command {
     Cluster(cluster::Arguments),
     /// Give the partitions of a cluster more replicas
     Replicate(replicate::Arguments),
+    /// Remove the damaged batches from a partition of a stopped broker
+    Repair(repair::Arguments),
     /// Make links to this binary with the names of Kafka's scripts
     InstallScripts {
         /// Where the links are made, such as /usr/local/bin
@@ -150,6 +153,7 @@ pub fn run(
         }
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::Replicate(arguments)) => replicate::run(&arguments),
+        Some(Command::Repair(arguments)) => repair::run(&arguments),
         Some(Command::InstallScripts { dir }) => tools::install_scripts(&dir),
         Some(Command::Version) => {
             say(Cli::command().render_version().trim_end());

@@ -21,6 +21,7 @@ mod partition_dir;
 pub mod planted;
 pub mod producer_state;
 mod recovery;
+pub mod repair;
 mod replay;
 pub mod retention;
 mod scan;

@@ -449,6 +449,6 @@ fn assign_newer(epochs: &mut LeaderEpochs, header: &BatchHeader) -> bool {
         && epochs.assign(header.leader_epoch, header.base_offset)
 }
 
-fn parse_offset(digits: &str) -> Option<Offset> {
+pub(crate) fn parse_offset(digits: &str) -> Option<Offset> {
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
 }

@@ -5,6 +5,7 @@
 #[expect(dead_code, reason = "each test file uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+mod damaged;
 mod degraded;
 mod impostors;
 

@@ -1,0 +1,274 @@
+//! Repair of a damaged log while its broker is stopped.
+//!
+//! Every sound batch keeps its offset. Batches without records take the place of the lost offsets, so the log has no
+//! hole and no offset is used twice. Lost transaction markers are written again (`markers`). The removed bytes are
+//! kept in `<base offset>.damaged`.
+//!
+//! A segment is replaced by a rename. After a crash it is the old or the new one, and another repair does the rest.
+
+mod markers;
+mod runs;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use milena_protocol::record_batch::{BatchHeader, recompute_crc};
+use milena_protocol::records::BatchBuilder;
+use milena_protocol::types::{NO_LEADER_EPOCH, Offset, ProducerId};
+
+use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
+use crate::disk::{DirEntry, Disk, DiskFile, Open, PIECE_BYTES};
+use crate::error::{CorruptFile, DiskError, StorageError};
+use crate::leader_epochs::LeaderEpochs;
+use crate::recovery::parse_offset;
+use crate::replay::end_txn_of;
+use crate::scan::BatchScan;
+use crate::segment::{INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TRANSACTION_INDEX};
+use crate::{snapshot, transaction_index};
+use markers::{Markers, Restored};
+use runs::{Run, sound_runs};
+
+const DAMAGED: &str = ".damaged";
+/// A start removes a file with this suffix.
+const UNFINISHED: &str = ".log.tmp";
+/// The offsets of a segment fit into 31 bits after its base offset.
+const SEGMENT_OFFSETS_MAX: Offset = 1 << 31;
+
+/// A log that is not open.
+#[derive(Clone, Debug)]
+pub struct DamagedLog {
+    /// The disk of the log dir.
+    pub disk: Arc<dyn Disk>,
+    /// The partition directory.
+    pub dir: PathBuf,
+    /// The log had at least this end offset, according to the checkpoints.
+    pub known_end_offset: Offset,
+    /// Whether the log has been compacted. Holes between its batches are then no damage.
+    pub is_compacted: bool,
+}
+
+/// A place in a segment where sound batches are missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The segment file.
+    pub path: PathBuf,
+    /// The damaged bytes; empty if they are gone.
+    pub bytes: Range<u64>,
+    /// The lost offsets; empty if none is known.
+    pub offsets: Range<Offset>,
+    /// An old message follows. It does not tell its first offset, so the hole stays.
+    stays_hole: bool,
+}
+
+/// The damage of a log, and the plan to remove it.
+#[derive(Debug)]
+pub struct Repair {
+    log: DamagedLog,
+    segments: Vec<Inspected>,
+    leader_epochs: LeaderEpochs,
+    restored: Restored,
+}
+
+#[derive(Debug)]
+struct Inspected {
+    base_offset: Offset,
+    len: u64,
+    runs: Vec<Run>,
+    losses: Vec<Loss>,
+}
+
+impl DamagedLog {
+    /// Reads the whole log and changes nothing.
+    ///
+    /// # Errors
+    /// Those of the disk; `Corrupt` in the middle of a compaction, when the segments are not all in place.
+    pub fn inspect(self) -> Result<Repair, StorageError> {
+        let listing = self.disk.read_dir(&self.dir).map_err(DiskError::new("list", &self.dir))?;
+        if let Some(swap) = listing.iter().find(|entry| entry.name.ends_with(SWAP)) {
+            let reason = "a compaction was interrupted; start the broker once to finish it".to_owned();
+            return Err(CorruptFile { path: self.dir.join(&swap.name), position: 0, reason }.into());
+        }
+
+        let bases = offsets_of(&listing, LOG);
+        let segments =
+            (0..).zip(&bases).map(|(index, base)| self.inspect_segment(*base, bases.get(index + 1).copied()));
+        let segments = segments.collect::<Result<Vec<_>, _>>()?;
+
+        let is_damaged = segments.iter().any(|segment| !segment.losses.is_empty());
+        let restored = if is_damaged { self.restore_markers(&listing, &segments)? } else { Restored::default() };
+        let mut leader_epochs = LeaderEpochs::default();
+        if listing.iter().any(|entry| entry.name == LEADER_EPOCH_CHECKPOINT) {
+            let bytes = self.read(&self.dir.join(LEADER_EPOCH_CHECKPOINT))?;
+            leader_epochs = checkpoint::decode_epochs(&bytes).unwrap_or_default();
+        }
+        Ok(Repair { log: self, segments, leader_epochs, restored })
+    }
+
+    fn inspect_segment(&self, base_offset: Offset, next_base: Option<Offset>) -> Result<Inspected, DiskError> {
+        let path = self.path(base_offset, LOG);
+        let limit = next_base.unwrap_or(Offset::MAX).min(base_offset.saturating_add(SEGMENT_OFFSETS_MAX));
+        let end_offset = next_base.unwrap_or(self.known_end_offset).min(limit);
+        let read = || {
+            let file = self.disk.open(&path, Open::Read)?;
+            let len = file.len()?;
+            Ok((len, sound_runs(&*file, len, base_offset..limit, end_offset)?))
+        };
+        let (len, runs) = read().map_err(DiskError::new("read", &path))?;
+
+        let mut losses = Vec::new();
+        let (mut position, mut offset) = (0, base_offset);
+        let end = Run { bytes: len..len, offsets: end_offset..end_offset, batches: 0, begins_with_old_message: false };
+        for run in runs.iter().chain([&end]) {
+            let (bytes, offsets) = (position..run.bytes.start, offset..run.offsets.start.max(offset));
+            let is_log_end = next_base.is_none() && run.batches == 0;
+            let may_be_hole = run.begins_with_old_message || (self.is_compacted && !is_log_end);
+            if !bytes.is_empty() || !(offsets.is_empty() || may_be_hole) {
+                losses.push(Loss { path: path.clone(), bytes, offsets, stays_hole: run.begins_with_old_message });
+            }
+            (position, offset) = (run.bytes.end, run.offsets.end);
+        }
+        Ok(Inspected { base_offset, len, runs, losses })
+    }
+
+    fn restore_markers(&self, listing: &[DirEntry], segments: &[Inspected]) -> Result<Restored, StorageError> {
+        let losses = segments.iter().flat_map(|segment| &segment.losses);
+        let mut markers = Markers::new(losses.filter(|loss| !loss.stays_hole).map(|loss| loss.offsets.clone()));
+        for base_offset in offsets_of(listing, TRANSACTION_INDEX) {
+            let bytes = self.read(&self.path(base_offset, TRANSACTION_INDEX))?;
+            transaction_index::entries(&bytes).for_each(|aborted| markers.note_aborted(&aborted));
+        }
+        for offset in offsets_of(listing, SNAPSHOT) {
+            if let Ok(producers) = snapshot::decode(&self.read(&self.path(offset, SNAPSHOT))?) {
+                let open = producers.iter().filter_map(|(id, entry)| Some((*id, entry.current_txn_first_offset?)));
+                markers.note_snapshot(offset, open.collect());
+            }
+        }
+
+        for segment in segments {
+            let path = self.path(segment.base_offset, LOG);
+            let file = self.disk.open(&path, Open::Read).map_err(DiskError::new("open", &path))?;
+            for run in &segment.runs {
+                let mut scan = BatchScan::new(&*file, run.bytes.end).starting_at(run.bytes.start, PIECE_BYTES);
+                while let Some(scanned) = scan.next().map_err(|error| error.at(&path))? {
+                    markers.on_batch(&scanned.header, scanned.batch.as_ref().and_then(end_txn_of).is_some());
+                }
+            }
+        }
+        Ok(markers.finish())
+    }
+
+    fn path(&self, offset: Offset, suffix: &str) -> PathBuf {
+        self.dir.join(format!("{offset:020}{suffix}"))
+    }
+
+    fn read(&self, path: &Path) -> Result<Vec<u8>, DiskError> {
+        self.disk.read(path).map_err(DiskError::new("read", path))
+    }
+}
+
+impl Repair {
+    /// The places of damage in the order of the log; none if the log is sound.
+    pub fn losses(&self) -> impl Iterator<Item = &Loss> {
+        self.segments.iter().flat_map(|segment| &segment.losses)
+    }
+
+    /// The producers whose transaction is open after the repair, and whose marker may be among the lost offsets.
+    pub fn undecided_producers(&self) -> &[ProducerId] {
+        &self.restored.undecided
+    }
+
+    /// Replaces the damaged segments. Needs room for a copy of one segment.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn apply(&self) -> Result<(), DiskError> {
+        for segment in self.segments.iter().filter(|segment| !segment.losses.is_empty()) {
+            self.replace(segment).map_err(DiskError::new("repair", &self.log.path(segment.base_offset, LOG)))?;
+        }
+        Ok(())
+    }
+
+    fn replace(&self, segment: &Inspected) -> io::Result<()> {
+        let DamagedLog { disk, dir, .. } = &self.log;
+        let path = |suffix| self.log.path(segment.base_offset, suffix);
+        let old = disk.open(&path(LOG), Open::Read)?;
+        let new = disk.open(&path(UNFINISHED), Open::Create)?;
+        let removed = disk.open(&path(DAMAGED), Open::Create)?;
+
+        new.truncate(0)?;
+        let mut position = 0;
+        for loss in &segment.losses {
+            append_range(&*old, position..loss.bytes.start, &*new)?;
+            append_range(&*old, loss.bytes.clone(), &*removed)?;
+            if !loss.stays_hole {
+                let filling = filling(&loss.offsets, &self.restored.markers, &self.leader_epochs);
+                new.write_all_at(&filling, new.len()?)?;
+            }
+            position = loss.bytes.end;
+        }
+        append_range(&*old, position..segment.len, &*new)?;
+        // Retention takes the age of a segment without timestamps from its file.
+        new.set_modified(disk.metadata(&path(LOG))?.modified)?;
+        new.sync_data()?;
+        removed.sync_data()?;
+
+        // The old indexes must never stand beside the new segment. A start builds missing ones again.
+        for suffix in [INDEX, TIME_INDEX] {
+            match disk.remove_file(&path(suffix)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        disk.sync_dir(dir)?;
+        disk.rename(&path(UNFINISHED), &path(LOG))?;
+        disk.sync_dir(dir)
+    }
+}
+
+/// The batches for lost offsets: the restored markers, and between them an empty batch for each leader epoch.
+fn filling(offsets: &Range<Offset>, markers: &BTreeMap<Offset, BytesMut>, leader_epochs: &LeaderEpochs) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let mut base_offset = offsets.start;
+    while base_offset < offsets.end {
+        let (mut batch, end) = if let Some(marker) = markers.get(&base_offset) {
+            (marker.clone(), base_offset + 1)
+        } else {
+            let next_marker = markers.range(base_offset..).map(|(offset, _)| *offset).next();
+            let mut epoch_starts = leader_epochs.entries().iter().map(|entry| entry.start_offset);
+            let next_epoch = epoch_starts.find(|start| *start > base_offset);
+            let end = next_marker.into_iter().chain(next_epoch).fold(offsets.end, Offset::min);
+            (BatchBuilder::new().build().expect("an uncompressed batch needs no encoder"), end)
+        };
+
+        let header = BatchHeader {
+            base_offset,
+            last_offset_delta: (end - base_offset - 1) as i32,
+            leader_epoch: leader_epochs.epoch_for_offset(base_offset).unwrap_or(NO_LEADER_EPOCH),
+            ..BatchHeader::parse(&batch).expect("the batch was just built")
+        };
+        header.write(&mut batch);
+        recompute_crc(&mut batch);
+        bytes.extend_from_slice(&batch);
+        base_offset = end;
+    }
+    bytes
+}
+
+fn append_range(from: &dyn DiskFile, range: Range<u64>, to: &dyn DiskFile) -> io::Result<()> {
+    let mut buffer = vec![0; PIECE_BYTES];
+    for position in range.clone().step_by(PIECE_BYTES) {
+        let piece = &mut buffer[..(range.end - position).min(PIECE_BYTES as u64) as usize];
+        from.read_exact_at(piece, position)?;
+        to.write_all_at(piece, to.len()?)?;
+    }
+    Ok(())
+}
+
+/// The offsets in the names of the files with this suffix, ascending.
+fn offsets_of(listing: &[DirEntry], suffix: &str) -> Vec<Offset> {
+    listing.iter().filter_map(|entry| parse_offset(entry.name.strip_suffix(suffix)?)).collect()
+}

@@ -1,0 +1,116 @@
+//! The procedures of `docs/operations.md` for a damaged segment.
+
+use std::process::Output;
+
+use super::*;
+
+impl Cluster {
+    /// A single node.
+    fn alone() -> Self {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let dir = tempfile::tempdir().unwrap();
+        let file = format!("node.id=1\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}/1\n", dir.path().display());
+        std::fs::write(dir.path().join("1.properties"), file).unwrap();
+        let mut cluster = Self { dir, ports: vec![port], processes: BTreeMap::new() };
+        cluster.run(1);
+        cluster
+    }
+
+    /// Changes a byte of this value in the segment of a stopped broker.
+    fn damage(&self, id: i32, value: &str) {
+        let path = self.log_of(id, 0).join("00000000000000000000.log");
+        let mut bytes = std::fs::read(&path).unwrap();
+        let position = bytes.windows(value.len()).position(|found| found == value.as_bytes()).unwrap();
+        bytes[position] ^= 1;
+        std::fs::write(path, bytes).unwrap();
+    }
+
+    /// Reads from this broker until it notices the damage and the metadata says so.
+    fn until_offline(&self, id: i32) {
+        let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
+        let request = FetchRequest::default().with_topics(vec![topic]);
+        eventually("the replica is offline", || {
+            let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &request)?;
+            let is_refused = answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code();
+            (is_refused && self.partition()?.offline_replicas.contains(&BrokerId(id))).then_some(())
+        });
+    }
+
+    fn repair(&self, id: i32, options: &[&str]) -> (bool, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        let Output { status, stdout, stderr } =
+            command.arg("repair").arg(self.log_of(id, 0)).args(options).output().unwrap();
+        (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
+    }
+
+    fn values(&self) -> Vec<String> {
+        self.read_all().into_iter().map(|(offset, value)| format!("{offset} {value}")).collect()
+    }
+}
+
+/// Three records, of which broker 1 finds the second one damaged.
+fn with_damage(mut cluster: Cluster, replicas: &[i32], before_the_damage: impl FnOnce(&mut Cluster)) -> Cluster {
+    cluster.create_topic(replicas);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(replicas);
+    cluster.produce("first");
+    before_the_damage(&mut cluster);
+    cluster.produce("second");
+    cluster.produce("third");
+    cluster.stop(1);
+    cluster.damage(1, "second");
+    cluster.run(1);
+    cluster.until_offline(1);
+    cluster
+}
+
+#[test]
+fn a_single_node_loses_only_the_damaged_batch() {
+    let mut cluster = with_damage(Cluster::alone(), &[1], |_| ());
+    cluster.stop(1);
+    assert!(cluster.repair(1, &["--yes"]).0);
+    cluster.run(1);
+    cluster.produce("fourth");
+    assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
+}
+
+#[test]
+fn a_damaged_replica_is_copied_from_one_that_is_in_sync() {
+    let mut cluster = with_damage(Cluster::start(), &[1, 2], |_| ());
+    cluster.until_in_sync(&[2]);
+    cluster.stop(1);
+    std::fs::rename(cluster.log_of(1, 0), cluster.dir.path().join("aside")).unwrap();
+    cluster.run(1);
+    cluster.until_in_sync(&[1, 2]);
+
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    assert_eq!(cluster.values(), ["0 first", "1 second", "2 third"]);
+}
+
+#[test]
+fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
+    let mut cluster = with_damage(Cluster::start(), &[1, 2], |cluster| {
+        cluster.stop(2);
+        cluster.until_in_sync(&[1]);
+    });
+    let (succeeded, said) = cluster.repair(1, &["--yes"]);
+    assert!(!succeeded && said.contains("stop it first"), "{said}");
+    cluster.run(2);
+    cluster.stop(1);
+
+    for options in [&[][..], &["--yes"]] {
+        let (succeeded, said) = cluster.repair(1, options);
+        assert!(succeeded && said.contains("are damaged; offset 1 is lost."), "{said}");
+    }
+    assert_eq!(cluster.repair(1, &[]), (true, "t-0 has no damaged batch.\n".to_owned()));
+    cluster.run(1);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce("fourth");
+    assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
+
+    cluster.stop(1);
+    cluster.until_in_sync(&[2]);
+    assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
+}
