@@ -4,6 +4,7 @@ mod bench;
 mod built;
 mod fuzz;
 mod gate;
+mod kafka_tests;
 mod package;
 mod schema;
 mod shell;
@@ -65,6 +66,8 @@ enum Task {
         #[arg(long)]
         outdated: bool,
     },
+    /// Runs Apache Kafka's own integration tests against Milena, or against the binary in `MILENA_BIN`. Needs root.
+    KafkaTests(kafka_tests::Options),
     /// Disk trouble on the real disk: failing system calls, a full disk, power cuts, damaged files.
     Faults {
         /// Only those with this in their names.
@@ -153,6 +156,7 @@ fn main() -> ExitCode {
         Task::Containers { only, from_git: true } => test::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
         Task::Record { only, outdated } => test::record(only.as_deref(), outdated),
+        Task::KafkaTests(options) => kafka_tests::run_selected(&options),
         Task::Faults { only, seed, rounds } => test::faults(only.as_deref(), seed, rounds),
         Task::Planted { only } => test::planted(only.as_deref()),
         Task::Simulate { seeds, seed, planted } => test::simulate(seeds, seed, planted.as_deref()),

@@ -106,9 +106,12 @@ pub(crate) fn test() -> Outcome<bool> {
     nodes.args(["--seeds", GATE_NODE_SEEDS]);
     let mut planted = Command::new(workspace().join("target/debug/examples/simulate_nodes_with_planted_bugs"));
     planted.args(["--planted", "--seeds", GATE_NODE_SEEDS]);
+    let mut java_lints = Command::new(std::env::current_exe()?);
+    java_lints.args(["kafka-tests", "--lint"]);
     // These only compute, and the tests below often wait.
     let background = Background::start(vec![
         job(LINTS, lints()),
+        job("lints of compat-tests/kafka-tests (javac -Xlint:all -Werror)", java_lints),
         job("simulated replication", simulate_command(GATE_SEEDS, 0, None)),
         job("simulated replication with planted bugs", simulate_command(GATE_SEEDS, 0, Some("all"))),
         job("simulated nodes", nodes),
@@ -260,6 +263,12 @@ fn compat_command(compat: &Path, arguments: &[&str]) -> Command {
     command.args(arguments).current_dir(workspace());
     command.env("MILENA_TOOLS", Tools::at_default().dir()).env("MILENA_BIN", broker());
     command
+}
+
+/// Builds the broker, and returns its path.
+pub(crate) fn built_broker() -> Outcome<PathBuf> {
+    run(&mut cargo(BUILD_BROKER))?;
+    Ok(broker())
 }
 
 /// What [`BUILD_BROKER`] builds.

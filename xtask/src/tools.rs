@@ -116,6 +116,7 @@ impl Tools {
             &[("org.apache.kafka", "kafka_2.13", KAFKA_3_VERSION), ("org.slf4j", "slf4j-reload4j", SLF4J_VERSION)],
         )?;
         tools.install_apps()?;
+        tools.install_kafka_tests()?;
         for version in OLDER_CLIENTS.iter().copied().chain([KAFKA_VERSION]) {
             let artifacts = [("org.apache.kafka", "kafka-clients", version), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
             tools.install_jars(&format!("kafka-clients-{version}"), &artifacts)?;
@@ -138,24 +139,38 @@ impl Tools {
             ("org.rocksdb", "rocksdbjni", ROCKSDB_VERSION),
             ("org.apache.kafka", "connect-file", KAFKA_VERSION),
         ];
-        self.copy_jars(&format!("kafka-apps-{KAFKA_VERSION}"), &artifacts, &["-DexcludeTransitive=true"])
+        self.copy_jars(
+            &format!("kafka-apps-{KAFKA_VERSION}"),
+            &generated_pom(&artifacts),
+            &["-DexcludeTransitive=true"],
+        )
+    }
+
+    /// Kafka's test jars and all that they need. Returns their directory.
+    pub(crate) fn install_kafka_tests(&self) -> Outcome<PathBuf> {
+        let name = format!("kafka-tests-{KAFKA_VERSION}");
+        self.copy_jars(&name, &fs::read_to_string(workspace().join("compat-tests/kafka-tests/pom.xml"))?, &[])?;
+        Ok(self.dir.join(name).join("libs"))
     }
 
     /// Downloads artifacts with all they depend on into `<name>/libs`.
     fn install_jars(&self, name: &str, artifacts: &[(&str, &str, &str)]) -> Outcome {
-        self.copy_jars(name, artifacts, &[])
+        self.copy_jars(name, &generated_pom(artifacts), &[])
     }
 
-    fn copy_jars(&self, name: &str, artifacts: &[(&str, &str, &str)], options: &[&str]) -> Outcome {
+    /// Downloads the dependencies of a project into `<name>/libs`, again if the project has changed.
+    fn copy_jars(&self, name: &str, project: &str, options: &[&str]) -> Outcome {
         let dir = self.dir.join(name);
-        let complete = dir.join("complete");
-        if complete.exists() {
+        let (pom, complete) = (dir.join("pom.xml"), dir.join("complete"));
+        if complete.exists() && fs::read_to_string(&pom).is_ok_and(|installed| installed == project) {
             return Ok(());
         }
         say(&format!("Maven: {name} into {}", dir.display()));
+        if dir.exists() {
+            fs::remove_dir_all(&dir)?;
+        }
         fs::create_dir_all(&dir)?;
-        let pom = dir.join("pom.xml");
-        fs::write(&pom, generated_pom(artifacts))?;
+        fs::write(&pom, project)?;
         let mut maven = Command::new("mvn");
         maven
             .args(["--batch-mode", "--quiet", "--file"])
