@@ -107,9 +107,36 @@ fn broker_configs_are_described_as_kafka_does() {
     let kafkas: Vec<&str> =
         include_str!("data/describe_broker.txt").lines().filter(|line| !line.starts_with('#')).collect();
     for (ours, kafkas) in ours.iter().zip(&kafkas) {
-        assert_eq!(ours, kafkas);
+        if kafkas.contains("broker.heartbeat.interval.ms") {
+            assert_eq!(*ours, kafkas.replace("2000", "500"), "a default of our own");
+        } else {
+            assert_eq!(ours, kafkas);
+        }
     }
     assert_eq!(ours.len(), kafkas.len());
+}
+
+/// The session was 3 s whatever the interval was, and was described as 9 s.
+#[test]
+fn the_session_outlasts_the_heartbeats_and_is_described_as_it_is() {
+    for (set, interval_ms, session_ms) in [
+        ("node.id=1", 500, 9_000),
+        ("broker.heartbeat.interval.ms=4000", 4_000, 9_000),
+        ("broker.heartbeat.interval.ms=10000", 10_000, 21_000),
+        ("broker.heartbeat.interval.ms=100 | broker.session.timeout.ms=700", 100, 700),
+    ] {
+        let config = ServerConfig::from_properties(keys(set)).unwrap();
+        let described = describe_broker(&image(&[]), 1, &config.static_config);
+        for (key, in_force, expected) in [
+            ("broker.heartbeat.interval.ms", config.quorum.heartbeat_interval, interval_ms),
+            ("broker.session.timeout.ms", config.quorum.session_timeout, session_ms),
+        ] {
+            let entry = described.iter().find(|entry| entry.name == key).unwrap();
+            assert_eq!(in_force.as_millis(), expected, "{key} with {set}");
+            assert_eq!(entry.value, Some(expected.to_string()), "{key} with {set}");
+            assert_eq!(entry.synonyms[0].value, entry.value);
+        }
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_metadata::{ConfigDef, ConfigType, MetadataImage, image::ConfigMap, topic_config::ConfigSource};
 
 use super::broker_keys::{UpdateMode, base_name, broker_key, broker_keys, replication_rate};
+use super::session;
 
 /// A layer that has a value for a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,7 +128,7 @@ impl Layers<'_> {
     fn describe(&self, name: &str) -> ConfigEntry {
         let definition = definition(name);
         let sensitive = is_sensitive(definition.as_ref());
-        let value = definition.and_then(|definition| shown(&definition, self.value(name)?));
+        let value = definition.and_then(|definition| shown(&definition, &self.value(name)?));
         let synonyms = self.synonyms(name, sensitive);
         ConfigEntry {
             name: name.to_owned(),
@@ -141,16 +142,20 @@ impl Layers<'_> {
     }
 
     /// The value in force. A dynamic value takes the static ones of its synonyms out of force (`overrideProps`).
-    fn value(&self, name: &str) -> Option<&str> {
+    fn value(&self, name: &str) -> Option<String> {
         let dynamic = |name: &str| self.own.get(name).or_else(|| self.default.get(name));
-        let default = || broker_key(name).and_then(|key| key.definition.default);
         if let Some(value) = dynamic(name) {
-            return Some(&**value);
+            return Some(value.to_string());
         }
         if synonym_names(name).iter().any(|synonym| dynamic(synonym).is_some()) {
-            return default();
+            return self.default_of(name);
         }
-        self.static_config.get(name).map(String::as_str).or_else(default)
+        self.static_config.get(name).cloned().or_else(|| self.default_of(name))
+    }
+
+    fn default_of(&self, name: &str) -> Option<String> {
+        let own = session::default_ms(name, self.static_config).map(|ms| ms.to_string());
+        own.or_else(|| Some(broker_key(name)?.definition.default?.to_owned()))
     }
 
     fn synonyms(&self, name: &str, sensitive: bool) -> Vec<ConfigSynonym> {
@@ -165,15 +170,15 @@ impl Layers<'_> {
         for source in sources {
             for synonym in &names {
                 let value = match source {
-                    ConfigSource::DynamicBrokerConfig => self.own.get(*synonym).map(|value| &**value),
-                    ConfigSource::DynamicDefaultBrokerConfig => self.default.get(*synonym).map(|value| &**value),
-                    ConfigSource::StaticBrokerConfig => self.static_config.get(*synonym).map(String::as_str),
-                    _ => broker_key(synonym).and_then(|key| key.definition.default),
+                    ConfigSource::DynamicBrokerConfig => self.own.get(*synonym).map(ToString::to_string),
+                    ConfigSource::DynamicDefaultBrokerConfig => self.default.get(*synonym).map(ToString::to_string),
+                    ConfigSource::StaticBrokerConfig => self.static_config.get(*synonym).cloned(),
+                    _ => self.default_of(synonym),
                 };
                 if let Some(value) = value {
                     synonyms.push(ConfigSynonym {
                         name: (*synonym).to_owned(),
-                        value: (!sensitive).then(|| value.to_owned()),
+                        value: (!sensitive).then_some(value),
                         source,
                     });
                 }
