@@ -17,7 +17,7 @@ use super::{
 };
 use crate::Outcome;
 
-const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(4);
+const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(10);
 
 /// Trouble that a client need not notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -299,9 +299,10 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Shorter and longer than the session of a broker, which is 3 seconds.
+/// Shorter than the session of a broker, which is 9 seconds, and sometimes longer.
 pub(super) fn a_while(random: &mut SmallRng) -> Duration {
-    Duration::from_millis(random.random_range(500..5_000))
+    let time = Duration::from_millis(random.random_range(500..5_000));
+    if random.random_ratio(1, 4) { LONGER_THAN_A_SESSION + time / 2 } else { time }
 }
 
 fn kill(nodes: &mut Nodes<'_>, id: NodeId, away: Duration) -> Outcome {
