@@ -221,7 +221,9 @@ fn describe_partition(
     index: i32,
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {
-    let leader = image.brokers.get(partition.leader).filter(|broker| !broker.fenced);
+    // This broker may have heard that it is fenced, and lack the metadata that says so.
+    let has_resigned = |id| id == context.node.id && context.node.replicas.host().mandate.is_fenced_since(image.offset);
+    let leader = image.brokers.get(partition.leader).filter(|broker| !broker.fenced && !has_resigned(broker.id));
     let error = match leader {
         None => Some(ResponseError::LeaderNotAvailable),
         Some(broker) if endpoint(context, broker).is_none() && context.version >= 6 => {

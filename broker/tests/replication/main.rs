@@ -8,6 +8,7 @@ mod client;
 mod damaged;
 mod degraded;
 mod impostors;
+mod pauses;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
