@@ -111,6 +111,10 @@ enum Task {
     CrashGroups(crash::Options),
     /// Three nodes whose processes and connections break under load; nothing acknowledged may be lost.
     ClusterFaults(cluster_faults::Options),
+    /// Three nodes with slow networks and disks keep their controller, and survive a kill.
+    Distant(cluster_faults::distant::Options),
+    /// Roll a cluster under load from an earlier binary to the present one, and back.
+    Upgrade(cluster_faults::upgrade::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
     Failover(failover::Options),
     /// How long three nodes need to create many partitions, and to lead them again after a kill.
@@ -227,6 +231,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
+        Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
+        Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
         Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {

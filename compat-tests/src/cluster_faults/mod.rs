@@ -6,6 +6,7 @@
 
 mod changes;
 mod clients;
+pub(crate) mod distant;
 mod fault;
 mod java;
 mod leaders;
@@ -13,9 +14,11 @@ pub(crate) mod network;
 pub(crate) mod nodes;
 mod prepared;
 mod progress;
+mod proxy;
 mod quorum;
 mod records;
 mod scratch;
+pub(crate) mod upgrade;
 
 use std::{
     fs,
@@ -145,8 +148,13 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
         Clients::records(&nodes, tools, &mut random)
     };
     let outcome = clients.and_then(|clients| live(&mut nodes, &network, clients, first, &mut random, story));
+    keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}"))
+}
+
+/// Keeps the logs and the data of a failed cluster under this name.
+fn keep_if_failed(outcome: Outcome, nodes: &mut Nodes<'_>, name: &str) -> Outcome {
     outcome.map_err(|error| {
-        let kept = results().join(format!("seed-{seed}"));
+        let kept = results().join(name);
         match nodes.keep(&kept) {
             Ok(()) => format!("{error}\n    logs and data: {}", kept.display()).into(),
             Err(not_kept) => format!("{error}\n    logs and data are lost: {not_kept}").into(),
@@ -177,12 +185,18 @@ fn live(
         fault.strike(nodes, network, clients.topics(), random)?;
         clients.change(random)?;
     }
+    story.push(judge(nodes, clients, random)?);
+    network.nodes().try_for_each(|id| errors.check(&nodes.node(id).log()))
+}
+
+/// Stops clients and nodes once all is whole, and checks what they saw and what the replicas hold. Returns a summary.
+fn judge(nodes: &mut Nodes<'_>, clients: Clients, random: &mut SmallRng) -> Outcome<String> {
     nodes.until_whole(clients.all_topics())?;
     let topics = clients.topics();
-    story.push(clients.finish(nodes, random)?);
+    let summary = clients.finish(nodes, random)?;
     // The session of a broker that was cut off may have ended only now.
     nodes.until_whole(topics)?;
     nodes::ids().try_for_each(|id| nodes.stop(id))?;
     topics.iter().try_for_each(|topic| nodes.compare_logs(topic, PARTITIONS))?;
-    network.nodes().try_for_each(|id| errors.check(&nodes.node(id).log()))
+    Ok(summary)
 }

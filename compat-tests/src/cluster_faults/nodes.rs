@@ -55,7 +55,8 @@ pub(crate) const SYNCED: (&str, &str) = ("log.flush.interval.messages", "1");
 /// The processes of the cluster. Those that run are killed when this is dropped.
 pub(crate) struct Nodes<'a> {
     network: &'a Network,
-    program: Program,
+    /// The command of a node, without its file.
+    words: Vec<String>,
     // In this order: no file of a node may be open when its disk goes.
     all: Vec<Node>,
     disks: Vec<LoopDisk>,
@@ -65,6 +66,13 @@ pub(crate) struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     /// Starts a new cluster and waits until every node serves clients. Each has a disk of its own if it has a network of its own.
     pub(crate) fn start(network: &'a Network, program: Program, config: &[(&str, &str)]) -> Outcome<Self> {
+        let mut cluster = Self::prepare(network, &program, config)?;
+        cluster.start_together(&network.nodes().collect::<Vec<_>>())?;
+        Ok(cluster)
+    }
+
+    /// The files of a new cluster that does not run yet.
+    pub(crate) fn prepare(network: &'a Network, program: &Program, config: &[(&str, &str)]) -> Outcome<Self> {
         let voters: Vec<String> = network.nodes().map(|id| format!("{id}@{}", network.controller(id))).collect();
         let mut settings = format!("controller.quorum.voters={}\n{SETTINGS}", voters.join(","));
         for (key, value) in config {
@@ -89,9 +97,12 @@ impl<'a> Nodes<'a> {
             all.iter().try_for_each(|node| program.format(node, &[]))?;
         }
         let is_synced = config.contains(&SYNCED);
-        let mut cluster = Self { network, program, all, disks, is_synced };
-        cluster.start_together(&network.nodes().collect::<Vec<_>>())?;
-        Ok(cluster)
+        Ok(Self { network, words: program.broker(), all, disks, is_synced })
+    }
+
+    /// Nodes that start from now on run this command, followed by their file.
+    pub(crate) fn run_with(&mut self, words: Vec<String>) {
+        self.words = words;
     }
 
     /// The addresses of all nodes, for clients.
@@ -127,7 +138,7 @@ impl<'a> Nodes<'a> {
 
     /// Starts a node again on its files, and does not wait for it.
     pub(crate) fn launch(&mut self, id: NodeId) -> Outcome {
-        let mut command = self.network.command(id, &self.program.broker());
+        let mut command = self.network.command(id, &self.words);
         let node = self.node_mut(id);
         command.arg(node.properties()).current_dir(node.path());
         node.launch(&mut command)
@@ -225,12 +236,17 @@ impl<'a> Nodes<'a> {
     }
 
     pub(crate) fn controller_known_to(&self, id: NodeId) -> Option<NodeId> {
+        self.controller_and_epoch(id).map(|(controller, _)| controller)
+    }
+
+    pub(crate) fn controller_and_epoch(&self, id: NodeId) -> Option<(NodeId, i32)> {
         let partition = PartitionData::default().with_partition_index(0);
         let topic =
             TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(vec![partition]);
         let response = self.ask(id, 1, &DescribeQuorumRequest::default().with_topics(vec![topic])).ok()?;
-        let leader = response.topics.first()?.partitions.first().filter(|row| row.error_code == 0)?.leader_id;
-        usize::try_from(leader.0).ok().filter(|leader| self.network.nodes().contains(leader))
+        let row = response.topics.first()?.partitions.first().filter(|row| row.error_code == 0)?;
+        let leader = usize::try_from(row.leader_id.0).ok().filter(|leader| self.network.nodes().contains(leader))?;
+        Some((leader, row.leader_epoch))
     }
 
     /// The partitions of a topic as a node sees them, in order.

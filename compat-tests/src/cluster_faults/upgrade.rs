@@ -1,0 +1,97 @@
+//! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
+//! it raises `milena.version`, and the earlier binary must be refused.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
+use rand::{SeedableRng, rngs::SmallRng};
+
+use super::{
+    clients::Clients,
+    judge, keep_if_failed,
+    network::{Network, NodeId},
+    nodes::{NODES, Nodes, ids, until},
+    quorum::FREQUENT_SNAPSHOTS,
+};
+use crate::{
+    Outcome,
+    cluster::{Program, Tools},
+    crash_groups, print_line,
+    raw::text,
+    side_by_side,
+};
+
+const LEVEL: &str = "milena.version";
+
+/// What the command line says.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The binary of the earlier release.
+    #[arg(long)]
+    from: PathBuf,
+}
+
+/// True if both kinds of clients get through it.
+pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
+    let cases = [("records", false), ("groups and transactions", true)];
+    side_by_side::run("upgrade", &cases, None, |_, has_groups| {
+        let (earlier, present) = (Program::Milena(options.from.canonicalize()?), Program::milena(tools));
+        let network = Network::loopback(NODES)?;
+        let config = [crash_groups::CONFIG, &[FREQUENT_SNAPSHOTS]].concat();
+        let mut nodes = Nodes::start(&network, earlier.clone(), &config)?;
+        let mut random = SmallRng::from_os_rng();
+        let clients = if *has_groups {
+            Clients::groups(&nodes, &mut random)
+        } else {
+            Clients::records(&nodes, tools, &mut random)
+        }?;
+
+        let outcome = roll_all(&mut nodes, &clients, &earlier, &present)
+            .and_then(|()| judge(&mut nodes, clients, &mut random))
+            .map(|summary| print_line(&summary));
+        keep_if_failed(outcome, &mut nodes, if *has_groups { "upgrade-groups" } else { "upgrade-records" })
+    })
+}
+
+fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present: &Program) -> Outcome {
+    let restart = |nodes: &mut Nodes<'_>, id: NodeId, program: &Program| {
+        nodes.until_whole(clients.all_topics())?;
+        nodes.stop(id)?;
+        nodes.run_with(program.broker());
+        nodes.start_together(&[id])
+    };
+    let mut topics = 0;
+    for (program, is_upgrade) in [(present, true), (earlier, false), (present, true)] {
+        for id in ids() {
+            restart(nodes, id, program)?;
+            topics += 1;
+            nodes.create_topic(&format!("topic-{topics}"), 2)?;
+            if is_upgrade && id < NODES && raise_level(nodes).is_ok() {
+                return Err(format!("{LEVEL} rose while node {NODES} ran the earlier release").into());
+            }
+        }
+    }
+    until("the level rises", || raise_level(nodes))?;
+
+    nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
+    if restart(nodes, NODES, earlier).is_ok() || !nodes.node(NODES).log().contains("Upgrade that node") {
+        return Err("the earlier release was not refused, or not with the reason".into());
+    }
+    nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=60000\n")?;
+    nodes.run_with(present.broker());
+    nodes.start_together(&[NODES])
+}
+
+/// Asks for the highest level that node 1 supports.
+fn raise_level(nodes: &Nodes<'_>) -> Outcome {
+    let request =
+        ApiVersionsRequest::default().with_client_software_name(text("compat")).with_client_software_version(text("1"));
+    let features = nodes.ask(1, 4, &request)?.supported_features;
+    let highest = features.iter().find(|feature| &*feature.name == LEVEL).ok_or("no such feature")?.max_version;
+
+    let update =
+        FeatureUpdateKey::default().with_feature(text(LEVEL)).with_max_version_level(highest).with_upgrade_type(1);
+    let response = nodes.ask(1, 1, &UpdateFeaturesRequest::default().with_feature_updates(vec![update]))?;
+    if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}").into()) }
+}
