@@ -131,6 +131,18 @@ enum Task {
         #[arg(long)]
         seed: Option<u64>,
     },
+    /// Rolls a cluster under load from the binary of an earlier commit to the present one, and back.
+    Upgrade {
+        /// The earlier commit. The default is the one of format version 2.
+        #[arg(long, default_value = "79ed68f")]
+        from: String,
+    },
+    /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
+    Distant {
+        /// How long they must keep it.
+        #[arg(long, default_value_t = 600)]
+        seconds: u64,
+    },
     /// The kill -9 test, for any number of rounds.
     Crash {
         /// That of groups and transactions instead of that of plain producers.
@@ -163,6 +175,8 @@ fn main() -> ExitCode {
         Task::SimulateNodes { seeds, seed, log } => test::simulate_nodes(seeds, seed, log),
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
+        Task::Upgrade { from } => test::upgrade(&from),
+        Task::Distant { seconds } => test::distant(seconds),
         Task::Crash { groups, rounds, seed } => test::crash(groups, rounds, seed),
     };
     match outcome {

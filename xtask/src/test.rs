@@ -130,6 +130,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("the image and the package", container_tests(&built, &broker())?),
         job("meetings in ZooKeeper", compat(&["zookeeper"])),
         job("guides", compat(&["guides"])),
+        job("three distant nodes", compat(&["distant", "--seconds", "10"])),
     ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);
     gate.section("crashes, disk trouble and planted bugs");
@@ -207,6 +208,24 @@ pub(crate) fn cluster_faults(groups: bool, minutes: Option<u64>, seed: Option<u6
     arguments.extend(groups.then_some("--groups"));
     arguments.extend(option("--minutes", minutes.as_deref()).chain(option("--seed", seed.as_deref())));
     compat_alone(&arguments)
+}
+
+/// Builds the binary of an earlier commit, and rolls a cluster from it to the present one.
+pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
+    let dir = workspace().join("target/earlier").join(commit);
+    let archive = dir.with_extension("tar");
+    std::fs::create_dir_all(&dir)?;
+    run(Command::new("git").current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit))?;
+    run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&dir))?;
+
+    // Not optimised, and not in our target directory: cargo would take a build there for that of this commit.
+    run(cargo(["build", "--locked", "--package", "milena"]).current_dir(&dir).env_remove("CARGO_TARGET_DIR"))?;
+    compat_alone(&["upgrade", "--from", &dir.join("target/debug/milena").to_string_lossy()])
+}
+
+/// Three nodes with slow networks and disks.
+pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
+    compat_alone(&["distant", "--seconds", &seconds.to_string()])
 }
 
 /// Disk trouble, or some of it.
