@@ -16,10 +16,10 @@ use milena_coordinator::transaction::request::{Partitions, TransactionEffect, Tr
 use milena_protocol::control_record::EndTransactionMarker;
 use tokio::sync::{mpsc, watch};
 
-use super::Markers;
 use super::elsewhere::each;
 use super::producer_ids::ProducerIds;
 use super::runtime::Runtime;
+use super::{Marker, Markers};
 use crate::brokers::Brokers;
 
 /// Between two attempts: doubled up to the second.
@@ -132,10 +132,14 @@ impl Effects {
                 None => here.push((topic, index)),
             }
         }
-        let here = here.into_iter().map(|(topic, index)| async move {
-            let written = self.markers.write(&topic, index, producer, marker, transaction_version).await;
-            (topic, index, written)
-        });
+        let here = async {
+            let mut markers = Vec::with_capacity(here.len());
+            for (topic, index) in &here {
+                markers.push(Marker { topic, index: *index, producer, end: marker, transaction_version });
+            }
+            let written = self.markers.write_all(markers.into_iter()).await;
+            here.into_iter().zip(written).map(|((topic, index), written)| (topic, index, written)).collect::<Vec<_>>()
+        };
         let elsewhere = elsewhere.into_iter().map(|(broker, partitions)| async move {
             let brokers = &self.brokers;
             let errors = brokers.write_markers(broker, producer, marker, transaction_version, &partitions).await;
@@ -145,7 +149,7 @@ impl Effects {
             };
             each(&partitions).map(result).collect::<Vec<_>>()
         });
-        let (mut written, others) = futures_util::future::join(join_all(here), join_all(elsewhere)).await;
+        let (mut written, others) = futures_util::future::join(here, join_all(elsewhere)).await;
         written.extend(others.into_iter().flatten());
         written
     }

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::GroupShard;
@@ -15,14 +17,31 @@ use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
 use milena_storage::error::ProducerStateError;
+use tokio::task::unconstrained;
+use tokio::time::{Instant, timeout_at};
 
 use super::OFFSETS_TOPIC;
 use super::runtime::Runtime;
 use crate::replica::Replicas;
-use crate::replica::partition::{AppendFailure, PartitionError, Refusal};
+use crate::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
 
 /// How long a marker may wait for the in-sync replicas before it is written again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The end of a transaction in one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Marker<'a> {
+    /// The topic's name.
+    pub topic: &'a str,
+    /// The partition's index.
+    pub index: i32,
+    /// Whose transaction ends.
+    pub producer: ProducerIdAndEpoch,
+    /// How it ends.
+    pub end: EndTransactionMarker,
+    /// Says which epochs of the producer fit.
+    pub transaction_version: i16,
+}
 
 /// Writes markers into the partitions of this broker.
 #[derive(Debug)]
@@ -49,18 +68,40 @@ impl Markers {
         (leader != local && leader != NO_LEADER).then_some(leader)
     }
 
-    /// Writes one marker into one partition, and waits until it is on all in-sync replicas. The transaction's version says which epochs fit.
+    /// Writes markers, and waits until each is on all in-sync replicas. Returns Kafka's codes in the same order.
     ///
-    /// # Errors
-    /// Kafka's codes for WriteTxnMarkers.
-    pub async fn write(
-        &self,
-        topic: &str,
-        index: i32,
-        producer: ProducerIdAndEpoch,
-        marker: EndTransactionMarker,
-        transaction_version: i16,
-    ) -> Result<(), ResponseError> {
+    /// Every marker takes its place at its partition's append lock before any is waited for. The coordinator may give up
+    /// and send the markers again. A marker of the first attempt that came behind those would end the next transaction.
+    pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
+        let (mut appended, mut waiting) = (Vec::new(), Vec::new());
+        for (row, marker) in markers.enumerate() {
+            // Without its budget, tokio would put the append off before it stands at the lock.
+            let mut append = Box::pin(unconstrained(self.append(marker)));
+            appended.push((&mut append).now_or_never().unwrap_or_else(|| {
+                waiting.push(append.map(move |outcome| (row, outcome)));
+                Ok(None)
+            }));
+        }
+        for (row, outcome) in join_all(waiting).await {
+            appended[row] = outcome;
+        }
+
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        let mut written = Vec::with_capacity(appended.len());
+        for outcome in appended {
+            written.push(match outcome {
+                Ok(Some(wait)) => match timeout_at(deadline, unconstrained(wait.done())).await {
+                    Ok(committed) => committed.map_err(|error| code_of(&error.into())),
+                    Err(_) => Err(ResponseError::RequestTimedOut),
+                },
+                other => other.map(drop),
+            });
+        }
+        written
+    }
+
+    async fn append(&self, marker: Marker<'_>) -> Result<Option<AckWait>, ResponseError> {
+        let Marker { topic, index, producer, end: marker, transaction_version } = marker;
         let image = self.replicas.image();
         let topic = image.topics.by_name(topic).ok_or(ResponseError::UnknownTopicOrPartition)?;
         if !topic.partitions.contains_key(&index) {
@@ -77,13 +118,7 @@ impl Markers {
                 .await
                 .map(|appended| appended.wait)
         };
-        match wait.map_err(|error| code_of(&error))? {
-            None => Ok(()),
-            Some(wait) => match tokio::time::timeout(COMMIT_TIMEOUT, wait.done()).await {
-                Ok(committed) => committed.map_err(|error| code_of(&error.into())),
-                Err(_) => Err(ResponseError::RequestTimedOut),
-            },
-        }
+        wait.map_err(|error| code_of(&error))
     }
 }
 

@@ -41,7 +41,7 @@ use effects::Effects;
 pub use answer::Answer;
 pub use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-pub use markers::Markers;
+pub use markers::{Marker, Markers};
 pub use membership::TransactionSupport;
 pub use memory::Memory;
 pub use producer_ids::ProducerIds;

@@ -4,6 +4,10 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, ListOffsetsRequest, ListOffsetsResponse};
 
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
 use super::*;
 
 const UNCLEAN: i8 = 1;
@@ -131,4 +135,42 @@ fn metadata_of_version_0_leaves_out_a_replica_that_is_down() {
     let without_it = (ResponseError::ReplicaNotAvailable.code(), 1, 1);
     eventually("the replica is left out", || (described(&cluster, 0) == without_it).then_some(()));
     assert_eq!(described(&cluster, 1), (0, 1, 2));
+}
+
+/// Each marker waited for the one before. Long after the coordinator had sent them again, the last ones ended the
+/// producer's next transaction.
+#[test]
+fn every_marker_of_a_request_is_appended_while_the_first_waits_for_a_follower() {
+    const PARTITIONS: i32 = 150;
+    let cluster = Cluster::start_with("broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n");
+    let on_two = |index| {
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(vec![1.into(), 2.into()])
+    };
+    let topic =
+        CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
+    let topic = topic.with_assignments((0..PARTITIONS).map(on_two).collect());
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+    eventually("both brokers take part", || {
+        let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
+        (created.topics[0].error_code == 0).then_some(())
+    });
+    cluster.until_in_sync(&[1, 2]);
+    cluster.signal("STOP", &[2]);
+
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_partition_indexes((0..PARTITIONS).collect());
+    let marker = WritableTxnMarker::default().with_producer_id(7.into()).with_topics(vec![topic]);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+    std::thread::scope(|scope| {
+        let answer = scope.spawn(|| cluster.ask::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request));
+        let has_marker =
+            |index| cluster.log_of(1, index).join("00000000000000000000.log").metadata().is_ok_and(|log| log.len() > 0);
+        eventually("all markers are in the leader's logs", || (0..PARTITIONS).all(has_marker).then_some(()));
+
+        cluster.signal("CONT", &[2]);
+        let answer = answer.join().unwrap().unwrap();
+        let codes: Vec<i16> = answer.markers[0].topics[0].partitions.iter().map(|row| row.error_code).collect();
+        assert_eq!(codes, [0; PARTITIONS as usize]);
+    });
 }
