@@ -18,6 +18,7 @@ mod signals;
 mod stop;
 mod storage;
 mod tools;
+mod zookeeper;
 
 use std::{
     ffi::OsString,
@@ -102,12 +103,12 @@ enum Command {
     Version,
     /// Start as the images of Apache, Confluent, bitnami and wurstmeister do
     Docker(docker::Arguments),
-    /// zookeeper-server-start.sh and zookeeper-server-stop.sh
+    /// zookeeper-server-start.sh
     #[command(hide = true)]
-    Zookeeper {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        ignored: Vec<OsString>,
-    },
+    Zookeeper(zookeeper::Arguments),
+    /// zookeeper-server-stop.sh
+    #[command(hide = true)]
+    ZookeeperStop(zookeeper::Arguments),
 }
 
 fn property(text: &str) -> Result<(String, String), String> {
@@ -144,13 +145,8 @@ pub fn run(
         Some(Command::Stop(arguments)) => stop::run(&arguments, &environment),
         Some(Command::Check(config)) => check::run(&config.sources(environment), &[]),
         Some(Command::Health) => health::ask(&environment),
-        Some(Command::Zookeeper { .. }) => {
-            say(
-                "Nothing to do: Milena keeps its metadata itself, and one broker needs no ZooKeeper. Several brokers find \
-                 each other by controller.quorum.voters, or in a ZooKeeper that you run.",
-            );
-            ExitCode::SUCCESS
-        }
+        Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
+        Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::Replicate(arguments)) => replicate::run(&arguments),
         Some(Command::Repair(arguments)) => repair::run(&arguments),

@@ -14,7 +14,7 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
     ("kafka-server-stop", Some("stop")),
     ("kafka-server-start", None),
     ("zookeeper-server-start", Some("zookeeper")),
-    ("zookeeper-server-stop", Some("zookeeper")),
+    ("zookeeper-server-stop", Some("zookeeper-stop")),
 ];
 
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.

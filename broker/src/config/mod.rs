@@ -56,4 +56,4 @@ pub use log_config::log_config;
 pub use server_config::{ProcessRoles, QuorumConfig, ServerConfig, Voter};
 pub use settings::{BrokerSettings, ListenerLimits};
 pub use tls::{TlsListener, TlsListeners};
-pub use zookeeper::ZooKeeperConfig;
+pub use zookeeper::{Company, ZooKeeperConfig};

@@ -8,6 +8,15 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(18);
 /// A file with one of these keys describes its quorum itself.
 const QUORUM_KEYS: [&str; 3] = ["process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
+/// A file that sets one of these keys above 1 belongs to a cluster of at least so many brokers.
+const REPLICA_KEYS: [&str; 5] = [
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "min.insync.replicas",
+    "transaction.state.log.min.isr",
+];
+
 /// Where new nodes meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZooKeeperConfig {
@@ -15,10 +24,22 @@ pub struct ZooKeeperConfig {
     pub connect: String,
     /// `zookeeper.connection.timeout.ms`, else the session timeout: how long a new node waits for the ensemble.
     pub connection_timeout: Duration,
-    /// `zookeeper.session.timeout.ms`: how long a killed Apache Kafka with this file stays registered.
+    /// `zookeeper.session.timeout.ms`: how long a killed Apache Kafka with this file stays registered, and how long a new
+    /// node with company waits at an empty ZooKeeper.
     pub session_timeout: Duration,
     /// `zookeeper.ssl.client.enable`.
     pub needs_tls: bool,
+    /// Set if the file belongs to a cluster of several brokers.
+    pub company: Option<Company>,
+}
+
+/// The sign in a file that its node has others beside it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Company {
+    /// The minimum number of brokers; at least 2.
+    pub brokers: usize,
+    /// The line of the file that implies them.
+    pub line: String,
 }
 
 impl ZooKeeperConfig {
@@ -38,16 +59,43 @@ impl ZooKeeperConfig {
             Some(Duration::from_millis(ms.ok()?.into()))
         };
         let session_timeout = duration("zookeeper.session.timeout.ms").unwrap_or(SESSION_TIMEOUT);
+
+        let servers = connect.split(',').filter(|server| !server.trim().is_empty()).count();
+        let of_replicas = REPLICA_KEYS.into_iter().filter_map(|key| Some((value(key)?.parse().ok()?, key)));
+        // Of equal numbers, the first key is named.
+        let most = of_replicas.chain([(servers.min(2), "zookeeper.connect")]).rev().max_by_key(|(brokers, _)| *brokers);
+        let company = most
+            .filter(|(brokers, _)| *brokers > 1)
+            .and_then(|(brokers, key)| Some(Company { brokers, line: format!("{key}={}", value(key)?) }));
+
         Some(Self {
             connect,
+            company,
             connection_timeout: duration("zookeeper.connection.timeout.ms").unwrap_or(session_timeout),
             session_timeout,
             needs_tls: value("zookeeper.ssl.client.enable").is_some_and(|value| value.eq_ignore_ascii_case("true")),
         })
     }
+}
 
-    /// Whether several servers are named. Such a file belongs to a cluster of several brokers.
-    pub fn names_several(&self) -> bool {
-        self.connect.split(',').filter(|server| !server.trim().is_empty()).count() > 1
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_and_several_servers_imply_company() {
+        for (lines, implied) in [
+            ("zookeeper.connect=a default.replication.factor=1 min.insync.replicas=x", None),
+            ("zookeeper.connect=a,b,c", Some((2, "zookeeper.connect=a,b,c"))),
+            ("zookeeper.connect=a,b min.insync.replicas=2", Some((2, "min.insync.replicas=2"))),
+            (
+                "zookeeper.connect=a default.replication.factor=2 offsets.topic.replication.factor=3",
+                Some((3, "offsets.topic.replication.factor=3")),
+            ),
+        ] {
+            let set = lines.split(' ').filter_map(|line| line.split_once('=')).map(|(key, it)| (key.into(), it.into()));
+            let company = ZooKeeperConfig::read(&set.collect(), &mut Vec::new()).unwrap().company;
+            assert_eq!(company.as_ref().map(|it| (it.brokers, &*it.line)), implied, "{lines}");
+        }
     }
 }

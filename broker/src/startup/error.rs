@@ -29,7 +29,7 @@ pub enum StartError {
     Io(#[from] std::io::Error),
     /// `meta.properties` belongs to another node.
     #[error(
-        "Stored node id {found} doesn't match previous node id {expected} in {dir}/meta.properties. If you moved your data, make sure your configured node id matches. If you intend to create a new node, you should remove all data in your data directories."
+        "Stored node id {found} doesn't match previous node id {expected} in {dir}/meta.properties. If you moved your data, make sure your configured node id matches. A new node needs a new directory in log.dirs; keep this one, which may hold the last copies of records."
     )]
     NodeId {
         /// In the file.
@@ -66,7 +66,7 @@ pub enum StartError {
     },
     /// Partitions of a cluster whose metadata is gone: starting would make an empty cluster beside them.
     #[error(
-        "{dir} holds partitions (such as {example}) and a meta.properties, but no log dir holds the metadata log that says what they are; nothing was touched. Bring the log dir with the metadata log back, or choose an empty log.dirs"
+        "{dir} holds partitions (such as {example}) and a meta.properties, but no log dir holds the metadata log that says what they are; nothing was touched. Bring the log dir with the metadata log back. To begin without these partitions, keep them and name a new directory in log.dirs"
     )]
     MetadataMissing {
         /// The log dir.
@@ -76,7 +76,7 @@ pub enum StartError {
     },
     /// Partitions of a cluster that kept its metadata in ZooKeeper.
     #[error(
-        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties), and nothing here says which topics they are; nothing was touched. Copy the topics over with MirrorMaker, or choose an empty log.dirs"
+        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties), and nothing here says which topics they are; nothing was touched. Name a new directory in log.dirs, and copy the topics over with MirrorMaker"
     )]
     OfZooKeeper(String),
     /// Two log dirs are copies of each other.
@@ -117,11 +117,16 @@ pub enum StartError {
     Meeting(#[from] milena_zookeeper::Error),
     /// A new node of several cannot find the others. Each would begin a cluster of its own.
     #[error(
-        "{source}. This new node needs it to find the other nodes. Start ZooKeeper, or do without it and add these lines to the file of each node: {lines}"
+        "{source}. This new node needs it to find the other nodes, which {company} implies. Start ZooKeeper, or Milena's \
+         zookeeper-server-start.sh if all nodes run on this machine. A single broker needs 1 for its replication factors \
+         and minimum in-sync replicas, and at most one ZooKeeper. To form a new cluster without ZooKeeper, add these \
+         lines to the file of each node: {lines}"
     )]
     NoMeetingPoint {
         /// Why ZooKeeper is of no use.
         source: milena_zookeeper::Error,
+        /// The line of the file that implies other nodes.
+        company: String,
         /// For this node's file.
         lines: String,
     },

@@ -14,14 +14,14 @@ use std::time::Duration;
 use milena_controller::METADATA_DIRECTORY;
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
-use milena_zookeeper::{Address, Error, MeetingPoint, Member, Newcomer, Roster};
+use milena_zookeeper::{Address, Deadlines, Error, MeetingPoint, Member, Newcomer, Roster};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::StartError;
 use super::log_dirs::random_uuid;
 use super::registration::advertised;
-use crate::config::{SecurityProtocol, ServerConfig, ZooKeeperConfig};
+use crate::config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use crate::server::BoundListener;
 use note::{Note, NoteFile};
 use presence::Presence;
@@ -29,12 +29,17 @@ use presence::Presence;
 const LOG: &str = "kafka.zookeeper.ZooKeeperClient";
 /// ZooKeeper ends a session up to one `tickTime` after its timeout. That is 2 or 3 seconds.
 const EXPIRY_DELAY: Duration = Duration::from_secs(4);
+/// How long the node of a single broker waits for a loopback port that refuses. A `zookeeper-server-start.sh` may have
+/// been started in the background a moment ago.
+const REFUSAL_GRACE: Duration = Duration::from_millis(500);
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 
 /// A node that meets the others in ZooKeeper, or did so at an earlier start.
 pub(super) struct Meeting {
     file: NoteFile,
     note: Note,
+    /// The session of a new node. It reserves a generated id.
+    point: Option<MeetingPoint>,
 }
 
 impl Meeting {
@@ -56,41 +61,40 @@ impl Meeting {
             if note.is_none() && zookeeper.is_some() {
                 tracing::warn!(
                     target: LOG,
-                    "zookeeper.connect is ignored, since the log dirs were formatted without ZooKeeper. Only nodes with empty log \
-                     dirs meet there and form a cluster"
+                    "zookeeper.connect is ignored, since the log dirs were formatted without ZooKeeper. Only new nodes \
+                     meet there and form a cluster"
                 );
             }
-            return Ok(note.map(|note| Self { file, note }));
+            return Ok(note.map(|note| Self { file, note, point: None }));
         }
+
         let Some(zookeeper) = zookeeper else { return Ok(None) };
         tracing::info!(target: LOG, "This new node looks for the others in ZooKeeper at {}", zookeeper.connect);
-        let mut point = match reach(zookeeper).await {
-            Ok(point) => point,
-            Err(error @ Error::KafkaRuns { .. }) => return Err(error.into()),
-            Err(source) if zookeeper.names_several() => {
-                return Err(StartError::NoMeetingPoint { source, lines: address::lines_to_add(config) });
+        let mut point = match (reach(zookeeper).await, &zookeeper.company) {
+            (Ok(point), _) => point,
+            (Err(error @ Error::KafkaRuns { .. }), _) => return Err(error.into()),
+            (Err(source), Some(Company { line, .. })) => {
+                let lines = address::lines_to_add(config);
+                return Err(StartError::NoMeetingPoint { source, company: line.clone(), lines });
             }
-            Err(error) => {
+            (Err(error), None) => {
                 tracing::warn!(
                     target: LOG,
-                    "{error}. This node starts as a cluster of its own and stays one. If it is one of several, start ZooKeeper, \
-                     and then the node with empty log dirs"
+                    "{error}. This node starts as a cluster of its own and stays one. If it is one of several, stop it, \
+                     start ZooKeeper, and start it with a new directory in log.dirs. Its records stay in the old one"
                 );
                 return Ok(None);
             }
         };
-        let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
-        if config.is_node_id_set {
-            point.close().await;
-        } else {
-            // The ZooKeeper session is not closed: its ephemeral znode reserves the id while this node formats its log
-            // dirs.
+
+        if !config.is_node_id_set {
             config.take_node_id(point.generate_id().await?);
             tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
         }
+        let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
         let note = Note { own_ip, port: None, roster: None, has_had_log: false };
         file.write(&note)?;
-        Ok(Some(Self { file, note }))
+        Ok(Some(Self { file, note, point: Some(point) }))
     }
 
     /// Gives `config` a controller listener, and enters the roster unless an earlier start has.
@@ -101,24 +105,30 @@ impl Meeting {
         directory_id: Uuid,
         cluster_id: Option<String>,
     ) -> Result<Arc<Presence>, StartError> {
-        let Self { file, note: kept } = self;
+        let Self { file, note: kept, mut point } = self;
         let mut note = kept.clone();
         let (controller, _reserved_port) = crate::env::blocking(|| address::place_controller(config, &mut note))?;
+        let log_dir = std::path::absolute(&config.log_dirs[super::metadata_log_dir(config)])?;
         let me = Member {
             node_id: config.node_id,
             directory_id: kafka_uuid::encode(directory_id),
+            log_dir: log_dir.to_str().map(str::to_owned),
             controller,
             listeners: client_addresses(config, bound),
         };
-        let mut point = None;
+
         if let (None, Some(zookeeper)) = (&note.roster, &config.quorum.zookeeper) {
             // The others may hear of the port before this node hears that it is entered.
             file.write(&note)?;
             let newcomer =
                 Newcomer { member: me.clone(), cluster_id, random_cluster_id: kafka_uuid::encode(random_uuid()) };
-            let (entered_at, roster) = enter(zookeeper, &newcomer).await?;
+            let (entered_at, roster) = enter(zookeeper, point, &newcomer).await?;
             let verb = if roster.founder == me.directory_id { "founds" } else { "joins" };
-            tracing::info!(target: LOG, "Node {} {verb} the cluster {}; its controller is at {}", me.node_id, roster.cluster_id, me.controller);
+            tracing::info!(
+                target: LOG,
+                "Node {} {verb} the cluster {}; its controller is at {} and its roster is {}",
+                me.node_id, roster.cluster_id, me.controller, entered_at.place()
+            );
             (point, note.roster) = (Some(entered_at), Some(roster));
         }
         if note != kept {
@@ -128,28 +138,48 @@ impl Meeting {
     }
 }
 
-/// Opens a session and prepares the znodes, within `zookeeper.connection.timeout.ms`.
+/// Opens a session in which a new node may enter the roster.
 async fn reach(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
-    let deadline = Instant::now() + zookeeper.connection_timeout;
+    let brokers = zookeeper.company.as_ref().map_or(1, |company| company.brokers);
     loop {
-        let mut point = open(zookeeper, deadline).await?;
+        let mut point = prepare(zookeeper).await?;
+        match point.await_roster(brokers, zookeeper.session_timeout).await {
+            Err(Error::Broken(_)) => sleep(TRY_AGAIN).await,
+            awaited => return awaited.map(|()| point),
+        }
+    }
+}
+
+/// Opens a session and prepares the znodes, within `zookeeper.connection.timeout.ms`.
+async fn prepare(zookeeper: &ZooKeeperConfig) -> Result<MeetingPoint, Error> {
+    let silent = Instant::now() + zookeeper.connection_timeout;
+    let refusing = if zookeeper.company.is_some() { silent } else { Instant::now() + REFUSAL_GRACE };
+    loop {
+        let mut point = open(zookeeper, Deadlines { silent, refusing }).await?;
         match point.prepare(zookeeper.session_timeout + EXPIRY_DELAY).await {
-            Err(Error::Broken(_)) if Instant::now() < deadline => sleep(TRY_AGAIN).await,
+            Err(Error::Broken(_)) if Instant::now() < silent => sleep(TRY_AGAIN).await,
             prepared => return prepared.map(|()| point),
         }
     }
 }
 
-async fn open(zookeeper: &ZooKeeperConfig, deadline: Instant) -> Result<MeetingPoint, Error> {
+async fn open(zookeeper: &ZooKeeperConfig, deadlines: Deadlines) -> Result<MeetingPoint, Error> {
     if zookeeper.needs_tls {
         return Err(Error::NeedsTls);
     }
-    MeetingPoint::open(&zookeeper.connect.parse()?, deadline).await
+    MeetingPoint::open(&zookeeper.connect.parse()?, deadlines).await
 }
 
-async fn enter(zookeeper: &ZooKeeperConfig, newcomer: &Newcomer) -> Result<(MeetingPoint, Roster), StartError> {
+async fn enter(
+    zookeeper: &ZooKeeperConfig,
+    mut reached: Option<MeetingPoint>,
+    newcomer: &Newcomer,
+) -> Result<(MeetingPoint, Roster), StartError> {
     loop {
-        let mut point = reach(zookeeper).await.map_err(StartError::UnfinishedMeeting)?;
+        let mut point = match reached.take() {
+            Some(point) => point,
+            None => reach(zookeeper).await.map_err(StartError::UnfinishedMeeting)?,
+        };
         match point.enter(newcomer).await {
             Err(Error::Broken(_)) => sleep(TRY_AGAIN).await,
             entered => return Ok((point, entered?)),

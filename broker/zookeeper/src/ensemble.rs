@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-const DEFAULT_PORT: u16 = 2181;
+/// ZooKeeper's usual `clientPort`.
+pub const DEFAULT_PORT: u16 = 2181;
 
 /// A host and a port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,6 +17,9 @@ pub enum Error {
     /// A request has no answer. It may have been carried out.
     #[error("the connection to ZooKeeper broke: {0}")]
     Broken(#[from] io::Error),
+    /// A file of the local roster cannot be written.
+    #[error("the local roster cannot be written: {0}")]
+    Local(io::Error),
     /// The ensemble answered with an error.
     #[error("ZooKeeper refuses a request for {path}: {reason}")]
     Refused {
@@ -26,7 +29,7 @@ pub enum Error {
         reason: String,
     },
     /// Another program wrote the roster.
-    #[error("the znode {0} cannot be read; delete it, or name another chroot in zookeeper.connect")]
+    #[error("{0} cannot be read; delete it, or name another chroot in zookeeper.connect")]
     Unreadable(String),
     /// Neither Milena nor Apache Kafka has registered a broker.
     #[error("no broker is registered in ZooKeeper at {0}; check the chroot, or use --bootstrap-server")]
@@ -44,18 +47,34 @@ pub enum Error {
     },
     /// A node with another disk has a session under this node's id.
     #[error(
-        "another node with broker.id={0} is running under this zookeeper.connect. Give this node a broker.id of its own, and empty its log.dirs"
+        "another node with broker.id={0} is running under this zookeeper.connect. If this node is a further \
+         one, give it a broker.id of its own and a new directory in log.dirs"
     )]
     IdTaken(i32),
+    /// A new node was given the id of another cluster.
+    #[error(
+        "this new node has the cluster id {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. To \
+         join that one, start the node without CLUSTER_ID on a new directory in log.dirs; to stay apart, name another \
+         chroot"
+    )]
+    OtherClusterId {
+        /// From the environment or the log dirs.
+        ours: String,
+        /// The cluster id in the roster.
+        theirs: String,
+    },
     /// The roster is not that of this node's cluster.
     #[error(
-        "this node belongs to the cluster {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. To join that \
-         one, the node needs empty log.dirs and no other CLUSTER_ID; to stay apart, it needs another chroot"
+        "this node belongs to the cluster {ours}, and another cluster ({theirs}) meets under its zookeeper.connect. \
+         Clusters never merge, and both may hold records, so keep the log dirs of all nodes. Give one cluster another \
+         chroot, or stop the nodes of the other cluster and delete {roster}"
     )]
     OtherCluster {
         /// The cluster id of this node.
         ours: String,
         /// The cluster id in the roster.
         theirs: String,
+        /// Where that roster is.
+        roster: String,
     },
 }

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::{ensemble::Address, error::Error, session::Session};
+use crate::{ensemble::Address, error::Error, store::Store};
 
 /// A broker that has a session.
 pub(crate) struct KafkaBroker {
@@ -20,11 +20,11 @@ struct Registration {
     endpoints: Vec<String>,
 }
 
-pub(crate) async fn living_brokers(session: &mut Session, chroot: &str) -> Result<Vec<KafkaBroker>, Error> {
+pub(crate) async fn living_brokers(store: &mut Store, chroot: &str) -> Result<Vec<KafkaBroker>, Error> {
     let ids = format!("{chroot}/brokers/ids");
     let mut brokers = Vec::new();
-    for id in session.children(&ids).await? {
-        if let Some(znode) = session.get(&format!("{ids}/{id}")).await?.filter(|znode| znode.owner.is_some()) {
+    for id in store.children(&ids).await? {
+        if let Some(znode) = store.get(&format!("{ids}/{id}")).await?.filter(|znode| znode.owner.is_some()) {
             brokers.push(KafkaBroker { id, addresses: addresses(&znode.data) });
         }
     }

@@ -5,37 +5,44 @@
 //! | `/milena/roster` | persistent | the [`Roster`] as JSON |
 //! | `/milena/running/<node id>` | ephemeral | `directory.id` of the node that runs under this id |
 //! | `/milena/generated/<node id>` | ephemeral | nothing: a new node without a `broker.id` has taken this one |
+//! | `/milena/new/<session id>` | ephemeral | nothing: a new node has found no roster |
 //!
 //! A node changes the roster only while it holds its ephemeral znode. So a second node with the same id never passes for a replaced disk.
 
-use std::{ops::RangeFrom, time::Duration};
+use std::{ops::RangeFrom, path::Path, time::Duration};
 
 use milena_net::PeerStream;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{
     ensemble::{Address, Ensemble},
     error::Error,
     kafka,
+    local::is_disk_gone,
     roster::{Member, Newcomer, Others, Roster},
-    session::Session,
+    session::CONNECT_TIMEOUT,
+    store::{Deadlines, Store},
     wire::Lifetime,
 };
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// How long a missing roster is awaited. ZooKeeper may have lost it, and running members restore it within about a second.
+/// Minimum wait for a missing roster. ZooKeeper may have lost it, and running members try to restore it once a second.
 const RESTORE_TIME: Duration = Duration::from_secs(2);
-/// A node without an id waits this long for a member of the cluster. It is longer than a ZooKeeper session.
+/// Minimum wait of a node without an id for a member of the cluster. It is longer than a ZooKeeper session.
 const RETURN_TIME: Duration = Duration::from_secs(12);
 /// Where Kafka begins to generate ids, above those that people choose.
 pub const GENERATED_IDS: RangeFrom<i32> = 1001..;
 const SAY_AGAIN: Duration = Duration::from_secs(10);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a request keeps the session alive while connections to members are pending.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// A session at the place where the nodes of one cluster meet. After [`Error::Broken`] every call may be repeated on a new one.
 #[derive(Debug)]
 pub struct MeetingPoint {
-    session: Session,
+    store: Store,
     ensemble: Ensemble,
     roster_path: String,
     running_path: String,
@@ -44,8 +51,9 @@ pub struct MeetingPoint {
 /// The `host:port` of the brokers under a connect string: those of a living Apache Kafka, or else Milena's, the running ones first.
 /// Writes nothing. The list is never empty.
 pub async fn brokers(connect_string: &str, timeout: Duration) -> Result<Vec<String>, Error> {
-    let mut point = MeetingPoint::open(&connect_string.parse()?, Instant::now() + timeout).await?;
-    let of_kafka = kafka::living_brokers(&mut point.session, &point.ensemble.chroot).await?;
+    let deadlines = Deadlines { silent: Instant::now() + timeout, refusing: Instant::now() };
+    let mut point = MeetingPoint::open(&connect_string.parse()?, deadlines).await?;
+    let of_kafka = kafka::living_brokers(&mut point.store, &point.ensemble.chroot).await?;
     let mut addresses: Vec<String> = of_kafka.into_iter().flat_map(|broker| broker.addresses).collect();
     if addresses.is_empty()
         && let (Some(Roster { mut members, .. }), _) = point.read().await?
@@ -59,10 +67,10 @@ pub async fn brokers(connect_string: &str, timeout: Duration) -> Result<Vec<Stri
 }
 
 impl MeetingPoint {
-    /// Waits for the ensemble until `deadline`, unless all its servers are loopback addresses that refuse. Writes nothing.
-    pub async fn open(ensemble: &Ensemble, deadline: Instant) -> Result<Self, Error> {
+    /// Waits for the ensemble or for a local roster in its place. Writes nothing.
+    pub async fn open(ensemble: &Ensemble, deadlines: Deadlines) -> Result<Self, Error> {
         Ok(Self {
-            session: Session::open(ensemble, deadline).await?,
+            store: Store::open(ensemble, deadlines).await?,
             ensemble: ensemble.clone(),
             roster_path: format!("{}/milena/roster", ensemble.chroot),
             running_path: format!("{}/milena/running", ensemble.chroot),
@@ -70,8 +78,13 @@ impl MeetingPoint {
     }
 
     /// The server that answered.
-    pub fn server(&self) -> &Address {
-        &self.session.server
+    pub fn server(&self) -> Address {
+        self.store.server()
+    }
+
+    /// The znode or the file that holds the roster, for a message.
+    pub fn place(&self) -> String {
+        self.store.describe(&self.roster_path)
     }
 
     /// Creates the chroot and Milena's znode, unless an Apache Kafka runs there. The registration of a killed Kafka stays until its
@@ -79,9 +92,9 @@ impl MeetingPoint {
     pub async fn prepare(&mut self, patience: Duration) -> Result<(), Error> {
         let (deadline, mut has_said) = (Instant::now() + patience, false);
         loop {
-            let brokers = kafka::living_brokers(&mut self.session, &self.ensemble.chroot).await?;
+            let brokers = kafka::living_brokers(&mut self.store, &self.ensemble.chroot).await?;
             if brokers.is_empty() {
-                return self.session.create(&self.running_path, &[], Lifetime::Persistent).await.map(drop);
+                return self.store.create(&self.running_path, &[], Lifetime::Persistent).await.map(drop);
             }
             let ids = brokers.into_iter().map(|broker| broker.id).collect::<Vec<_>>().join(", ");
             if Instant::now() >= deadline {
@@ -94,6 +107,36 @@ impl MeetingPoint {
         }
     }
 
+    /// Waits for running members to restore a roster that ZooKeeper has lost. Call it before a new node enters.
+    ///
+    /// The file of this node implies a cluster of so many `brokers`. While fewer new nodes wait, the missing ones may be
+    /// members that are about to start, and get `patience` to do so. The first node of a local roster does not wait.
+    pub async fn await_roster(&mut self, brokers: usize, patience: Duration) -> Result<(), Error> {
+        if self.store.is_local() || self.read().await?.0.is_some() {
+            return Ok(());
+        }
+
+        let new_path = format!("{}/milena/new", self.ensemble.chroot);
+        self.store.create(&format!("{new_path}/{:x}", self.store.session_id()), &[], Lifetime::Ephemeral).await?;
+        if brokers > 1 {
+            tracing::info!(
+                "ZooKeeper names no cluster. This node waits up to {patience:?} for the nodes of an existing one, unless \
+                 {brokers} new nodes meet earlier"
+            );
+        }
+
+        let began = Instant::now();
+        while self.read().await?.0.is_none() {
+            let are_all_new = self.store.children(&new_path).await?.len() >= brokers;
+            let wait = if are_all_new { RESTORE_TIME } else { RESTORE_TIME.max(patience) };
+            if began.elapsed() >= wait + self.store.network_delay() {
+                break;
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+        Ok(())
+    }
+
     /// Reserves the first free id of 1, 1001, 1002 and so on until this session ends. The ids in the roster count as free
     /// only if no member runs, so that new nodes can found a new cluster.
     pub async fn generate_id(&mut self) -> Result<i32, Error> {
@@ -102,7 +145,7 @@ impl MeetingPoint {
         loop {
             let id = ids.next().expect("the range has no end");
             let path = format!("{}/milena/generated/{id}", self.ensemble.chroot);
-            if self.session.create(&path, &[], Lifetime::Ephemeral).await? && !self.running().await?.contains(&id) {
+            if self.store.create(&path, &[], Lifetime::Ephemeral).await? && !self.running().await?.contains(&id) {
                 let is_listed = self.members().await?.iter().any(|member| member.node_id == id);
                 if is_gone && is_listed {
                     tracing::warn!(
@@ -116,23 +159,32 @@ impl MeetingPoint {
         }
     }
 
-    /// Whether the roster has members and none of them has a session after [`RETURN_TIME`].
+    /// Whether the roster has members, none of them accepts connections, and none has a session after [`RETURN_TIME`].
+    /// A local roster need not wait: it looks at their log dirs.
     async fn is_cluster_gone(&mut self) -> Result<bool, Error> {
         let began = Instant::now();
         loop {
-            let (mut members, running) = (self.members().await?, self.running().await?);
-            let has_roster = !members.is_empty();
-            members.retain(|member| running.contains(&member.node_id));
-            if began.elapsed() >= if has_roster { RETURN_TIME } else { RESTORE_TIME } {
-                return Ok(has_roster && members.is_empty());
-            }
-            if let Some(Member { controller, .. }) = members.first()
-                && PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await.is_ok()
-            {
+            let members = self.members().await?;
+            if members.is_empty() || self.silent(&members).await?.is_none() {
                 return Ok(false);
+            }
+            if self.store.is_local() {
+                return Ok(self.are_deleted(&members));
+            }
+            if began.elapsed() >= RETURN_TIME + self.store.network_delay() {
+                let running = self.running().await?;
+                return Ok(!members.iter().any(|member| running.contains(&member.node_id)));
             }
             sleep(LOOK_AGAIN).await;
         }
+    }
+
+    /// Whether these members of a local roster have all lost their log dirs.
+    fn are_deleted(&self, members: &[Member]) -> bool {
+        let is_deleted = |member: &Member| {
+            member.log_dir.as_ref().is_some_and(|log_dir| is_disk_gone(Path::new(log_dir), &member.directory_id))
+        };
+        self.store.is_local() && members.iter().all(is_deleted)
     }
 
     async fn members(&mut self) -> Result<Vec<Member>, Error> {
@@ -142,17 +194,15 @@ impl MeetingPoint {
     /// Enters a new node into the roster, as the founder or beside a member that runs. Waits for such a member without a limit.
     pub async fn enter(&mut self, newcomer: &Newcomer) -> Result<Roster, Error> {
         let (me, mut said) = (&newcomer.member, None::<Instant>);
-        let may_found_at = Instant::now() + RESTORE_TIME;
         loop {
             self.claim_id(me).await?;
             let (found, version) = self.read().await?;
-            if found.is_none() && Instant::now() < may_found_at {
-                sleep(LOOK_AGAIN).await;
-                continue;
-            }
-            let silent = self.silent_members(found.as_ref(), me).await?;
+            let listed: Vec<Member> = found.iter().flat_map(|roster| roster.others(me.node_id)).cloned().collect();
+            let silent = self.silent(&listed).await?;
             let others = if silent.is_some() { Others::Silent } else { Others::Reached };
-            let roster = newcomer.decide(found.as_ref(), others, self.ensemble.voters_max())?;
+            let is_stale = others == Others::Silent && self.are_deleted(&listed);
+            let roster = newcomer.decide(found.as_ref().filter(|_| !is_stale), others, self.ensemble.voters_max())?;
+
             // A read may be outdated. Only a write proves that the node is listed, even one that changes nothing.
             if (roster.lists(me) || found.as_ref() != Some(&roster)) && !self.write(&roster, version).await? {
                 continue;
@@ -162,11 +212,12 @@ impl MeetingPoint {
             }
             if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
                 tracing::info!(
-                    "Waiting for a node of the cluster {} that ZooKeeper names; not reached: {}. If that cluster is gone for good, \
-                     start these nodes with empty log dirs while this one waits, or delete the znode {}",
+                    "Waiting for a node of the cluster {} that the roster names; not reached: {}. Start one of them. If \
+                     they have all lost their disks, start them with new ones while this node waits. To found another \
+                     cluster instead, name another chroot, or delete {}",
                     roster.cluster_id,
                     silent.unwrap_or_default().join(", "),
-                    self.roster_path
+                    self.place()
                 );
                 said = Some(Instant::now());
             }
@@ -176,9 +227,26 @@ impl MeetingPoint {
 
     /// Publishes the addresses of a member that has `copy`, and returns the present roster. Also keeps the session alive.
     pub async fn refresh(&mut self, copy: &Roster, me: &Member) -> Result<Roster, Error> {
+        // New nodes prefer a ZooKeeper that has started meanwhile, so the roster must move there.
+        if self.store.is_local() {
+            for Address { host, port } in &self.ensemble.servers {
+                if PeerStream::connect(host, *port, CONNECT_TIMEOUT).await.is_ok() {
+                    return Err(std::io::Error::other("a ZooKeeper has replaced the local roster").into());
+                }
+            }
+        }
+
         loop {
             let (found, version) = self.read().await?;
-            let roster = copy.refreshed(found.as_ref(), me)?;
+            let roster = match (copy.refreshed(found.as_ref(), me), &found) {
+                (Some(roster), _) => roster,
+                (None, Some(other)) if !self.are_deleted(&other.members) => {
+                    let (ours, theirs) = (copy.cluster_id.clone(), other.cluster_id.clone());
+                    return Err(Error::OtherCluster { ours, theirs, roster: self.place() });
+                }
+                (None, _) => copy.with(me),
+            };
+
             self.claim_id(me).await?;
             if found.as_ref() == Some(&roster) || self.write(&roster, version).await? {
                 return Ok(roster);
@@ -188,54 +256,62 @@ impl MeetingPoint {
 
     /// The ids of the nodes that have a session.
     pub async fn running(&mut self) -> Result<Vec<i32>, Error> {
-        Ok(self.session.children(&self.running_path).await?.iter().filter_map(|id| id.parse().ok()).collect())
+        Ok(self.store.children(&self.running_path).await?.iter().filter_map(|id| id.parse().ok()).collect())
     }
 
     /// Ends the session, which frees the node's id at once.
     pub async fn close(self) {
-        self.session.close().await;
+        self.store.close().await;
     }
 
     /// Takes the ephemeral znode of this node's id. If another disk has it, its process may have been killed a moment ago.
     async fn claim_id(&mut self, me: &Member) -> Result<(), Error> {
         let path = format!("{}/{}", self.running_path, me.node_id);
-        let deadline = Instant::now() + 2 * self.session.timeout;
+        let deadline = Instant::now() + 2 * self.store.session_timeout();
         loop {
-            match self.session.get(&path).await? {
-                None => _ = self.session.create(&path, me.directory_id.as_bytes(), Lifetime::Ephemeral).await?,
-                Some(claim) if claim.owner == Some(self.session.id) => return Ok(()),
+            match self.store.get(&path).await? {
+                None => _ = self.store.create(&path, me.directory_id.as_bytes(), Lifetime::Ephemeral).await?,
+                Some(claim) if claim.owner == Some(self.store.session_id()) => return Ok(()),
                 // An earlier session of this node.
-                Some(claim) if claim.data == me.directory_id => self.session.delete(&path).await?,
+                Some(claim) if claim.data == me.directory_id => self.store.delete(&path).await?,
                 Some(_) if Instant::now() < deadline => sleep(LOOK_AGAIN).await,
                 Some(_) => return Err(Error::IdTaken(me.node_id)),
             }
         }
     }
 
-    /// Why each of the other members is not reached; `None` if one is.
-    async fn silent_members(&mut self, roster: Option<&Roster>, me: &Member) -> Result<Option<Vec<String>>, Error> {
-        let mut silent = Vec::new();
-        let Some(roster) = roster else { return Ok(Some(silent)) };
-        for Member { node_id, controller, .. } in roster.others(me.node_id) {
-            match PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await {
-                Ok(_) => return Ok(None),
-                Err(error) => silent.push(format!("{node_id}@{controller} ({error})")),
-            }
-            // Many silent hosts would outlast the session.
-            self.claim_id(me).await?;
+    /// Why each of these members is not reached; `None` if one is.
+    async fn silent(&mut self, members: &[Member]) -> Result<Option<Vec<String>>, Error> {
+        let mut probes = JoinSet::new();
+        for Member { node_id, controller, .. } in members.iter().cloned() {
+            probes.spawn(async move {
+                let connected = PeerStream::connect(&controller.host, controller.port, CONNECT_TIMEOUT).await;
+                connected.err().map(|error| format!("{node_id}@{controller} ({error})"))
+            });
         }
-        Ok(Some(silent))
+
+        let mut silent = Vec::new();
+        loop {
+            match timeout(KEEP_ALIVE, probes.join_next()).await {
+                Ok(Some(probe)) => match probe.map_err(std::io::Error::other)? {
+                    Some(reason) => silent.push(reason),
+                    None => return Ok(None),
+                },
+                Ok(None) => return Ok(Some(silent)),
+                Err(_) => _ = self.running().await?,
+            }
+        }
     }
 
     /// The roster and the version of its znode, if there is one.
     async fn read(&mut self) -> Result<(Option<Roster>, Option<i32>), Error> {
-        let Some(znode) = self.session.get(&self.roster_path).await? else { return Ok((None, None)) };
-        let roster = serde_json::from_slice(&znode.data).map_err(|_| Error::Unreadable(self.roster_path.clone()))?;
+        let Some(znode) = self.store.get(&self.roster_path).await? else { return Ok((None, None)) };
+        let roster = serde_json::from_slice(&znode.data).map_err(|_| Error::Unreadable(self.place()))?;
         Ok((Some(roster), Some(znode.version)))
     }
 
     async fn write(&mut self, roster: &Roster, version: Option<i32>) -> Result<bool, Error> {
         let json = serde_json::to_vec(roster).expect("a roster has only texts, numbers and lists");
-        self.session.compare_and_set(&self.roster_path, version, &json).await
+        self.store.compare_and_set(&self.roster_path, version, &json).await
     }
 }

@@ -27,6 +27,9 @@ pub struct Member {
     pub node_id: i32,
     /// `directory.id` of its metadata log dir.
     pub directory_id: String,
+    /// The absolute path of that log dir. With it, a local roster tells a deleted cluster from a stopped one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_dir: Option<String>,
     /// Where the other controllers reach it.
     pub controller: Address,
     /// Where clients reach it, plaintext listeners first.
@@ -70,7 +73,7 @@ impl Newcomer {
             return Ok(Roster { members: found.others(me.node_id).cloned().collect(), ..found.clone() });
         }
         if let Some(ours) = self.cluster_id.clone().filter(|ours| *ours != found.cluster_id) {
-            return Err(Error::OtherCluster { ours, theirs: found.cluster_id.clone() });
+            return Err(Error::OtherClusterId { ours, theirs: found.cluster_id.clone() });
         }
         let mut roster = found.with(me);
         if roster.voters.len() < voters_max && !roster.voters.contains(&me.node_id) {
@@ -92,15 +95,13 @@ impl Roster {
     }
 
     /// The roster that a member with this copy wants in the place of `found`. It restores one that ZooKeeper has lost.
-    pub(crate) fn refreshed(&self, found: Option<&Self>, me: &Member) -> Result<Self, Error> {
+    /// `None` if `found` is the roster of another cluster.
+    pub(crate) fn refreshed(&self, found: Option<&Self>, me: &Member) -> Option<Self> {
         let found = found.unwrap_or(self);
-        if found.founder != self.founder {
-            return Err(Error::OtherCluster { ours: self.cluster_id.clone(), theirs: found.cluster_id.clone() });
-        }
-        Ok(found.with(me))
+        (found.founder == self.founder).then(|| found.with(me))
     }
 
-    fn with(&self, me: &Member) -> Self {
+    pub(crate) fn with(&self, me: &Member) -> Self {
         let mut members: Vec<Member> = self.others(me.node_id).chain([me]).cloned().collect();
         members.sort_by_key(|member| member.node_id);
         Self { members, ..self.clone() }
@@ -113,7 +114,8 @@ mod tests {
 
     fn node(node_id: i32, disk: &str) -> Newcomer {
         let controller = Address { host: disk.to_owned(), port: 1 };
-        let member = Member { node_id, directory_id: disk.to_owned(), controller, listeners: Vec::new() };
+        let member =
+            Member { node_id, directory_id: disk.to_owned(), log_dir: None, controller, listeners: Vec::new() };
         Newcomer { member, cluster_id: None, random_cluster_id: format!("of {disk}") }
     }
 
@@ -162,7 +164,7 @@ mod tests {
         let prescribed = Newcomer { cluster_id: Some("given".to_owned()), ..node(2, "b") };
         assert_eq!(prescribed.decide(None, Silent, 3).unwrap().cluster_id, "given");
         let refused = prescribed.decide(Some(&after(&[(1, "a", Silent)])), Reached, 3);
-        assert!(matches!(refused, Err(Error::OtherCluster { .. })));
+        assert!(matches!(refused, Err(Error::OtherClusterId { .. })));
     }
 
     #[test]
@@ -173,6 +175,6 @@ mod tests {
         me.controller.port = 2;
         assert_eq!(copy.refreshed(Some(&newer), &me).unwrap().members, [me.clone(), node(2, "b").member]);
         let same_id = Roster { founder: "z".to_owned(), ..newer };
-        assert!(copy.refreshed(Some(&same_id), &me).is_err());
+        assert!(copy.refreshed(Some(&same_id), &me).is_none());
     }
 }

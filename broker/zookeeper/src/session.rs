@@ -6,19 +6,18 @@ use std::{io, time::Duration};
 
 use bytes::Bytes;
 use milena_net::PeerStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::{
-    ensemble::{Address, Ensemble},
+    ensemble::Address,
     error::Error,
     wire::{self, Lifetime, Request, Znode},
 };
 
 /// Asked of the server. The id of a node that was killed stays taken for so long.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
-/// How long one server may take to accept a connection before the next is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+/// How long a server or a controller may take to accept a connection: Kafka's `socket.connection.setup.timeout.ms`.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Twice ZooKeeper's `jute.maxbuffer`.
 const ANSWER_BYTES_MAX: usize = 2 << 20;
 
@@ -40,33 +39,17 @@ pub(crate) struct Session {
     pub(crate) server: Address,
     /// The server ends the session after such a silence.
     pub(crate) timeout: Duration,
+    /// The shortest time that an answer has taken.
+    pub(crate) round_trip: Duration,
 }
 
 impl Session {
-    /// Tries the servers in their order, each at least once, until `deadline`. Loopback addresses that refuse are not awaited.
-    pub(crate) async fn open(ensemble: &Ensemble, deadline: Instant) -> Result<Self, Error> {
-        loop {
-            let (mut reasons, mut may_come) = (Vec::new(), false);
-            for server in &ensemble.servers {
-                let error = match Self::open_at(server).await {
-                    Ok(session) => return Ok(session),
-                    Err(error) => error,
-                };
-                may_come |= !(server.is_loopback() && is_refusal(&error));
-                reasons.push(format!("{server} ({error})"));
-            }
-            if !may_come || Instant::now() >= deadline {
-                return Err(Error::Unreachable(reasons.join(", ")));
-            }
-            sleep(TRY_AGAIN).await;
-        }
-    }
-
-    async fn open_at(server: &Address) -> io::Result<Self> {
+    pub(crate) async fn open(server: &Address) -> io::Result<Self> {
         let mut stream = PeerStream::connect(&server.host, server.port, CONNECT_TIMEOUT).await?;
+        let sent = Instant::now();
         let answer = exchange(&mut stream, &wire::connect_request(SESSION_TIMEOUT)).await?;
         let (id, timeout) = understood(wire::connect_response(answer))?;
-        Ok(Self { stream, xid: 0, id, server: server.clone(), timeout })
+        Ok(Self { stream, xid: 0, id, server: server.clone(), timeout, round_trip: sent.elapsed() })
     }
 
     /// `None` if there is no such znode.
@@ -121,7 +104,10 @@ impl Session {
     async fn call(&mut self, path: &str, request: Request<'_>) -> Result<Option<Bytes>, Error> {
         // Negative numbers are reserved.
         self.xid = self.xid % i32::MAX + 1;
+        let sent = Instant::now();
         let frame = exchange(&mut self.stream, &request.encode(self.xid, path)).await?;
+        self.round_trip = self.round_trip.min(sent.elapsed());
+
         let (code, body) = understood(wire::reply(frame, self.xid))?;
         let reason = match code {
             0 => return Ok(Some(body)),
@@ -149,7 +135,7 @@ fn understood<T>(decoded: Option<T>) -> io::Result<T> {
 }
 
 /// `localhost` may also mean `::1` on a machine without IPv6.
-fn is_refusal(error: &io::Error) -> bool {
+pub(crate) fn is_refusal(error: &io::Error) -> bool {
     use io::ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
     matches!(error.kind(), ConnectionRefused | AddrNotAvailable | NetworkUnreachable)
 }

@@ -1,6 +1,6 @@
 # Starts two brokers as guides do, and stops one after the other.
 exec 3>&1 1>&2
-bin/zookeeper-server-start.sh -daemon config/zookeeper.properties | grep 'Nothing to do'
+bin/zookeeper-server-start.sh -daemon config/zookeeper.properties | grep 'find each other through'
 for id in 1 2; do
     printf '%s\n' broker.id=$id listeners=PLAINTEXT://localhost:909$id log.dirs=/tmp/$id >config/$id.properties
     bin/kafka-server-start.sh config/$id.properties &

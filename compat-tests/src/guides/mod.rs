@@ -12,12 +12,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::{
-    Outcome,
-    cluster::{Release, Tools},
-    logged_errors::LoggedErrors,
-    print_line, side_by_side,
-};
+use crate::{Outcome, cluster::Tools, logged_errors::LoggedErrors, print_line, side_by_side};
 use page::Page;
 
 const GUIDES: [&str; 4] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security"];
@@ -45,7 +40,6 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     let mut shell = apart(&page.script());
     shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());
     shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
-    shell.env("KAFKA_HOME", downloaded.join(format!("kafka-{}", Release::V3_9_1.version())));
     page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?;
 
     let logs = broker_logs(folder.path())?;

@@ -1,8 +1,9 @@
 //! `compat zookeeper`: nodes with files of the ZooKeeper era form one cluster through a real Apache ZooKeeper.
 
+mod local;
 mod setup;
 
-use std::fs;
+use std::{fs, thread, time::Duration};
 
 use crate::{
     Outcome,
@@ -19,6 +20,7 @@ const CASES: &[(&str, Case)] = &[
     ("id-twice", id_twice),
     ("generated-ids", generated_ids),
     ("new-disks", new_disks),
+    ("file-with-replicas", file_with_replicas),
     ("three-or-five-vote", three_or_five_vote),
     ("every-order", every_order),
     ("killed-while-forming", killed_while_forming),
@@ -28,6 +30,8 @@ const CASES: &[(&str, Case)] = &[
     ("secured-controllers", secured_controllers),
     ("chosen-ports", chosen_ports),
     ("no-ensemble", no_ensemble),
+    ("local-roster", local::one_cluster_on_one_host),
+    ("local-roster-outlives-nodes", local::stopped_and_deleted_clusters),
 ];
 
 /// Runs the cases, each under a chroot of its own; true if all pass.
@@ -35,7 +39,7 @@ pub(crate) fn run(tools: &Tools, only: Option<&str>) -> Outcome<bool> {
     let port = free_port()?;
     let _zookeeper = ZooKeeper::start(tools, port)?;
     Ok(side_by_side::run("zookeeper", CASES, only, |name, case| {
-        case(&Place { tools, connect: format!("127.0.0.1:{port}/{name}") })
+        case(&Place { tools, connect: format!("127.0.0.1:{port}/{name}"), temp_dir: tempfile::tempdir()?.path() })
     }))
 }
 
@@ -43,7 +47,7 @@ fn three_or_five_vote(place: &Place<'_>) -> Outcome {
     let first = place.start_all(&mut place.nodes(4)?, 3)?;
     // Only the last of five servers answers.
     let silent = format!("127.0.0.1:{},", free_port()?).repeat(4);
-    let of_five = Place { tools: place.tools, connect: silent + &place.below(5).connect };
+    let of_five = place.at(silent + &place.below(5).connect);
     require(of_five.start_all(&mut of_five.nodes(6)?, 5)? != first, "another chroot has another cluster")
 }
 
@@ -161,7 +165,7 @@ fn id_twice(place: &Place<'_>) -> Outcome {
 fn ensemble_comes_and_goes(place: &Place<'_>) -> Outcome {
     let port = free_port()?;
     // This address leads to this machine, and is awaited because it is no loopback address.
-    let place = Place { tools: place.tools, connect: format!("0.0.0.0:{port}") };
+    let place = place.at(format!("0.0.0.0:{port}"));
     let mut nodes = place.nodes(3)?;
     for node in &mut nodes {
         place.launch(node)?;
@@ -187,6 +191,50 @@ fn ensemble_comes_and_goes(place: &Place<'_>) -> Outcome {
     nodes.push(place.node(4)?);
     place.launch(&mut nodes[3])?;
     one_cluster(&mut nodes, 3).map(drop)
+}
+
+/// A new node whose file asks for replicas served as a second cluster if ZooKeeper was late, off or empty.
+fn file_with_replicas(place: &Place<'_>) -> Outcome {
+    let port = free_port()?;
+    let place = place.at(format!("localhost:{port}"));
+    let node = |id: usize| -> Outcome<Node> {
+        let node = place.node(id)?;
+        node.add_settings("default.replication.factor=3\nzookeeper.session.timeout.ms=600000\n")?;
+        Ok(node)
+    };
+
+    // The nodes start before ZooKeeper. As all three are new, they do not wait for older ones.
+    let mut nodes = (1..=3).map(node).collect::<Outcome<Vec<_>>>()?;
+    for node in &mut nodes {
+        place.launch(node)?;
+        until_logged(node, "looks for the others in ZooKeeper")?;
+    }
+    let zookeeper = ZooKeeper::start(place.tools, port)?;
+    let founded = one_cluster(&mut nodes, 3)?;
+
+    // A disk is replaced while ZooKeeper is off.
+    drop(zookeeper);
+    nodes[2].kill()?;
+    nodes[2] = node(3)?;
+    nodes[2].add_settings("zookeeper.connection.timeout.ms=100\n")?;
+    place.refuses(&mut nodes[2], "which default.replication.factor=3 implies")?;
+
+    // The running nodes enter a local roster, and leave it for a ZooKeeper that starts later.
+    let until_entered = || until(|| place.tool(&format!("topics --zookeeper {} --list", place.connect)));
+    place.start_local_roster(port)?;
+    until_entered()?;
+    let _zookeeper = ZooKeeper::start(place.tools, port)?;
+    until_entered()?;
+
+    // ZooKeeper is empty, and the new node starts some seconds before the old ones.
+    nodes[..2].iter_mut().try_for_each(Node::kill)?;
+    let empty = format!("zookeeper.connect={}\nzookeeper.connection.timeout.ms=120000\n", place.below(0).connect);
+    nodes.iter().try_for_each(|node| node.add_settings(&empty))?;
+    place.launch(&mut nodes[2])?;
+    until_logged(&nodes[2], "ZooKeeper names no cluster")?;
+    thread::sleep(Duration::from_secs(4));
+    nodes[..2].iter_mut().try_for_each(|node| place.launch(node))?;
+    require(one_cluster(&mut nodes, 3)? == founded, "the new node joins the old cluster")
 }
 
 /// The controllers' port asks for the password of the inter-broker listener.
@@ -224,11 +272,11 @@ fn chosen_ports(place: &Place<'_>) -> Outcome {
 }
 
 fn no_ensemble(place: &Place<'_>) -> Outcome {
-    let (tools, port) = (place.tools, free_port()?);
-    let several = Place { tools, connect: format!("127.0.0.1:{port},localhost:{port}/kafka") };
+    let port = free_port()?;
+    let several = place.at(format!("127.0.0.1:{port},localhost:{port}/kafka"));
     // The first address is not awaited, however long the timeout.
     for (host, timeout_ms) in [("localhost", i32::MAX), ("0.0.0.0", 100)] {
-        let mut lone = Place { tools, connect: format!("{host}:{port}") }.node(1)?;
+        let mut lone = place.at(format!("{host}:{port}")).node(1)?;
         lone.add_settings(&format!("zookeeper.connection.timeout.ms={timeout_ms}\n"))?;
         place.start(&mut lone)?;
         until_logged(&lone, "starts as a cluster of its own")?;
@@ -240,6 +288,7 @@ fn no_ensemble(place: &Place<'_>) -> Outcome {
 
     let (mut nodes, mut voters) = (several.nodes(3)?, Vec::new());
     for node in &mut nodes {
+        node.add_settings("zookeeper.connection.timeout.ms=100\n")?;
         place.refuses(node, "add these lines")?;
         require(!node.data_dir().join("meta.properties").exists(), "log dirs that are still new")?;
         // The printed lines work, here with a port that is known to be free.

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs,
     net::TcpStream,
+    path::Path,
     process::Command,
     time::{Duration, Instant},
 };
@@ -55,12 +56,26 @@ fn java(tools: &Tools, class: &str) -> Command {
 pub(super) struct Place<'a> {
     pub(super) tools: &'a Tools,
     pub(super) connect: String,
+    /// `TMPDIR` of its nodes and tools, and so the home of their local rosters.
+    pub(super) temp_dir: &'a Path,
 }
 
 impl Place<'_> {
     /// Another chroot below this one.
     pub(super) fn below(&self, name: usize) -> Self {
-        Self { tools: self.tools, connect: format!("{}/{name}", self.connect) }
+        self.at(format!("{}/{name}", self.connect))
+    }
+
+    /// Another `zookeeper.connect` on the same machine.
+    pub(super) fn at(&self, connect: String) -> Self {
+        Self { connect, ..*self }
+    }
+
+    /// Runs Milena's `zookeeper-server-start.sh` for this port.
+    pub(super) fn start_local_roster(&self, port: u16) -> Outcome {
+        let file = self.temp_dir.join("zookeeper.properties");
+        fs::write(&file, format!("clientPort={port}\n"))?;
+        self.tool(&format!("zookeeper-server-start -daemon {}", file.display())).map(drop)
     }
 
     /// A node with empty log dirs that is not started yet.
@@ -85,7 +100,7 @@ impl Place<'_> {
     }
 
     pub(super) fn launch(&self, node: &mut Node) -> Outcome {
-        node.launch(&mut Program::milena(self.tools).broker_of(node))
+        node.launch(Program::milena(self.tools).broker_of(node).env("TMPDIR", self.temp_dir))
     }
 
     pub(super) fn start(&self, node: &mut Node) -> Outcome {
@@ -108,7 +123,7 @@ impl Place<'_> {
 
     /// What `milena` prints with these arguments, if it succeeds.
     pub(super) fn tool(&self, arguments: &str) -> Outcome<String> {
-        printed(Command::new(&self.tools.milena).args(arguments.split(' ')))
+        printed(Command::new(&self.tools.milena).args(arguments.split(' ')).env("TMPDIR", self.temp_dir))
     }
 
     /// The znodes in the chroot, as ZooKeeper's own shell lists them.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_controller::{Controller, ControllerConfig, QuorumBeginning, VoterAddress};
-use milena_zookeeper::{Error, MeetingPoint, Member, Roster};
+use milena_zookeeper::{Deadlines, Error, MeetingPoint, Member, Roster};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -126,7 +126,9 @@ impl Presence {
     ) -> Result<Infallible, Error> {
         let point = match point {
             Some(point) => point,
-            None => point.insert(open(zookeeper, Instant::now()).await?),
+            None => {
+                point.insert(open(zookeeper, Deadlines { silent: Instant::now(), refusing: Instant::now() }).await?)
+            }
         };
         point.prepare(Duration::ZERO).await?;
         loop {
