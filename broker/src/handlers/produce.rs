@@ -37,6 +37,7 @@ use super::endpoints::current_leader;
 use super::errors::code_of;
 use super::partitions::hosted;
 use super::permission::{OnTopic, OnTransactionalId};
+use super::refusals::topic_key;
 use super::wire::text;
 use super::{Reply, encode};
 use crate::node::Node;
@@ -175,12 +176,12 @@ async fn append_all(
     }
     let mut answered = Vec::with_capacity(topics.len());
     for (ProduceTopic { name, topic_id, partitions }, topic) in topics.into_iter().zip(found) {
-        let mut rows = Vec::with_capacity(partitions.len());
+        let (key, mut rows) = (topic_key(&name, topic_id), Vec::with_capacity(partitions.len()));
         for partition in partitions {
             let index = partition.index;
             let outcome = match &refusal {
                 Some(refusal) => Err(refusal.clone()),
-                None => append_in_order(context, topic, partition, &admissions, acks, now).await,
+                None => append_in_order(context, key, topic, partition, &admissions, acks, now).await,
             };
             let outcome = match outcome {
                 Ok((appended, partition)) => Outcome::Appended { appended, partition },
@@ -257,14 +258,15 @@ fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
 /// Appends, and treats a batch behind a refused one as [`refusals`](super::refusals) says.
 async fn append_in_order(
     context: &Context<'_>,
+    topic_key: Uuid,
     topic: Result<&TopicImage, ResponseError>,
     partition: ProducePartition,
     admissions: &Admissions,
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), Refusal> {
-    let (topic, refusals) = (topic?, &context.connection.state.refusals);
-    let (key, steady) = ((topic.id, partition.index), || context.node.clock.monotonic());
+    let refusals = &context.connection.state.refusals;
+    let (key, steady) = ((topic_key, partition.index), || context.node.clock.monotonic());
     let header = partition.records.as_deref().and_then(|records| BatchHeader::parse(records).ok());
     let sequence = header.filter(BatchHeader::has_producer_id).map(|header| (header.producer_id, header.base_sequence));
     let overtaking = sequence.and_then(|_| refusals.lock().overtaking(key, sequence, steady));
@@ -277,12 +279,13 @@ async fn append_in_order(
 
 async fn append(
     context: &Context<'_>,
-    topic: &TopicImage,
+    topic: Result<&TopicImage, ResponseError>,
     partition: ProducePartition,
     admissions: &Admissions,
     acks: i16,
     now: Timestamp,
 ) -> Result<(Appended, Arc<Partition>), Refusal> {
+    let topic = topic?;
     if !topic.partitions.contains_key(&partition.index) {
         return Err(ResponseError::UnknownTopicOrPartition.into());
     }

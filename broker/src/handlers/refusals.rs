@@ -1,6 +1,6 @@
 //! Gives the batches behind a refused one the same error, where Kafka says OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
-//! A producer has up to five batches under way. If the first finds no leader or too few replicas, and the second comes just after
+//! A producer has up to five batches under way. If the first finds no topic, no leader or too few replicas, and the second comes just after
 //! that has changed, the second is out of order. librdkafka then raises its epoch, and so duplicates every batch whose outcome it
 //! does not know, in all partitions. With the first batch's error it only tries again.
 //!
@@ -8,16 +8,32 @@
 //! the first one as delivered, too, although it is lost.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::{
-    KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber,
+    KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber, UnknownTopicId,
+    UnknownTopicOrPartition,
 };
 use milena_protocol::ProducerId;
 use uuid::Uuid;
 
 /// After this time, Produce is answered as if no batch had been refused.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
+/// Maximum partitions remembered before unknown ones are left out. A client can invent any number of these.
+const PARTITIONS_MAX: usize = 4096;
+
+/// Identifies a topic as a request names it, whether it exists or not: by its id, or by a hash of its name.
+///
+/// A collision would only make a producer send a batch again.
+pub(super) fn topic_key(name: &str, id: Uuid) -> Uuid {
+    if !id.is_nil() {
+        return id;
+    }
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    Uuid::from_u64_pair(0, hasher.finish())
+}
 
 /// The producer id and base sequence of a batch; `None` if its producer is not idempotent.
 pub(super) type Sequence = Option<(ProducerId, i32)>;
@@ -54,12 +70,17 @@ impl Refusals {
             self.without_first.retain(|partition, _| self.last.contains_key(partition));
             self.next_sweep = now + REMEMBERED_FOR;
         }
-        if [NotLeaderOrFollower, NotEnoughReplicas, KafkaStorageError].iter().any(|error| error.code() == code) {
+
+        let is_unavailable =
+            [NotLeaderOrFollower, NotEnoughReplicas, KafkaStorageError].iter().any(|error| error.code() == code);
+        let is_unknown = [UnknownTopicOrPartition, UnknownTopicId].iter().any(|error| error.code() == code);
+        if is_unavailable || (is_unknown && sequence.is_some() && self.last.len() < PARTITIONS_MAX) {
             self.last.insert(partition, (code, now + REMEMBERED_FOR));
             if let Some((producer, 0)) = sequence {
                 self.without_first.insert(partition, producer);
             }
         }
+
         match self.last.get(&partition) {
             Some((earlier, until)) if code == OutOfOrderSequenceNumber.code() && now < *until => *earlier,
             _ => code,
@@ -73,14 +94,24 @@ mod tests {
 
     #[test]
     fn no_batch_overtakes_a_first_one_until_that_is_sent_again_or_given_up() {
-        let (partition, code) = ((Uuid::nil(), 0), NotLeaderOrFollower.code());
-        for (number, ms) in [(0, 0), (1, 1000)] {
+        let partition = (Uuid::nil(), 0);
+        let codes = [NotLeaderOrFollower, UnknownTopicOrPartition, UnknownTopicId].map(|error| error.code());
+        for (code, number, ms) in codes.into_iter().flat_map(|code| [(code, 0, 0), (code, 1, 1000)]) {
             let mut refusals = Refusals::default();
             refusals.code(partition, Some((7, 0)), code, Duration::ZERO);
             let mut check = |sequence, ms| refusals.overtaking(partition, Some(sequence), || Duration::from_millis(ms));
             assert_eq!([check((8, 1), 0), check((7, 1), 0)], [None, Some(code)]);
             assert_eq!([check((7, number), ms), check((7, 1), ms)], [None, None]);
         }
+    }
+
+    #[test]
+    fn invented_partitions_take_bounded_memory() {
+        let mut refusals = Refusals::default();
+        for index in 0..2 * PARTITIONS_MAX as i32 {
+            refusals.code((Uuid::nil(), index), Some((7, 0)), UnknownTopicOrPartition.code(), Duration::ZERO);
+        }
+        assert_eq!([refusals.last.len(), refusals.without_first.len()], [PARTITIONS_MAX; 2]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod growing;
 mod neighbours;
 mod node;
 mod restarts;
+mod retries;
 
 use std::io::{Read as _, Write as _};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
