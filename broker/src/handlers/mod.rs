@@ -54,6 +54,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;
 mod leave_group;
+mod librdkafka;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;

@@ -23,7 +23,7 @@ use super::context::Context;
 use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
 use super::wire::topic_name;
-use super::{Reply, answer_later, at_floor};
+use super::{Reply, answer_later, at_floor, librdkafka};
 use crate::coordinators::Answer;
 
 /// First version with an error for the whole group, and with null for all topics.
@@ -123,16 +123,23 @@ async fn fetch(
         });
     }
     let answer = |reply| match reply {
-        GroupReply::OffsetFetch(response) => Some(response),
+        GroupReply::OffsetFetch(response) => Some(Ok(response)),
         _ => None,
     };
     let (group_id, topics) = (group.group_id.clone(), group.topics.clone());
-    let refused = move |error| refused(topics, error);
     let asked = GroupRequest::OffsetFetch { client: context.client(), require_stable, group };
-    let mut response = ask_group(context, &group_id, asked, answer, refused).await.settled().await;
+    let mut response = match ask_group(context, &group_id, asked, answer, Err).await.settled().await {
+        Ok(response) => response,
+        Err(error) => refused(topics.clone(), error),
+    };
     if response.error_code != 0 {
-        return response;
+        let software = context.connection.state.software();
+        let Some(error) = librdkafka::offset_fetch_partition_error(software, version, response.error_code) else {
+            return response;
+        };
+        response.topics = topics.iter().flatten().map(|topic| refused_topic(topic, error)).collect();
     }
+
     if asks_for_all {
         response.topics.retain(|topic| describe_topic.allows(context, &topic.name));
     }

@@ -1,8 +1,13 @@
 //! Answers that differ from Kafka's so that librdkafka tries again.
 
-use kafka_protocol::ResponseError::UnknownTopicOrPartition;
+use kafka_protocol::ResponseError::{NotCoordinator, UnknownTopicOrPartition, UnstableOffsetCommit};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, GroupId, OffsetFetchRequest, OffsetFetchResponse,
+};
 use milena_protocol::records::BatchBuilder;
 
+use super::client::topic_name;
 use super::node::Node;
 
 /// A producer's first batch met no topic, and the second one came just after the topic: it was taken for the first.
@@ -26,4 +31,27 @@ fn no_batch_overtakes_a_first_one_whose_topic_was_unknown() {
     });
     let topic = guarded.expect("the second batch is refused like the first");
     assert_eq!([send(&topic, 0), send(&topic, 1)], [(0, 0), (0, 1)]);
+}
+
+/// librdkafka never asked again after NOT_COORDINATOR without partitions, and read nothing.
+#[test]
+fn only_librdkafka_gets_partitions_with_not_coordinator() {
+    let node = Node::new(1);
+    let broker = node.start();
+    // There is no coordinator before the first FindCoordinator.
+    let errors = |software: &'static str| {
+        let mut client = broker.connect();
+        let greeting = ApiVersionsRequest::default().with_client_software_name(software.into());
+        client.send(ApiKey::ApiVersions, 3, &greeting.with_client_software_version("2.12.1".into()));
+        client.receive::<ApiVersionsResponse>(ApiKey::ApiVersions, 3);
+
+        let topic = OffsetFetchRequestTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![0, 1]);
+        let request = OffsetFetchRequest::default().with_group_id(GroupId("g".into())).with_topics(Some(vec![topic]));
+        client.send(ApiKey::OffsetFetch, 7, &request);
+        let response: OffsetFetchResponse = client.receive(ApiKey::OffsetFetch, 7);
+        let rows = response.topics.iter().flat_map(|topic| &topic.partitions);
+        (response.error_code, rows.map(|row| row.error_code).collect::<Vec<_>>())
+    };
+    assert_eq!(errors("librdkafka"), (NotCoordinator.code(), vec![UnstableOffsetCommit.code(); 2]));
+    assert_eq!(errors("apache-kafka-java"), (NotCoordinator.code(), Vec::new()));
 }
