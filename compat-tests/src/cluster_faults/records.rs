@@ -27,7 +27,7 @@ use crate::{
     Outcome,
     checker::{Checker, Record, Sender},
     cluster::Tools,
-    crash_groups::{NO_OFFSET, client},
+    crash_groups::{NO_OFFSET, client, log_poll_error},
     load::read_to_end,
 };
 
@@ -258,7 +258,8 @@ fn consume(bootstrap: &str, ends: &Mutex<Option<Vec<i64>>>) -> Outcome<Consumed>
                 code @ (RDKafkaErrorCode::AutoOffsetReset | RDKafkaErrorCode::OffsetOutOfRange),
             ))) => return Err(format!("the consumer lost its place: {code}").into()),
             // The client goes on by itself.
-            Some(Err(_)) | None => {}
+            Some(Err(error)) => log_poll_error(TOPIC, &error),
+            None => {}
         }
         if let Some(ends) = ends.lock().map_err(|_| "a client panicked")?.as_ref() {
             let next = consumed.iter().map(|records| records.last().map_or(0, |(offset, _)| offset + 1));

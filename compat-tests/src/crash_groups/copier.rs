@@ -8,7 +8,6 @@ use std::{
 
 use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
-    Offset,
     consumer::Consumer,
     error::{KafkaError, KafkaResult},
     producer::{BaseRecord, Producer, ThreadedProducer},
@@ -18,7 +17,7 @@ use super::{
     PARTITIONS, PATIENCE, SINK, client,
     event::{End, Event, Place},
     history::History,
-    member::{Group, Member, as_list, join, leave, poll},
+    member::{Group, Member, as_list, assign_again, join, leave, poll},
 };
 use crate::Outcome;
 
@@ -84,17 +83,14 @@ impl Copier {
         let membership = self.consumer.context();
         let (mut read, mut rebalances) = (Vec::new(), membership.rebalances());
         while read.len() < wanted {
-            let polled = poll(&self.consumer, Duration::from_millis(20));
+            let polled = poll(&self.consumer, Duration::from_millis(20))?;
             if membership.rebalances() != rebalances {
                 // What was read before belongs to somebody else now, or is read again.
                 rebalances = membership.rebalances();
                 read.clear();
             }
-            match polled {
-                Some(Ok(message)) => read.push(membership.note_read(&message)?),
-                Some(Err(_)) => {}
-                None => break,
-            }
+            let Some(message) = polled else { break };
+            read.push(membership.note_read(&message)?);
         }
         Ok(read)
     }
@@ -149,7 +145,7 @@ impl Copier {
             Called::Done => self.history.record(Event::Ended { transaction, end: End::Abort }),
             Called::MustAbort | Called::Dead => return self.start_anew(),
         }
-        self.go_back()
+        assign_again(&self.consumer)
     }
 
     /// Another producer takes the transactional id while the transaction is open; only then it is to be committed.
@@ -162,7 +158,7 @@ impl Copier {
             self.history.record(Event::Ended { transaction, end: End::Commit });
         }
         (self.producer, self.name) = successor;
-        self.go_back()
+        assign_again(&self.consumer)
     }
 
     fn send_offsets(&self, next: &[Place]) -> Outcome<Called> {
@@ -177,16 +173,7 @@ impl Copier {
     /// With a new producer in the place of one that can do nothing any more.
     fn start_anew(&mut self) -> Outcome {
         (self.producer, self.name) = producer(&self.bootstrap, &self.transactional_id, &self.history)?;
-        self.go_back()
-    }
-
-    /// Reads on from what the group has committed.
-    fn go_back(&self) -> Outcome {
-        let mut assigned = self.consumer.assignment()?;
-        assigned.set_all_offsets(Offset::Invalid)?;
-        self.consumer.context().note_assigned(&assigned);
-        self.consumer.assign(&assigned)?;
-        Ok(())
+        assign_again(&self.consumer)
     }
 }
 

@@ -15,7 +15,7 @@ use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
     ClientContext, Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, ConsumerGroupMetadata, Rebalance},
-    error::KafkaResult,
+    error::{KafkaError, KafkaResult, RDKafkaErrorCode},
     message::BorrowedMessage,
 };
 
@@ -23,6 +23,7 @@ use super::{
     HEARTBEAT, SESSION_TIMEOUT, SOURCE, client,
     event::{Event, Place},
     history::History,
+    log_poll_error,
 };
 use crate::Outcome;
 
@@ -89,7 +90,7 @@ impl Membership {
     }
 
     /// Notes that the member goes on in these partitions where its group has committed.
-    pub(crate) fn note_assigned(&self, partitions: &TopicPartitionList) {
+    fn note_assigned(&self, partitions: &TopicPartitionList) {
         let (group, member) = (self.group.name, self.member);
         for element in partitions.elements() {
             self.history.record(Event::Assigned { group, member, partition: element.partition() });
@@ -158,8 +159,8 @@ pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaRes
 }
 
 /// Polls the consumer. A member that has exceeded `max.poll.interval.ms` pauses first, because each poll makes librdkafka
-/// postpone the heartbeat that rejoins the group.
-pub(crate) fn poll(member: &Member, timeout: Duration) -> Option<KafkaResult<BorrowedMessage<'_>>> {
+/// postpone the heartbeat that rejoins the group. Errors are logged.
+pub(crate) fn poll(member: &Member, timeout: Duration) -> Outcome<Option<BorrowedMessage<'_>>> {
     let is_late = {
         let mut state = member.context().state();
         state.is_late |= state.polled_at.replace(Instant::now()).is_some_and(|at| at.elapsed() > MAX_POLL_INTERVAL);
@@ -168,7 +169,41 @@ pub(crate) fn poll(member: &Member, timeout: Duration) -> Option<KafkaResult<Bor
     if is_late && member.assignment().is_ok_and(|partitions| partitions.count() == 0) {
         thread::sleep(2 * HEARTBEAT);
     }
-    member.poll(timeout)
+
+    let error = match member.poll(timeout).transpose() {
+        Ok(message) => return Ok(message),
+        Err(error) => error,
+    };
+    log_poll_error(member.context().group.name, &error);
+    // If its OffsetFetch gets one of these, librdkafka may never start to read (librdkafka issue 5586).
+    if let KafkaError::MessageConsumption(
+        RDKafkaErrorCode::NotCoordinator
+        | RDKafkaErrorCode::CoordinatorNotAvailable
+        | RDKafkaErrorCode::CoordinatorLoadInProgress,
+    ) = error
+        && member.assignment()?.count() > 0
+    {
+        assign_again(member)?;
+    }
+    Ok(None)
+}
+
+/// Reads on from what the group has committed. This counts as a rebalance.
+pub(crate) fn assign_again(member: &Member) -> Outcome {
+    let (membership, mut assigned) = (member.context(), member.assignment()?);
+    assigned.set_all_offsets(Offset::Invalid)?;
+    membership.note_assigned(&assigned);
+    membership.state().rebalances += 1;
+    membership.state().uncommitted.clear();
+
+    match membership.group.protocol {
+        Protocol::Classic => member.assign(&assigned)?,
+        Protocol::Consumer => {
+            member.incremental_unassign(&assigned)?;
+            member.incremental_assign(&assigned)?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives up the partitions and says farewell.
@@ -190,8 +225,7 @@ pub(crate) fn leave(member: Member) -> Outcome {
 pub(crate) fn read_and_commit(consumer: Member, random: &mut SmallRng, stop: &AtomicBool) -> Outcome {
     let mut until_commit = 0;
     while !stop.load(Ordering::Acquire) {
-        // An error says that the broker is gone, or is back: the client goes on by itself.
-        if let Some(Ok(message)) = poll(&consumer, POLL) {
+        if let Some(message) = poll(&consumer, POLL)? {
             consumer.context().note_read(&message)?;
             if until_commit > 0 {
                 until_commit -= 1;

@@ -24,7 +24,10 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
-use rdkafka::ClientConfig;
+use rdkafka::{
+    ClientConfig,
+    error::{KafkaError, RDKafkaErrorCode},
+};
 
 use crate::{
     Outcome,
@@ -137,6 +140,15 @@ pub(crate) fn client(bootstrap: &str) -> ClientConfig {
         .set("retry.backoff.ms", "20")
         .set("retry.backoff.max.ms", "200");
     config
+}
+
+/// Prints an error that a consumer of this group or topic got from a poll. Lost connections are part of every round and
+/// are left out.
+pub(crate) fn log_poll_error(consumer: &str, error: &KafkaError) {
+    let code = error.rdkafka_error_code();
+    if !matches!(code, Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::AllBrokersDown)) {
+        print_line(&format!("    a consumer of {consumer}: {error}"));
+    }
 }
 
 /// A client in a thread of its own.

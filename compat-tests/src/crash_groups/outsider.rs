@@ -21,6 +21,7 @@ use super::{
     PARTITIONS, PATIENCE, SINK, SOURCE, client,
     event::{AtRest, Copied, Event, Place},
     history::History,
+    log_poll_error,
     member::{Group, Protocol},
 };
 use crate::{
@@ -115,8 +116,10 @@ pub(crate) fn ends(bootstrap: &str, topic: &str, isolation_level: i8) -> Outcome
 pub(crate) fn watch_sink(bootstrap: &str, history: &History, stop: &AtomicBool) -> Outcome {
     let consumer = reader(bootstrap, SINK, "read_committed")?;
     while !stop.load(Ordering::Acquire) {
-        if let Some(Ok(message)) = consumer.poll(LOOK_AGAIN) {
-            history.record(Event::Visible { at: place(&message), copied: copied(&message)? });
+        match consumer.poll(LOOK_AGAIN) {
+            Some(Ok(message)) => history.record(Event::Visible { at: place(&message), copied: copied(&message)? }),
+            Some(Err(error)) => log_poll_error(SINK, &error),
+            None => {}
         }
     }
     Ok(())
@@ -152,7 +155,8 @@ fn read_whole(
             Some(Err(_)) | None if Instant::now() > give_up => {
                 return Err(format!("{topic} could not be read to its end in {PATIENCE:?}").into());
             }
-            Some(Err(_)) | None => {}
+            Some(Err(error)) => log_poll_error(topic, &error),
+            None => {}
         }
     }
     Ok(())
