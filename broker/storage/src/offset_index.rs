@@ -63,6 +63,12 @@ pub(crate) fn lookup_pending(entries: &[OffsetIndexEntry], relative_offset: u32)
     above.checked_sub(1).and_then(|index| entries.get(index)).map(|entry| entry.position)
 }
 
+/// The first entry whose batch begins at `position` or later.
+pub(crate) fn first_from(bytes: &[u8], position: u64) -> Option<OffsetIndexEntry> {
+    let (entries, _) = bytes.as_chunks();
+    entry(bytes, entries.partition_point(|chunk| u64::from(OffsetIndexEntry::decode(*chunk).position) < position))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

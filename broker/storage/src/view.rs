@@ -206,7 +206,7 @@ impl LogReader {
         self.on_view(|view| view.read(start, max_bytes, upper_bound_exclusive, min_one_batch))
     }
 
-    /// As [`LogReader::read`], with the aborted transactions that concern `start..upper_bound_exclusive`, in the order of their markers. Both are of the same
+    /// As [`LogReader::read`], with the aborted transactions that concern the planned bytes, in the order of their markers. Both are of the same
     /// moment: where compaction has removed what a transaction wrote, it is not told of any more.
     ///
     /// # Errors
@@ -220,8 +220,15 @@ impl LogReader {
     ) -> Result<(ReadPlan, Vec<AbortedTransaction>), ReadError> {
         self.on_view(|view| {
             let plan = view.read(start, max_bytes, upper_bound_exclusive, min_one_batch)?;
-            let aborted =
-                if plan.is_empty() { Vec::new() } else { view.aborted_transactions(start, upper_bound_exclusive)? };
+            let Some(RangeCheck { segment, to, end_offset, .. }) = &plan.check else { return Ok((plan, Vec::new())) };
+
+            // A consumer with a backlog would otherwise get all later transactions with every answer.
+            let mut aborted = view.aborted_transactions(start, *end_offset)?;
+            if !aborted.is_empty()
+                && let Some(behind) = segment.indexed_offset_from(*to)?
+            {
+                aborted.retain(|transaction| transaction.first_offset < behind);
+            }
             Ok((plan, aborted))
         })
     }

@@ -44,6 +44,22 @@ impl Segment {
         self.walk(None, HeaderScan::new(&*file, 0, limit), target)
     }
 
+    /// The offset of the first index entry at `position` or behind it. All batches before `position` have lower offsets.
+    pub(crate) fn indexed_offset_from(&self, position: u64) -> Result<Option<Offset>, ReadError> {
+        let (pending, entries_written) = {
+            let state = self.state.lock();
+            let before = state.pending_offsets.partition_point(|entry| u64::from(entry.position) < position);
+            (state.pending_offsets.get(before).copied(), state.offset_entries_written)
+        };
+        let written =
+            if entries_written == 0 { None } else { offset_index::first_from(&self.offset_index_bytes()?, position) };
+        let Some(entry) = written.or(pending) else { return Ok(None) };
+
+        // A damaged index may name too low an offset.
+        let offset = self.base_offset + i64::from(entry.relative_offset);
+        Ok(self.find(offset, self.size())?.filter(|found| found.position >= position).map(|_| offset))
+    }
+
     /// The end of the segment, exclusive, found by walking from the last index entry on.
     ///
     /// # Errors
