@@ -100,11 +100,12 @@ pub(crate) async fn introduce(peers: &Arc<Peers>) {
     let _ = tokio::time::timeout(INTRODUCTION, asking).await;
 }
 
-/// The node among the others, if there is one, that belongs to a cluster which this lone founder has never been in.
+/// The node among the others, if there is one, that belongs to a cluster which this sole voter has never been in.
 pub(crate) async fn stranger(peers: &Arc<Peers>) -> Option<i32> {
     let look = async |id| Some((id, Link::look_at(peers, &peers.address(id)?).await?.ok()?));
     let looks = peers.others().map(&look);
-    let is_strange = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != peers.me.directory_id);
+    let ours = peers.founder().unwrap_or(peers.me.directory_id);
+    let is_strange = |founder: Option<Uuid>| founder.is_some_and(|founder| founder != ours);
     let mut seen = join_all(looks).await.into_iter().flatten();
     seen.find(|(_, welcome)| is_strange(welcome.founder)).map(|(id, _)| id)
 }

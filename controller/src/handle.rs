@@ -95,9 +95,9 @@ impl From<OpenError> for StartError {
             OpenError::KafkaMetadata(dir) => Self::KafkaMetadata { dir },
             OpenError::OlderCopy => Self::OlderCopy,
             OpenError::Part(PartError::NotAMember { member, members }) => Self::NotAMember { member, members },
-            OpenError::Part(error @ (PartError::Stranger { .. } | PartError::Unformatted { .. })) => {
-                Self::Raft(error.to_string())
-            }
+            OpenError::Part(
+                error @ (PartError::Stranger { .. } | PartError::Unformatted { .. } | PartError::SetAside),
+            ) => Self::Raft(error.to_string()),
             OpenError::Raft(reason) => Self::Raft(reason),
         }
     }

@@ -13,6 +13,7 @@ use crate::{
     formation::{self, Beginning},
     node::NodeId,
     peers::{self, Peers, message::Role},
+    recovery::SET_ASIDE_DIRECTORY,
 };
 
 /// Members of the quorum.
@@ -36,12 +37,13 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// Whether this node may have voted with what it has to receive first. `is_reborn` says that its disk was emptied and kept its id: the quorum may still
-    /// take a newcomer for the voter that it was.
-    pub(crate) fn is_late(&self, is_reborn: bool) -> bool {
+    /// Whether this node, whose log is empty, may have voted with what it has to receive first. `has_past` says that its
+    /// disk had a log under the same id: the quorum may still take a newcomer for the voter that it was.
+    pub(crate) fn is_late(&self, has_past: bool) -> bool {
         match self {
-            Self::Late => true,
-            Self::Newcomer(_) => is_reborn,
+            // An observer has asked no other node yet, so it cannot know.
+            Self::Late | Self::Newcomer(Role::Observer) => true,
+            Self::Newcomer(Role::Voter) => has_past,
             Self::Known | Self::Founder(_) => false,
         }
     }
@@ -60,6 +62,11 @@ pub(crate) enum PartError {
          join the other, choose new log dirs and run \"milena storage format\" with --no-initial-controllers first"
     )]
     Unformatted { address: String },
+    #[error(
+        "the metadata log was set aside, and controller.quorum.voters names no other controller that could have it. Name \
+         them, or move the log back from {SET_ASIDE_DIRECTORY}"
+    )]
+    SetAside,
     #[error("{member} is not a member of the metadata quorum {members:?}")]
     NotAMember { member: NodeId, members: Vec<NodeId> },
 }
@@ -98,20 +105,12 @@ pub(crate) async fn part(
         {
             return Err(PartError::Unformatted { address });
         }
+        if peers.is_static() && peers.has_lost_log && peers.others().next().is_none() {
+            return Err(PartError::SetAside);
+        }
         return Ok(if peers.is_static() { begin_static(peers).await } else { begin_dynamic(peers, beginning).await });
     };
     if members.voters.contains(&me) {
-        // A node that has joined or was recovered is not the founder that its metadata names.
-        if members.voters.len() == 1 && peers.are_several_named() && !has_joined {
-            if peers.is_static() {
-                if let Some(other) = formation::stranger(peers).await {
-                    return Err(PartError::Stranger { other });
-                }
-                tracing::error!("{GROW_STATIC}");
-            } else if members.observers.is_empty() {
-                tracing::error!("{GROW_DYNAMIC}");
-            }
-        }
         return Ok((me, Part::Known));
     }
     if members.voters.contains(&founder(me.id)) && !has_joined {
@@ -126,6 +125,27 @@ pub(crate) async fn part(
         return Err(PartError::NotAMember { member: me, members: members.voters.into_iter().collect() });
     }
     Ok((me, Part::Newcomer(if peers.is_static() { Role::Voter } else { Role::Observer })))
+}
+
+/// Tells the other controllers that this node, which has a log, is back. A sole voter must not find another cluster there.
+pub(crate) async fn introduce(peers: &Arc<Peers>, member: NodeId, members: &Members) -> Result<(), PartError> {
+    if peers.role == Role::Observer && !members.voters.contains(&member) {
+        return Ok(());
+    }
+    formation::introduce(peers).await;
+    if !members.voters.iter().eq([&member]) || !peers.are_several_named() {
+        return Ok(());
+    }
+
+    if peers.is_static() {
+        if let Some(other) = formation::stranger(peers).await {
+            return Err(PartError::Stranger { other });
+        }
+        tracing::warn!("{GROW_STATIC}");
+    } else if members.observers.is_empty() {
+        tracing::warn!("{GROW_DYNAMIC}");
+    }
+    Ok(())
 }
 
 async fn begin_static(peers: &Arc<Peers>) -> (NodeId, Part) {
@@ -172,7 +192,7 @@ mod tests {
     fn an_emptied_disk_that_kept_its_id_gives_no_vote_before_it_has_the_log() {
         assert!(Part::Newcomer(Role::Voter).is_late(true));
         assert!(!Part::Newcomer(Role::Voter).is_late(false), "the quorum does not know it");
-        assert!(Part::Late.is_late(false));
+        assert!(Part::Late.is_late(false) && Part::Newcomer(Role::Observer).is_late(false));
         assert!(!Part::Known.is_late(true), "it has a log");
     }
 }

@@ -29,7 +29,6 @@ use crate::{
     catching_up::CatchingUp,
     changes::Published,
     config::ControllerConfig,
-    formation,
     leaderless::LeaderHeard,
     log::{
         METADATA_DIRECTORY,
@@ -38,7 +37,7 @@ use crate::{
         segments::{MetadataLogError, Segments, View},
     },
     node::NodeId,
-    participation::{Members, Part, PartError, part},
+    participation::{Members, Part, PartError, introduce, part},
     peers::{Peers, message::Role},
     quorum::QuorumStatus,
     raft_log::{RaftLog, decode_membership},
@@ -140,22 +139,14 @@ impl RaftNode {
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
         if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
             peers.starts.begin(members.is_none() || catching_up.is_on());
-            if members.is_some() {
-                formation::introduce(&peers).await;
-            }
-            if peers.starts.is_refused() {
-                return Err(OpenError::OlderCopy);
-            }
         }
         let has_others = members.as_ref().is_some_and(|known| known.voters.len() + known.observers.len() > 1);
-        // A broker that is no controller counts no starts, so it cannot know whether this disk was a voter's once.
-        let may_have_voted = peers.role == Role::Observer && members.is_none();
-        let (member, part) = part(&peers, &config.beginning, members, has_joined).await?;
+        let (member, part) = part(&peers, &config.beginning, members.clone(), has_joined).await?;
         let failed = |error: io::Error| OpenError::Raft(error.to_string());
         if matches!(part, Part::Newcomer(_)) && member == peers.me && !has_joined {
             disk.replace(&joined, b"").map_err(failed)?;
         }
-        if part.is_late(may_have_voted || peers.starts.is_reborn()) {
+        if members.is_none() && part.is_late(peers.has_lost_log || peers.starts.is_reborn()) {
             catching_up.begin().map_err(failed)?;
         }
         let log = RaftLog::new(view, queue);
@@ -167,6 +158,13 @@ impl RaftNode {
         let raft = Raft::build(member, Arc::new(raft_config), network, log.clone(), state_machine)
             .await
             .map_err(|error| OpenError::Raft(error.to_string()))?;
+        // Not earlier: the metadata names the cluster's founder. A node of another cluster must not judge this disk.
+        if let Some(members) = &members {
+            introduce(&peers, member, members).await?;
+            if peers.starts.is_refused() {
+                return Err(OpenError::OlderCopy);
+            }
+        }
         let node = Self {
             raft,
             log,

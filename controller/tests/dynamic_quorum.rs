@@ -431,3 +431,27 @@ async fn controllers_that_have_all_moved_find_each_other_by_the_bootstrap_server
     };
     wait_for("the metadata log has the new addresses", has_moved).await;
 }
+
+/// It voted with its empty log for a controller that lacked committed entries.
+#[tokio::test]
+async fn a_voter_whose_log_was_set_aside_gives_no_vote_before_it_has_the_log() {
+    let mut nodes = Node::named(3);
+    let mut controllers = running(&mut nodes).await;
+    stop(controllers.remove(2)).await;
+    // Each new leader writes an entry, which node 3 misses.
+    join_all(controllers.into_iter().map(stop)).await;
+    let controllers = join_all(nodes[..2].iter().map(Node::start)).await;
+    let committed = decide(&controllers[0]).await;
+    join_all(controllers.into_iter().map(stop)).await;
+
+    milena_controller::set_metadata_aside(&nodes[1].disk, Path::new("/data")).unwrap();
+    nodes[1].beginning = QuorumBeginning::Joining;
+    let controllers = join_all(nodes[1..].iter().map(Node::start)).await;
+    let led = wait_for("a leader", async || {
+        controllers[1].quorum().leader == Some(nodes[2].key()) && controllers[0].image().offset > 0
+    });
+    assert!(timeout(Duration::from_secs(4), led).await.is_err(), "node 3 leads without what was committed");
+
+    let _first = nodes[0].start().await;
+    assert!(decide(&controllers[0]).await > committed);
+}

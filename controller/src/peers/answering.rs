@@ -181,7 +181,9 @@ async fn accept_caller(peers: &Peers, hello: &Hello) -> Result<(), Refusal> {
         return Err(Refusal { reason, newest: None });
     }
     let heard = peers.starts.heard(hello.from, hello.start).await;
-    heard.map_err(|older| Refusal { reason: older.to_string(), newest: Some(older.newest) })?;
+    // A node that does not know its founder yet may be of a quorum that the caller has left. The caller must not stop for it.
+    let may_judge = peers.founder().is_some() || hello.founder.is_none();
+    heard.map_err(|older| Refusal { reason: older.to_string(), newest: may_judge.then_some(older.newest) })?;
     peers.profiles.note(hello.from.id, &hello.profile);
     Ok(())
 }

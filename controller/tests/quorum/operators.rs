@@ -94,7 +94,11 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
     let mut controllers = nodes.start_all().await;
     wait_for_voters(&controllers, &[1, 2, 3]).await;
     create_topic(&controllers[0], "before").await;
+    // The old disks remember more starts of node 1 than the new quorum will have seen.
     end(controllers.remove(0)).await;
+    let restarted = nodes.start(1).await;
+    create_topic(&restarted, "restarted").await;
+    end(restarted).await;
     create_topic(&controllers[0], "lost").await;
 
     let open = || Recovery::open(nodes.config(1), Arc::new(nodes.disks[0].clone())).unwrap();
@@ -112,8 +116,12 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
     let old = nodes.start_each(&[2, 3], &[1, 2, 3]).await;
     create_topic(&old[0], "elsewhere").await;
     wait_for(|| old[0].refusal().is_some_and(|reason| reason.contains("recovered"))).await;
+    end(survivor).await;
+    let beside_them = try_to_start_on(&nodes.disks[0], 1, nodes.config(1)).await.map(drop);
+    assert!(beside_them.unwrap_err().to_string().contains("formed without this node"));
     end_all(old).await;
 
+    let survivor = nodes.start(1).await;
     for disk in &nodes.disks[1..] {
         set_metadata_aside(disk, Path::new("/data")).unwrap();
     }
@@ -124,6 +132,15 @@ async fn a_survivor_begins_a_new_quorum_that_refuses_the_old_disks() {
     let image = controllers[0].image();
     let known = ["before", "after", "lost", "elsewhere"].map(|name| has_topic(&image, name));
     assert_eq!(known, [true, true, false, false]);
+}
+
+#[tokio::test]
+async fn a_node_whose_log_was_set_aside_founds_no_cluster() {
+    let nodes = Nodes::new(1);
+    end(nodes.start(1).await).await;
+    set_metadata_aside(&nodes.disks[0], Path::new("/data")).unwrap();
+    let refused = try_to_start_on(&nodes.disks[0], 1, nodes.config(1)).await.map(drop);
+    assert!(refused.unwrap_err().to_string().contains("was set aside"));
 }
 
 /// A proxy that restarted counted as a death.

@@ -43,6 +43,13 @@ async fn open(arguments: &Arguments) -> Outcome {
         return Err(format!("{} belongs to user {owner}. Run this command as that user.", log.display()).into());
     }
 
+    let quorum = &config.quorum;
+    let names_others = quorum.voters.iter().any(|voter| voter.node_id != config.node_id)
+        || (quorum.voters.is_empty() && (!quorum.bootstrap_servers.is_empty() || quorum.zookeeper.is_some()));
+    if arguments.join && !names_others {
+        return Err("The file names no other controller that this node could join.".into());
+    }
+
     let (disk, env): (Arc<dyn Disk>, _) = (Arc::new(OsDisk), crate::env::system());
     // The locks keep the node from starting meanwhile.
     let (controller, _locked) = open_stopped(config, &disk, &env).await?;
@@ -77,9 +84,6 @@ async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dy
     }
     let recovery = Recovery::open(controller, disk)?;
     let mut gone = recovery.voters();
-    if gone.iter().eq([&id]) {
-        return Err(format!("Node {id} is the only voter of its quorum and needs no other. Start it.").into());
-    }
     if let Some(unknown) = arguments.keep.iter().find(|kept| !gone.contains(kept)) {
         return Err(format!("Node {unknown} is not among the voters {}. Brokers need no --keep.", list(&gone)).into());
     }
@@ -111,9 +115,19 @@ async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dy
 
 /// What the recovery does, and what it may lose.
 fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
+    let beginning = if gone.is_empty() {
+        format!(
+            "Node {id} begins a new quorum, and no voter is given up. That is needed only after a restore from a backup."
+        )
+    } else {
+        format!(
+            "Node {id} begins a new quorum without the nodes {}. It refuses their disks.\n\
+             Never start these disks again: together they would serve as a second cluster.",
+            list(gone)
+        )
+    };
     let mut lines = vec![
-        format!("Node {id} begins a new quorum without the nodes {}. It refuses their disks.", list(gone)),
-        "Never start these disks again: together they would serve as a second cluster.".to_owned(),
+        beginning,
         format!("Changes of the metadata after offset {offset} are lost."),
         format!(
             "{} partitions keep a replica that was in sync at that offset. Records written without it are lost.",
@@ -127,7 +141,7 @@ fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -
         }
     };
     name_all(&recovered.behind, "keep only replicas that were out of sync, and lose their newest records");
-    name_all(&recovered.lost, "have no replica left, and stay offline");
+    name_all(&recovered.lost, "have no replica left, and begin empty when new nodes take the ids of theirs");
     lines
 }
 
