@@ -94,6 +94,11 @@ impl Peer {
         self.disk().is_some_and(|disk| self.peers.starts.judge(disk, has_lost))
     }
 
+    /// How long the peer may take to receive and write so many bytes.
+    fn time_for(&self, bytes: usize) -> Duration {
+        APPEND_TIMEOUT.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64)
+    }
+
     fn unreachable(&self, reason: &str) -> Unreachable<TypeConfig> {
         Unreachable::new(&io::Error::other(format!("controller {}: {reason}", self.node.id)))
     }
@@ -149,10 +154,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let entries = request.entries.into_iter().map(from_raft_entry).collect::<io::Result<Vec<_>>>();
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
 
-        let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
-        let writing =
-            APPEND_TIMEOUT.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
-        let patience = if entries.is_empty() { option.hard_ttl() } else { writing };
+        let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
+        let patience = if entries.is_empty() { option.hard_ttl() } else { self.time_for(bytes) };
         match self.call(Request::Append { vote, previous, committed, entries }, patience).await? {
             Answer::Append(Appended::All) => {
                 self.acknowledged(vote.term, last, committed);
@@ -198,12 +201,22 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let snapshot = snapshot.snapshot;
-        let request = Request::Snapshot { vote: from_raft_vote(&vote), last: snapshot.last, file: snapshot.encode() };
+        let file = snapshot.encode();
+        let (bytes, patience) = (file.len(), option.hard_ttl().max(self.time_for(file.len())));
+
+        let was_reached = !self.peers.lasting.is_failing(self.node);
+        let request = Request::Snapshot { vote: from_raft_vote(&vote), last: snapshot.last, file };
         let answer = tokio::select! {
-            answer = self.call(request, option.soft_ttl()) => answer?,
+            answer = self.call(request, patience) => answer,
             closed = cancel => return Err(closed.into()),
         };
-        match answer {
+        if let Err(error) = &answer
+            && was_reached
+            && self.peers.is_news(self.node.id, "snapshot")
+        {
+            tracing::warn!("A snapshot of the metadata with {bytes} bytes did not arrive, and is sent again: {error}");
+        }
+        match answer? {
             Answer::Snapshot { vote } => Ok(SnapshotResponse::new(to_raft_vote(vote))),
             _ => Err(self.nonsense().into()),
         }

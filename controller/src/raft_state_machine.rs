@@ -36,8 +36,8 @@ use crate::{
     raft_log::{decode_membership, encode_membership, from_raft_id, to_raft_id},
 };
 
-/// Records per chunk of a snapshot.
-const RECORDS_PER_CHUNK: usize = 4096;
+/// A chunk of a snapshot takes no further record once it has so many bytes.
+const CHUNK_BYTES: usize = 1 << 20;
 /// An entry of this size takes longer than a heartbeat may wait.
 const SMALL_BYTES: usize = 64 * 1024;
 
@@ -287,7 +287,15 @@ pub(crate) fn snapshot_of(
     membership: Bytes,
     membership_at: Option<LogId>,
 ) -> Snapshot {
-    let records = image.records().chunks(RECORDS_PER_CHUNK).map(|chunk| encode_all(chunk).into()).collect();
+    let mut chunks: Vec<Vec<u8>> = Vec::new();
+    for record in image.records() {
+        let encoded = encode_all(&[record]);
+        match chunks.last_mut().filter(|chunk| chunk.len() < CHUNK_BYTES) {
+            Some(chunk) => chunk.extend(encoded),
+            None => chunks.push(encoded),
+        }
+    }
+    let records = chunks.into_iter().map(Bytes::from).collect();
     Snapshot { last, membership, membership_at, offset: image.offset, records }
 }
 
@@ -301,6 +309,7 @@ pub(crate) fn image_of(snapshot: &Snapshot) -> Result<MetadataImage, String> {
 
 #[cfg(test)]
 mod tests {
+    use milena_metadata::{Record, record::ConfigRecord};
     use milena_storage::{
         disk::{Fault, SimDisk},
         env::InlineThreads,
@@ -316,6 +325,20 @@ mod tests {
         let last_membership = StoredMembershipOf::<TypeConfig>::new(None, membership);
         let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(to_raft_id(last)), last_membership };
         (meta, snapshot_of(&MetadataImage::empty(), last, encoded, None))
+    }
+
+    /// 4,096 large records exceeded the size of a frame, which ended the node at each start.
+    #[test]
+    fn large_records_are_spread_over_chunks_of_a_bounded_size() {
+        let value: Arc<str> = "x".repeat(28_000).into();
+        let config = |index: i32| {
+            let (name, value) = (index.to_string().into(), Some(Arc::clone(&value)));
+            Record::Config(ConfigRecord { resource_type: 4, resource_name: "".into(), name, value })
+        };
+        let image = MetadataImage::from_records(&(0..200).map(config).collect::<Vec<_>>(), 200, 1);
+        let snapshot = snapshot_of(&image, LogId { term: 1, index: 9 }, Bytes::new(), None);
+        assert!(snapshot.records.iter().all(|chunk| chunk.len() < 2 * CHUNK_BYTES));
+        assert_eq!(image_of(&snapshot).unwrap(), image);
     }
 
     /// A full disk ended the broker at the next snapshot.

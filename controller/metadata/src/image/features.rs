@@ -23,7 +23,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | level | what it allows |
 /// |---|---|
 /// | 0 | what releases without this feature read and write |
-/// | 1 | nodes rely on what the others report of their logs, voters and levels |
+/// | 1 | every node names its levels when it connects, and refuses records that it cannot read |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
 pub const MILENA_VERSION_MAX: i16 = 1;
