@@ -94,7 +94,7 @@ async fn add(
     };
     if !denied.is_empty() || !all(&error_of).is_empty() {
         return rows(
-            &partitions,
+            &each_once(&partitions),
             &all(&|topic, index| error_of(topic, index).or(Some(ResponseError::OperationNotAttempted))),
         );
     }
@@ -116,7 +116,11 @@ async fn add(
     };
     let known =
         errors.into_iter().map(|(partition, error)| (partition, fenced_since(context.version, PRODUCER_FENCED, error)));
-    rows(&partitions, &known.collect())
+    if transaction.verify_only {
+        return rows(&each_once(&partitions), &known.collect());
+    }
+    // Here Kafka answers a partition as often as the request names it.
+    rows(&transaction.topics, &known.collect())
 }
 
 /// Each partition once.
@@ -128,15 +132,25 @@ fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
     partitions
 }
 
-fn rows(partitions: &Partitions, errors: &Errors) -> Vec<AddPartitionsToTxnTopicResult> {
+fn each_once(partitions: &Partitions) -> Vec<AddPartitionsToTxnTopic> {
     let topics = partitions.iter().map(|(topic, indexes)| {
-        let rows = indexes.iter().map(|index| {
-            let error = errors.get(&(Arc::clone(topic), *index));
+        AddPartitionsToTxnTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(indexes.iter().copied().collect())
+    });
+    topics.collect()
+}
+
+fn rows(topics: &[AddPartitionsToTxnTopic], errors: &Errors) -> Vec<AddPartitionsToTxnTopicResult> {
+    let topics = topics.iter().map(|AddPartitionsToTxnTopic { name, partitions, .. }| {
+        let topic: Arc<str> = Arc::from(name.as_str());
+        let rows = partitions.iter().map(|index| {
+            let error = errors.get(&(Arc::clone(&topic), *index));
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(*index)
                 .with_partition_error_code(error.map_or(0, ResponseError::code))
         });
-        AddPartitionsToTxnTopicResult::default().with_name(topic_name(topic)).with_results_by_partition(rows.collect())
+        AddPartitionsToTxnTopicResult::default().with_name(name.clone()).with_results_by_partition(rows.collect())
     });
     topics.collect()
 }

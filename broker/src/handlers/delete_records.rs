@@ -1,8 +1,10 @@
 //! DeleteRecords (key 21): moves the log start offset; files go later.
 //!
 //! Versions 0-2 (v2 flexible). -1 means the high watermark. The answer waits until no replica on a living broker has the
-//! records. Source: `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
+//! records. A partition that is named twice counts once, with its last offset.
+//! Source: `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +23,10 @@ use milena_metadata::decide::is_internal;
 
 pub(super) async fn handle(
     context: &Context<'_>,
-    request: DeleteRecordsRequest,
+    mut request: DeleteRecordsRequest,
     permission: OnTopic,
 ) -> DeleteRecordsResponse {
+    keep_last_of_each(&mut request);
     let image = context.node.image();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut deleted = Vec::new();
@@ -54,6 +57,17 @@ pub(super) async fn handle(
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(rows));
     }
     DeleteRecordsResponse::default().with_topics(topics)
+}
+
+/// Removes all rows of a partition but its last.
+fn keep_last_of_each(request: &mut DeleteRecordsRequest) {
+    let mut named: BTreeMap<_, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter_mut().rev() {
+        let named = named.entry(topic.name.clone()).or_default();
+        topic.partitions.reverse();
+        topic.partitions.retain(|asked| named.insert(asked.partition_index));
+        topic.partitions.reverse();
+    }
 }
 
 async fn until_deleted_everywhere(partition: &Partition, start: i64, deadline: Instant) -> Result<i64, ResponseError> {

@@ -26,6 +26,7 @@ use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, TopicResponse,
 };
 use milena_protocol::file_range::Chunk;
+use milena_protocol::types::NO_LEADER_EPOCH;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -189,7 +190,7 @@ fn wanted_and_forgotten(version: i16, request: &FetchRequest) -> (Vec<Wanted>, V
                 partition: partition.partition,
                 current_leader_epoch: partition.current_leader_epoch,
                 fetch_offset: partition.fetch_offset,
-                last_fetched_epoch: partition.last_fetched_epoch,
+                last_fetched_epoch: partition.last_fetched_epoch.max(NO_LEADER_EPOCH),
                 log_start_offset: partition.log_start_offset,
                 max_bytes: partition.partition_max_bytes,
             });
@@ -281,12 +282,14 @@ fn read_all(
             last_fetched_epoch: wanted.last_fetched_epoch,
             max_bytes: left.min(wanted.max_bytes).min(batch_bytes_max),
             isolation,
-            min_one_batch: nothing_yet || is_converted,
+            min_one_batch: nothing_yet || is_converted || wanted.max_bytes < 0,
             now,
         };
         let row = read_one(context, &image, request, wanted, spec, allowed);
         let bytes = row.bytes();
-        left = left.saturating_sub(bytes as i32).max(0);
+        if row.is_known {
+            left = left.saturating_sub(bytes as i32).max(0);
+        }
         nothing_yet &= bytes == 0;
         rows.push(row);
     }
@@ -336,10 +339,10 @@ fn read_one(
                 row.outcome = Err(ResponseError::NotLeaderOrFollower);
                 return row;
             }
-            if spec.max_bytes < 0 {
-                Err(ResponseError::UnknownServerError)
-            } else {
-                fetch(context, request, &partition, spec).map_err(|error| code_of(&error))
+            match fetch(context, request, &partition, spec) {
+                // Kafka fails on a negative limit only when it has a batch to read.
+                Ok(fetched) if spec.max_bytes < 0 && fetched.range.is_some() => Err(ResponseError::UnknownServerError),
+                fetched => fetched.map_err(|error| code_of(&error)),
             }
         }
         Err(refusal) => Err(code_of_refusal(refusal)),
@@ -413,7 +416,12 @@ async fn make_ready(mut rows: Vec<Row>) -> Vec<Row> {
     rows
 }
 
-fn finish(context: &Context<'_>, kind: Kind, rows: Vec<Row>) -> Reply {
+fn finish(context: &Context<'_>, kind: Kind, mut rows: Vec<Row>) -> Reply {
+    // Kafka answers the partitions that it has read first, then unknown topic ids, then the other refused partitions.
+    rows.sort_by_key(|row| {
+        (!row.is_known, !row.is_known && !matches!(row.outcome, Err(ResponseError::UnknownTopicId)))
+    });
+
     let noted: Vec<(Wanted, Sent)> = rows.iter().map(|row| (row.wanted.clone(), sent(row))).collect();
     let (session_id, answered) = context.node.fetch_sessions.lock().finish(kind, &noted, context.node.now());
     let mut response = FetchResponse { session_id, ..empty_response() };

@@ -143,6 +143,11 @@ fn find(
 
 /// Checks that this replica answers the replica id. Returns the leader epoch.
 fn check_role(partition: &Partition, current_leader_epoch: i32, replica_id: i32) -> Result<i32, ResponseError> {
+    // Unlike Fetch, ListOffsets takes only -1 for no epoch.
+    if current_leader_epoch < -1 {
+        return Err(ResponseError::FencedLeaderEpoch);
+    }
+
     let published = partition.published();
     let checked = if replica_id == DEBUGGING {
         published.check_replica(current_leader_epoch).map(|()| published.leader_epoch)

@@ -5,7 +5,13 @@ use std::time::Duration;
 use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse, fetch_request::ForgottenTopic};
 use uuid::Uuid;
 
-use super::{Scenario, produce::A_TIME, shared};
+use super::{
+    Scenario,
+    offsets::topic_with,
+    produce::{A_TIME, run_time},
+    shared,
+    transactions::{begin, finish},
+};
 use crate::{
     Outcome,
     context::Context,
@@ -13,6 +19,7 @@ use crate::{
         Batch, Connection,
         requests::{Topic, fetch, fetch_topic, from_offset, produce},
         topic_name,
+        transactions::{batch, produce_in},
     },
 };
 
@@ -22,6 +29,10 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("fetch/sizes", sizes),
     shared("fetch/first-batch-does-not-fit", first_batch_does_not_fit),
     shared("fetch/backlog-does-not-wait", backlog_does_not_wait),
+    shared("fetch/negative-fields", negative_fields),
+    shared("fetch/negative-limit-behind-unknown", negative_limit_behind_unknown),
+    shared("fetch/unknown-partitions-come-last", unknown_partitions_come_last),
+    shared("fetch/aborted-transactions-of-a-backlog", aborted_transactions_of_a_backlog),
     shared("fetch/errors-of-every-version", errors_of_every_version),
     shared("fetch/epochs", epochs),
     shared("fetch/isolation", isolation),
@@ -146,6 +157,58 @@ fn backlog_does_not_wait(context: &mut Context<'_>) -> Outcome {
     }
     let request = fetch(11, topic, vec![from_offset(0, 0)]).with_min_bytes(2 << 20).with_max_wait_ms(1_800_000);
     context.ask("older-segment", &mut context.connect()?, 11, &request)?;
+    Ok(())
+}
+
+fn negative_fields(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "fetch-negative", &[], &[A_TIME])?;
+    let mut connection = context.connect()?;
+    for offset in [0, 3, 4] {
+        let request = fetch(13, topic, vec![from_offset(0, offset).with_partition_max_bytes(-1)]);
+        context.ask(format!("limit:at:{offset}"), &mut connection, 13, &request)?;
+    }
+    let request = fetch(13, topic, vec![from_offset(0, 0).with_last_fetched_epoch(-2)]);
+    context.ask("last-fetched-epoch", &mut connection, 13, &request)?;
+    Ok(())
+}
+
+fn negative_limit_behind_unknown(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "fetch-negative-total", &[], &[A_TIME])?;
+    let request = fetch(13, topic, vec![from_offset(7, 0), from_offset(0, 0)]).with_max_bytes(-1);
+    context.ask("fetch", &mut context.connect()?, 13, &request)?;
+    Ok(())
+}
+
+fn unknown_partitions_come_last(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "fetch-order", &[], &[A_TIME])?;
+    let unknown = Topic { name: "fetch-order-unknown", id: Uuid::from_u128(99) };
+    for version in [12, 13] {
+        let asked = [(topic, 7), (unknown, 0), (topic, 0)];
+        let topics = asked.map(|(topic, partition)| fetch_topic(version, topic, vec![from_offset(partition, 0)]));
+        let request = fetch(version, topic, Vec::new()).with_topics(topics.to_vec());
+        context.ask(format!("v{version}"), &mut context.connect()?, version, &request)?;
+    }
+    Ok(())
+}
+
+/// An answer lists the aborted transactions up to the next entry of the offset index, not all later ones.
+fn aborted_transactions_of_a_backlog(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "fetch-aborted", &[], &[])?;
+    let mut producer = begin(context, "fetch-aborted", "producer")?;
+    let mut connection = context.connect()?;
+    for round in 0..5 {
+        let records = batch(&producer, 0, &"x".repeat(3000), run_time());
+        context.demand(12, &produce_in(12, &producer, topic, &[(0, records)]))?;
+        finish(context, &format!("abort:{round}"), &mut connection, 5, &mut producer, false)?;
+    }
+    for offset in [0, 4, 8] {
+        let request = fetch(13, topic, vec![from_offset(0, offset).with_partition_max_bytes(1)]);
+        let response = context.demand(13, &request.with_isolation_level(1))?;
+        context.record(
+            format!("from:{offset}"),
+            crate::debug_json::to_json(&response.responses[0].partitions[0].aborted_transactions),
+        );
+    }
     Ok(())
 }
 

@@ -7,14 +7,21 @@ use kafka_protocol::messages::{
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
 
-use super::{Scenario, produce::A_TIME, shared};
+use super::{
+    Scenario,
+    produce::{A_TIME, run_time},
+    shared,
+    transactions::begin,
+};
 use crate::{
     Outcome,
     context::Context,
     raw::{
         Batch,
+        groups::{Identity, commit, committed, coordinator_of},
         requests::{Topic, fetch, from_offset, list_offsets, produce},
-        topic_name,
+        text, topic_name,
+        transactions::produce_in,
     },
 };
 
@@ -22,8 +29,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("list_offsets/versions", list_offsets_versions),
     shared("list_offsets/times", times),
     shared("list_offsets/errors", list_offsets_errors),
+    shared("list_offsets/unsupported-before-unknown", unsupported_before_unknown),
+    shared("list_offsets/negative-leader-epoch", negative_leader_epoch),
+    shared("list_offsets/behind-deleted-records", behind_deleted_records),
     shared("delete_records/versions", delete_records_versions),
     shared("delete_records/errors", delete_records_errors),
+    shared("delete_records/one-partition-twice", deletes_one_partition_twice),
+    shared("delete_records/inside-an-open-transaction", inside_an_open_transaction),
+    shared("offset_commit/after-one-that-stored-nothing", after_a_commit_that_stored_nothing),
     shared("offset_for_leader_epoch/versions", offset_for_leader_epoch),
     shared("describe_producers/rows", describe_producers),
 ];
@@ -210,5 +223,81 @@ fn describe_producers(context: &mut Context<'_>) -> Outcome {
         let row = TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(partitions);
         context.ask(step, &mut connection, 0, &DescribeProducersRequest::default().with_topics(vec![row]))?;
     }
+    Ok(())
+}
+
+/// A topic of one partition, with a batch of three records at each of these times.
+pub(super) fn topic_with<'a>(
+    context: &Context<'_>,
+    name: &'a str,
+    configs: &[(&str, &str)],
+    times: &[i64],
+) -> Outcome<Topic<'a>> {
+    let topic = Topic { name, id: context.create_topic(name, 1, configs)? };
+    for time in times {
+        context.demand(9, &produce(9, -1, topic, &[(0, Batch::new(*time, &["a", "b", "c"]).encode())]))?;
+    }
+    Ok(topic)
+}
+
+fn unsupported_before_unknown(context: &mut Context<'_>) -> Outcome {
+    context.ask("max-timestamp", &mut context.connect()?, 6, &list_offsets("list-offsets-nowhere", &[(0, -3)]))?;
+    Ok(())
+}
+
+/// The time is that of a deleted record in a segment that still exists. The next segment has later records.
+fn behind_deleted_records(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "list-offsets-deleted", &[("segment.ms", "1000")], &[A_TIME, A_TIME + 5000])?;
+    context.demand(2, &delete_records(topic.name, &[(0, 3)]))?;
+    for (step, time) in [("deleted", A_TIME), ("between", A_TIME + 100)] {
+        context.ask(step, &mut context.connect()?, 7, &list_offsets(topic.name, &[(0, time)]))?;
+    }
+    Ok(())
+}
+
+fn deletes_one_partition_twice(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "delete-twice", &[], &[A_TIME])?;
+    let mut connection = context.connect()?;
+    context.ask("delete", &mut connection, 2, &delete_records(topic.name, &[(0, 3), (0, 1)]))?;
+    context.ask("earliest", &mut connection, 7, &list_offsets(topic.name, &[(0, -2)]))?;
+    Ok(())
+}
+
+/// The new log start lies inside a batch of a transaction that is still open.
+fn inside_an_open_transaction(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "delete-in-transaction", &[], &[])?;
+    let producer = begin(context, "delete-in-transaction", "producer")?;
+    let records = Batch::new(run_time(), &["a", "b", "c"]).by_producer(producer.id, producer.epoch, 0);
+    context.demand(
+        12,
+        &produce_in(12, &producer, topic, &[(0, records.with(|batch| batch.attributes = 0x10).encode())]),
+    )?;
+
+    let mut connection = context.connect()?;
+    context.ask("delete", &mut connection, 2, &delete_records(topic.name, &[(0, 2)]))?;
+    context.ask("stable", &mut connection, 7, &list_offsets(topic.name, &[(0, -1)]).with_isolation_level(1))?;
+    Ok(())
+}
+
+fn negative_leader_epoch(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "list-offsets-negative", &[], &[])?;
+    let mut request = list_offsets(topic.name, &[(0, -1)]);
+    request.topics[0].partitions[0].current_leader_epoch = -2;
+    context.ask("latest", &mut context.connect()?, 7, &request)?;
+    Ok(())
+}
+
+/// The first commit of a group is refused for the size of its metadata, and the next one names a generation.
+fn after_a_commit_that_stored_nothing(context: &mut Context<'_>) -> Outcome {
+    let topic = topic_with(context, "commit-nothing", &[], &[])?;
+    let who = Identity { group: "commit-nothing".to_owned(), member_id: String::new(), instance: None, generation: -1 };
+    let too_large =
+        commit(8, &who, topic, vec![committed(0, 0).with_committed_metadata(Some(text(&"m".repeat(5000))))]);
+    context.until("the coordinator refuses the metadata", |context| {
+        context.demand(3, &coordinator_of(3, &who.group, 0))?;
+        Ok((context.demand(8, &too_large)?.topics[0].partitions[0].error_code == 12).then_some(()))
+    })?;
+    let request = commit(8, &who.in_generation(1), topic, vec![committed(0, 0)]);
+    context.ask("generation", &mut context.connect()?, 8, &request)?;
     Ok(())
 }

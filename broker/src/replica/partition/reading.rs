@@ -33,7 +33,7 @@ pub struct FetchSpec {
     pub fetch_offset: Offset,
     /// Epoch of the reader's last record, -1 unknown.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Most bytes wanted, not negative.
+    /// Most bytes wanted; a negative number counts as 0.
     pub max_bytes: i32,
     /// Whose records.
     pub isolation: Isolation,

@@ -30,6 +30,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("transactions/end-in-version-5", ends_with_a_new_epoch),
     shared("transactions/produce", produces),
     shared("transactions/list-and-describe", list_and_describe),
+    shared("transactions/after-a-negative-sequence", after_a_negative_sequence),
+    shared("transactions/adds-one-partition-twice", adds_one_partition_twice),
 ];
 
 fn find_coordinator(context: &mut Context<'_>) -> Outcome {
@@ -371,6 +373,23 @@ fn list_and_describe(context: &mut Context<'_>) -> Outcome {
         let ours: Vec<_> = ours.map(to_json).collect();
         let unknown = to_json(&response.unknown_state_filters);
         context.record(step, json!({"error": response.error_code, "unknown": unknown, "transactions": ours}));
+    }
+    Ok(())
+}
+
+fn adds_one_partition_twice(context: &mut Context<'_>) -> Outcome {
+    context.create_topic("add-twice", 1, &[])?;
+    let producer = begin(context, "add-twice", "producer")?;
+    context.ask("add", &mut context.connect()?, 3, &add_partitions(3, &producer, &[("add-twice", &[0, 0])]))?;
+    Ok(())
+}
+
+fn after_a_negative_sequence(context: &mut Context<'_>) -> Outcome {
+    let topic = Topic { name: "negative-sequence", id: context.create_topic("negative-sequence", 1, &[])? };
+    let producer = begin(context, "negative-sequence", "producer")?;
+    for (step, sequence) in [("negative", -1), ("first", 0)] {
+        let request = produce_in(12, &producer, topic, &[(0, batch(&producer, sequence, "x", run_time()))]);
+        context.record(step, context.demand(12, &request)?.responses[0].partition_responses[0].error_code.into());
     }
     Ok(())
 }
