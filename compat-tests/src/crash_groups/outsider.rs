@@ -118,8 +118,8 @@ pub(crate) fn watch_sink(bootstrap: &str, history: &History, stop: &AtomicBool) 
     while !stop.load(Ordering::Acquire) {
         match consumer.poll(LOOK_AGAIN) {
             Some(Ok(message)) => history.record(Event::Visible { at: place(&message), copied: copied(&message)? }),
+            Some(Err(KafkaError::PartitionEOF(_))) | None => {}
             Some(Err(error)) => log_poll_error(SINK, &error),
-            None => {}
         }
     }
     Ok(())
