@@ -13,6 +13,7 @@ mod crash_groups;
 mod daemon;
 mod debug_json;
 mod deviations;
+mod differential;
 mod failover;
 mod faults;
 mod guides;
@@ -105,6 +106,8 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         jobs: usize,
     },
+    /// Send the same random requests to Milena and to a live Apache Kafka, and compare the answers.
+    Differential(differential::Options),
     /// Kill the broker under load, again and again; nothing acknowledged may be lost.
     Crash(crash::Options),
     /// Kill the broker while groups consume and transactions are open; every promise to them must be kept.
@@ -228,6 +231,7 @@ fn run(task: Task) -> Outcome<bool> {
             };
             Ok(runner::run(&plan, &tools, &scenarios, &reference))
         }
+        Task::Differential(options) => differential::run(&options, &tools),
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
