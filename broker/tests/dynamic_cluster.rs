@@ -156,6 +156,9 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     let port = |id: usize| (id as i32, cluster.ports[id - 1]);
     block_in_place(|| {
         assert_eq!(quorum(&third), (vec![port(1), port(2)], vec![3]));
+        for asked in &cluster.ports {
+            assert_eq!(controllers(*asked), [port(1), port(2), port(3)], "an observer is a controller, too");
+        }
         client(&third).create_topic("through-an-observer", 3, &[]);
 
         let text = StrBytes::from_static_str;
@@ -197,6 +200,7 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
 
     // A broker that is told of one controller learns of the others.
     let fourth = cluster.start(4).await.unwrap();
+    assert!(block_in_place(|| controllers(cluster.ports[1])).iter().all(|(id, _)| *id != 4), "it is no controller");
     third.shutdown().await;
     let third = cluster.start(3).await.unwrap();
     block_in_place(|| client(&fourth).create_topic("through-a-broker", 4, &[]));

@@ -58,7 +58,12 @@ mod tests {
     fn step(voters: &[u64], caught_up: &[u64], files: &[(i32, &[i32])]) -> Option<Step> {
         let profile = |id| {
             let (_, list) = files.iter().find(|(node, _)| *node == id)?;
-            Some(Profile { levels: (0, 1), is_controller: list.contains(&id), voters: list.iter().copied().collect() })
+            Some(Profile {
+                levels: (0, 1),
+                is_controller: list.contains(&id),
+                voters: list.iter().copied().collect(),
+                endpoints: crate::Endpoints::default(),
+            })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)
     }

@@ -62,6 +62,10 @@ pub(crate) fn quorum_status(
             if replica.endpoints.0.is_empty() {
                 replica.endpoints = configured(peers, node.id);
             }
+        } else if node == member {
+            replica.endpoints = peers.profile.endpoints.clone();
+        } else if let Some(profile) = peers.profiles.of(node.id) {
+            replica.endpoints = profile.endpoints;
         }
         if node == member {
             let seen = if leads { now } else { -1 };

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
+use milena_controller::{QuorumReplica, QuorumStatus};
 use milena_metadata::image::{BrokerRegistration, MetadataImage};
 use milena_protocol::LeaderEpoch;
 use uuid::Uuid;
@@ -49,31 +50,46 @@ pub(super) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Op
     Some(Endpoint { id: BrokerId(broker.id), host, port, rack: broker.rack.as_deref().map(text) })
 }
 
-/// The controllers at the addresses that `controller.quorum.voters` or the metadata log gives them. A lone one is where it says, or where it was reached.
+/// The controllers: the voters, and the observers with that role that this node has talked to. The leader knows all.
 pub(super) fn controllers(context: &Context<'_>) -> Vec<Endpoint> {
-    let endpoint = |id, host, port: u16| Endpoint { id: BrokerId(id), host, port: i32::from(port), rack: None };
-    if context.node.controller.kraft_version() == 0 {
-        return context
-            .node
-            .config
-            .quorum
-            .voters
-            .iter()
-            .map(|voter| endpoint(voter.node_id, text(&voter.host), voter.port))
-            .collect();
-    }
     let quorum = context.node.controller.quorum();
+    let mut all = voters(context, &quorum);
+    for observer in quorum.observers.iter().filter_map(|observer| endpoint_of_controller(context, observer)) {
+        if all.iter().all(|known| known.id != observer.id) {
+            all.push(observer);
+        }
+    }
+    all
+}
+
+/// The voters at the addresses that `controller.quorum.voters` or the metadata log gives them. A lone one is where it
+/// says, or where it was reached.
+fn voters(context: &Context<'_>, quorum: &QuorumStatus) -> Vec<Endpoint> {
+    if context.node.controller.kraft_version() == 0 {
+        let voters = context.node.config.quorum.voters.iter();
+        return voters.map(|voter| without_rack(voter.node_id, text(&voter.host), voter.port)).collect();
+    }
     let id = context.node.id;
     if quorum.voters.iter().all(|voter| voter.node.id == id) {
         let local = context.connection.local;
         let advertised = context.node.config.controller_listeners.first().map(|listener| &listener.advertised);
         return vec![match advertised {
-            Some(Advertised::Endpoint(here)) => endpoint(id, text(&here.host), here.port),
-            _ => endpoint(id, shown(local.ip()), local.port()),
+            Some(Advertised::Endpoint(here)) => without_rack(id, text(&here.host), here.port),
+            _ => without_rack(id, shown(local.ip()), local.port()),
         }];
     }
-    let known = quorum.voters.iter().filter_map(|voter| Some((voter.node.id, voter.endpoints.0.first()?)));
-    known.map(|(id, known)| endpoint(id, text(&known.host), known.port)).collect()
+    quorum.voters.iter().filter_map(|voter| endpoint_of_controller(context, voter)).collect()
+}
+
+/// Its listener with the name of this request's listener, or else its first one.
+fn endpoint_of_controller(context: &Context<'_>, member: &QuorumReplica) -> Option<Endpoint> {
+    let listeners = &member.endpoints.0;
+    let listener = listeners.iter().find(|it| *it.name == *context.connection.listener).or(listeners.first())?;
+    Some(without_rack(member.node.id, text(&listener.host), listener.port))
+}
+
+fn without_rack(id: i32, host: StrBytes, port: u16) -> Endpoint {
+    Endpoint { id: BrokerId(id), host, port: i32::from(port), rack: None }
 }
 
 /// An address as clients are told it.

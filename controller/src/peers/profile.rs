@@ -6,9 +6,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
 use parking_lot::Mutex;
 
-use super::fields::{get_flag, get_vec, put_flag, put_vec};
+use super::{
+    fields::{get_flag, get_vec, put_flag, put_vec},
+    quorum_fields::{get_endpoints, put_endpoints},
+};
 use crate::{
     config::ControllerConfig,
+    endpoints::Endpoints,
     log::frame::{get_option, put_option},
 };
 
@@ -24,15 +28,19 @@ pub(crate) struct Profile {
     pub(crate) is_controller: bool,
     /// The ids in its `controller.quorum.voters`.
     pub(crate) voters: BTreeSet<i32>,
+    /// Where a controller listens. The metadata log does not say this of an observer.
+    pub(crate) endpoints: Endpoints,
 }
 
 impl Profile {
     /// That of a release which sends none. It may be a controller.
-    pub(super) const UNSAID: Self = Self { levels: (0, 0), is_controller: true, voters: BTreeSet::new() };
+    pub(super) const UNSAID: Self =
+        Self { levels: (0, 0), is_controller: true, voters: BTreeSet::new(), endpoints: Endpoints(Vec::new()) };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
         let voters = config.voters.iter().map(|voter| voter.node_id).collect();
-        Self { levels: (0, MILENA_VERSION_MAX), is_controller: config.is_controller, voters }
+        let endpoints = if config.is_controller { config.endpoints.clone() } else { Endpoints::default() };
+        Self { levels: (0, MILENA_VERSION_MAX), is_controller: config.is_controller, voters, endpoints }
     }
 
     /// Why the node cannot take part in a cluster at this level.
@@ -50,6 +58,9 @@ impl Profile {
             out.put_i16(profile.levels.1);
             put_flag(out, profile.is_controller);
             put_vec(out, &Vec::from_iter(&profile.voters), |out, id| out.put_i32(**id));
+            if profile.is_controller {
+                put_endpoints(out, &profile.endpoints);
+            }
         });
     }
 
@@ -57,7 +68,8 @@ impl Profile {
         let said = get_option(body, |body| {
             let (levels, is_controller) = ((body.try_get_i16().ok()?, body.try_get_i16().ok()?), get_flag(body)?);
             let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
-            Some(Self { levels, is_controller, voters })
+            let endpoints = if is_controller { get_endpoints(body)? } else { Endpoints::default() };
+            Some(Self { levels, is_controller, voters, endpoints })
         });
         Some(said?.unwrap_or(Self::UNSAID))
     }

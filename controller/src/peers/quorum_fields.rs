@@ -10,11 +10,11 @@ use crate::{
     voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest},
 };
 
-fn put_endpoints(out: &mut BytesMut, endpoints: &Endpoints) {
+pub(super) fn put_endpoints(out: &mut BytesMut, endpoints: &Endpoints) {
     put_text(out, &endpoints.to_string());
 }
 
-fn get_endpoints(body: &mut Bytes) -> Option<Endpoints> {
+pub(super) fn get_endpoints(body: &mut Bytes) -> Option<Endpoints> {
     get_text(body)?.parse().ok()
 }
 

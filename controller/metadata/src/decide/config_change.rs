@@ -142,9 +142,11 @@ fn check_broker(context: &Context<'_>, name: &str) -> Result<(), ApiError> {
     if name.is_empty() {
         return Ok(());
     }
+    let is_controller =
+        |id| context.controllers.contains(&id) || context.controller_versions.iter().any(|other| other.node_id == id);
     match name.parse::<i32>() {
         Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
-        Ok(id) if context.image.brokers.get(id).is_none() && !context.controllers.contains(&id) => {
+        Ok(id) if context.image.brokers.get(id).is_none() && !is_controller(id) => {
             Err(ApiError::new(ResponseError::BrokerIdNotRegistered, format!("No node with id {id} found.")))
         }
         Ok(_) => Ok(()),
