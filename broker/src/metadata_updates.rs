@@ -31,6 +31,8 @@ pub(crate) async fn apply_all(node: Arc<Node>, mut changes: Changes, mut stop: w
         if !change.delta.configs.is_empty() {
             node.live.on_image(&change.image);
             node.replication_quotas.configure(&change.delta.configs, &change.image);
+        }
+        if change.image.cordons_log_dirs() && !(change.delta.configs.is_empty() && change.delta.features.is_empty()) {
             node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
         }
         let advertised = readvertised::all(&node.config, &change.image, node.id)

@@ -120,7 +120,9 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
         security::check_reaches_brokers(&config, &sasl)?;
     }
-    directories.cordon(&live.settings().cordoned_log_dirs);
+    if image.cordons_log_dirs() {
+        directories.cordon(&live.settings().cordoned_log_dirs);
+    }
     let settings = Arc::new(LiveTopicSettings(Arc::clone(&live)));
     let now = env.clock.now();
     let replicas = {

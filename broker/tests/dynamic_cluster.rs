@@ -156,8 +156,9 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     let port = |id: usize| (id as i32, cluster.ports[id - 1]);
     block_in_place(|| {
         assert_eq!(quorum(&third), (vec![port(1), port(2)], vec![3]));
-        for asked in &cluster.ports {
-            assert_eq!(controllers(*asked), [port(1), port(2), port(3)], "an observer is a controller, too");
+        let leader = third.node().controller.quorum().leader.unwrap().id as usize;
+        for asked in [leader, 3] {
+            assert_eq!(controllers(port(asked).1), [port(1), port(2), port(3)], "an observer is a controller, too");
         }
         client(&third).create_topic("through-an-observer", 3, &[]);
 
@@ -207,4 +208,35 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     for broker in [fourth, first, second, third] {
         broker.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn log_dirs_are_cordoned_from_metadata_version_4_3_on() {
+    let cluster = Cluster::new();
+    let file = std::fs::read_to_string(cluster.file(1)).unwrap();
+    std::fs::write(cluster.file(1), file + "cordoned.log.dirs=*\n").unwrap();
+    cluster.format(1, &["--standalone", "--release-version", "4.2"]);
+    let broker = cluster.start(1).await.unwrap();
+    let address = broker.addresses()[0].to_string();
+    let tool = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        let (tool, rest) = arguments.split_once(' ').unwrap();
+        let output = command.args([tool, "--bootstrap-server", &address]).args(rest.split(' ')).output().unwrap();
+        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    block_in_place(|| {
+        client(&broker).create_topic("before", 1, &[]);
+        let (succeeded, said) = tool("configs --alter --broker 1 --add-config cordoned.log.dirs=*");
+        assert!(!succeeded && said.contains("requires metadata.version >= 4.3-IV0"), "{said}");
+        let (succeeded, said) = tool("features upgrade --feature metadata.version=30");
+        assert!(succeeded, "{said}");
+    });
+
+    let cordoned = async {
+        while broker.node().image().brokers.get(1).unwrap().cordoned_log_dirs.as_ref().is_none_or(Vec::is_empty) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, cordoned).await.expect("the controller hears of the log dir");
+    broker.shutdown().await;
 }

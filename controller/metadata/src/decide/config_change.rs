@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::client_metrics_config::{InvalidSubscription, Subscription};
-use crate::image::{ConfigMap, ConfigResource, ConfigResourceType};
+use crate::image::{ConfigMap, ConfigResource, ConfigResourceType, MetadataImage};
 use crate::record::{ClearElrRecord, ConfigRecord, Record};
 use crate::{group_config, topic_config};
 
@@ -20,6 +20,13 @@ use super::topic_name::validate_topic_name;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// `Short.MAX_VALUE`: what fits the record's string.
 const MAX_VALUE_LENGTH: usize = 32_767;
+
+impl MetadataImage {
+    /// Whether `cordoned.log.dirs` has an effect (KIP-1066): from `metadata.version` 4.3-IV0 on.
+    pub fn cordons_log_dirs(&self) -> bool {
+        self.features.metadata_version() >= 30
+    }
+}
 
 /// Decides each resource for itself: the records of those that succeed, and of each its refusal, in the request's order.
 pub(super) fn decide_each<'a, R>(
@@ -89,6 +96,12 @@ pub(super) fn check(
     for (key, value) in changes {
         if context.image.features.elr_enabled() {
             check_min_isr(resource, key, value.as_deref())?;
+        }
+        let cordons = resource.resource_type == ConfigResourceType::Broker && &**key == "cordoned.log.dirs";
+        if cordons && !context.image.cordons_log_dirs() {
+            let message =
+                format!("The {key} configuration value cannot be set because it requires metadata.version >= 4.3-IV0");
+            return Err(ApiError::new(ResponseError::InvalidConfig, message));
         }
         match value {
             Some(value) if value.len() > MAX_VALUE_LENGTH => {
