@@ -53,8 +53,8 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartError {
     #[error(
-        "node {other} belongs to a cluster that was formed without this node. To grow this node into a cluster, start it first and the others with new \
-         log dirs. Keep their present ones if clients have written to them"
+        "node {other} belongs to a cluster that was formed without this node, or that this node has left by a recovery. \
+         Stop it. To grow this node into a cluster, start it first and the others with new log dirs. Keep their present ones if clients have written to them"
     )]
     Stranger { other: i32 },
     #[error(
