@@ -399,6 +399,7 @@ impl Parts {
             () = succession::succeed(&node, &peers) => {}
             () = node.send_heartbeats() => {}
             () = node.resign_when_unfit() => {}
+            () = node.resign_when_out_of_reach(config.broker_session_timeout) => {}
             () = node.keep_voters() => {}
             () = node.make_snapshots(limits) => {}
             () = joining => {}

@@ -105,7 +105,7 @@ pub(crate) struct RaftNode {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) log: RaftLog,
     pub(crate) member: NodeId,
-    published: Arc<Published>,
+    pub(crate) published: Arc<Published>,
     pub(crate) peers: Arc<Peers>,
     /// One newcomer after the other.
     pub(crate) admitting: Arc<Mutex<()>>,

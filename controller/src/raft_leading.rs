@@ -1,12 +1,15 @@
 //! What the leader of the quorum does beside deciding: it sends heartbeats, and it lets another voter lead when it stops
 //! or is unfit.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{node::NodeId, raft::RaftNode, timers::HEARTBEAT_INTERVAL};
+
+/// Minimum time between two resignations for want of callers.
+const RESIGN_AGAIN: Duration = Duration::from_mins(1);
 
 impl RaftNode {
     /// Waits until this node leads other members. Cancel-safe.
@@ -48,6 +51,26 @@ impl RaftNode {
                 self.hand_over().await;
             }
             sleep(HEARTBEAT_INTERVAL * 5).await;
+        }
+    }
+
+    /// Lets another voter lead if brokers should send heartbeats and nothing has reached this node's port for half a
+    /// `session`. Raft does not notice that: the leader opens its connections. Runs until it is dropped.
+    pub(crate) async fn resign_when_out_of_reach(&self, session: Duration) {
+        loop {
+            self.leading_others().await;
+            let (term, began) = (self.watch().led_term(), Instant::now());
+            let silent_since = || began.max(*self.peers.last_called.lock());
+            while silent_since().elapsed() <= session / 2 && self.watch().led_term() == term {
+                sleep(HEARTBEAT_INTERVAL * 5).await;
+            }
+
+            let has_brokers = self.published.image().brokers.alive().any(|broker| broker.id != self.member.id);
+            if has_brokers && self.watch().led_term() == term && self.hand_over().await {
+                tracing::warn!("No node has reached this controller's port for {:.0?}: another one leads", session / 2);
+                // The brokers may be the ones that are down. Then the lead must not go round and round.
+                sleep(RESIGN_AGAIN).await;
+            }
         }
     }
 

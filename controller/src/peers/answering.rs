@@ -211,6 +211,7 @@ async fn answer_requests(
             // An older copy or release, or its ACL was removed. It hears why when it connects again.
             return Ok(None);
         }
+        *peers.last_called.lock() = Instant::now();
         let Some(answer) = answer_message(message, answering).await else { return Ok(Some(stream)) };
         stream.send(&answer.encode()).await?;
     }

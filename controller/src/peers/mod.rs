@@ -22,6 +22,7 @@ mod turned_away;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicBool};
 
 use milena_net::Connector;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use access::Access;
@@ -86,6 +87,8 @@ pub(crate) struct Peers {
     pub(crate) has_lost_log: bool,
     /// What tells an older copy of a disk from the disk.
     pub(crate) starts: Arc<Starts>,
+    /// When another node last said something on this node's listener.
+    pub(crate) last_called: parking_lot::Mutex<Instant>,
     /// Nodes that may have ended.
     pub(crate) departures: Departures,
     /// Controllers that do not talk to this node.
@@ -116,6 +119,7 @@ impl Peers {
             is_new: AtomicBool::new(false),
             has_lost_log: config.has_lost_log,
             starts,
+            last_called: Instant::now().into(),
             departures: Departures::default(),
             refusals: Refusals::new(config.registration_timeout),
             incarnations: Incarnations::default(),
@@ -173,7 +177,7 @@ impl Peers {
 
     /// Whether the log is to tell of a fault of another node. It tells once a minute.
     pub(crate) fn is_news(&self, node_id: i32, fault: &str) -> bool {
-        self.turned_away.is_news(node_id, fault, tokio::time::Instant::now())
+        self.turned_away.is_news(node_id, fault, Instant::now())
     }
 
     /// Why this node does not talk to one that has said this of itself. The answer may change while a connection is open.

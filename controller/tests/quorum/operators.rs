@@ -173,3 +173,16 @@ async fn the_broker_of_the_active_controller_has_a_session() {
     broker(&controller, 1).await;
     wait_for(|| !controller.image().brokers.is_unfenced(1)).await;
 }
+
+/// It kept the lead, since its own connections worked, and fenced every broker.
+#[tokio::test]
+async fn a_leader_that_no_broker_reaches_lets_another_one_lead() {
+    let nodes = Nodes::new(3);
+    let session = Duration::from_secs(4);
+    let start =
+        async |id| nodes.start_with(id, ControllerConfig { broker_session_timeout: session, ..nodes.config(id) }).await;
+    let controllers = futures_util::future::join_all([1, 2, 3].map(&start)).await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    let leader = leader_of(&controllers);
+    wait_for(|| controllers[leader].quorum().leader.is_some_and(|now| now.id != leader as i32 + 1)).await;
+}
