@@ -171,8 +171,6 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if is_broker {
         node.coordinators.run(&node.controller, &stopped);
         duties.spawn(replication::run(Arc::clone(&node), brokers, stopped.clone()));
-        // Before it may lead: what has failed must not, and what is back may again.
-        reports::told_where_all_lie(&node).await;
         unfence(&node).await?;
         duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.

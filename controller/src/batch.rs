@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     Context, Decision, MetadataImage, Operation, Response,
-    decide::{ControllerVersions, MutationQuotas},
+    decide::{ControllerVersions, LogReports, MutationQuotas},
     record::encode_all,
 };
 use milena_storage::env::Clock;
@@ -31,6 +31,7 @@ pub(crate) struct Deciding {
     pub(crate) controllers: Vec<i32>,
     pub(crate) static_config: Arc<BTreeMap<String, String>>,
     pub(crate) mutation_quotas: Arc<Mutex<MutationQuotas>>,
+    pub(crate) log_reports: Arc<Mutex<LogReports>>,
     pub(crate) random: SmallRng,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<String>,
@@ -44,6 +45,8 @@ impl Deciding {
         while batch.records.len() < BATCH_BYTES
             && let Some(request) = requests.pop_front()
         {
+            let mut log_reports = self.log_reports.lock();
+            log_reports.note(&batch.image, &request.operation);
             let context = Context {
                 image: &batch.image,
                 now: self.clock.now(),
@@ -52,6 +55,7 @@ impl Deciding {
                 controllers: &self.controllers,
                 static_config: &self.static_config,
                 seed: self.random.next_u64(),
+                log_reports: &log_reports,
                 kraft_version: self.kraft_version,
                 kraft_refusal: self.kraft_refusal.as_deref(),
                 controller_versions: &self.controller_versions,

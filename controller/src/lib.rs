@@ -54,6 +54,7 @@ mod starts;
 mod succession;
 mod timers;
 mod token_sweep;
+mod unclean_elections;
 mod voters;
 mod writer;
 

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record, Response,
-    decide::{ControllerVersions, MutationQuotas, formatted_records, raises_kraft_version},
+    decide::{ControllerVersions, LogReports, MutationQuotas, formatted_records, raises_kraft_version},
     image::{BrokerRegistration, MILENA_VERSION, MILENA_VERSION_MAX},
     record::{ClusterRecord, FeatureLevelRecord, encode_all},
 };
@@ -46,6 +46,7 @@ use crate::{
     sessions::Sessions,
     spread::Spread,
     token_sweep::next_sweep,
+    unclean_elections::next_unclean_election,
 };
 
 /// Requests that may wait for the writer.
@@ -138,6 +139,7 @@ pub(crate) struct Writer {
     static_config: Arc<BTreeMap<String, String>>,
     bootstrap_records: Vec<Record>,
     mutation_quotas: Arc<Mutex<MutationQuotas>>,
+    log_reports: Arc<Mutex<LogReports>>,
     log_dir: usize,
     random: SmallRng,
     requests: mpsc::Receiver<Request>,
@@ -174,6 +176,7 @@ impl Writer {
             static_config: Arc::new(config.static_config.clone()),
             bootstrap_records: config.bootstrap_records.clone(),
             mutation_quotas: Arc::default(),
+            log_reports: Arc::default(),
             log_dir: config.log_dir,
             random: SmallRng::seed_from_u64(env.seed),
             env,
@@ -253,6 +256,7 @@ impl Writer {
             Deaths::new(Arc::clone(&self.peers), self.published.image().brokers.alive().map(|broker| broker.id));
         let mut balance = Balance::begin(&self.static_config, Instant::now());
         let mut token_sweep = next_sweep(&self.static_config, Instant::now());
+        let mut unclean_election = next_unclean_election(&self.static_config, Instant::now());
         while watch.leads_in(term) {
             if self.waiting.is_empty() {
                 tokio::select! {
@@ -265,6 +269,10 @@ impl Writer {
                     () = at(balance.next()) => {
                         let operation = balance.elect(Instant::now());
                         self.ask_itself(operation);
+                    }
+                    () = at(unclean_election) => {
+                        unclean_election = next_unclean_election(&self.static_config, Instant::now());
+                        self.ask_itself(Operation::ElectUncleanLeaders);
                     }
                     () = at(token_sweep) => {
                         token_sweep = next_sweep(&self.static_config, Instant::now());
@@ -328,11 +336,11 @@ impl Writer {
         }
     }
 
-    /// Nobody waits for the answer.
+    /// Nobody waits for the answer. The request does not go on to the next active controller, which asks itself.
     fn ask_itself(&mut self, operation: Operation) {
         let (answer, _) = oneshot::channel();
         let deadline = Instant::now() + OWN_TIMEOUT;
-        self.waiting.push_back(Request { operation, deadline, answer, forwarded: false });
+        self.waiting.push_back(Request { operation, deadline, answer, forwarded: true });
     }
 
     /// Raises `kraft.version` if a request that waits wants that: the quorum keeps it, not the metadata. Returns the reason if it cannot be.
@@ -382,6 +390,7 @@ impl Writer {
             controllers: self.peers.others().chain([self.node_id]).collect(),
             static_config: Arc::clone(&self.static_config),
             mutation_quotas: Arc::clone(&self.mutation_quotas),
+            log_reports: Arc::clone(&self.log_reports),
             random: SmallRng::from_rng(&mut self.random),
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,

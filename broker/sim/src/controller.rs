@@ -18,8 +18,9 @@ use kafka_protocol::messages::{
     BrokerRegistrationRequest, CreateTopicsRequest, ElectLeadersRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use milena_metadata::decide::bootstrap_records;
-use milena_metadata::image::SUPPORTED_FEATURES;
+use milena_metadata::decide::{LogReports, bootstrap_records};
+use milena_metadata::image::registered_features;
+use milena_metadata::log_report::LogReport;
 use milena_metadata::record::{PartitionChangeRecord, Record};
 use milena_metadata::{Context, MetadataImage, Operation, PartitionRegistration, Response, decide};
 use milena_partition::{AlterPartition, AlterPartitionOutcome};
@@ -41,6 +42,7 @@ fn text(value: &str) -> StrBytes {
 pub(crate) struct Controller {
     pub(crate) image: Arc<MetadataImage>,
     static_config: BTreeMap<String, String>,
+    log_reports: LogReports,
     /// When each broker was last heard of.
     sessions: BTreeMap<i32, Timestamp>,
     /// Until then nobody is the active controller.
@@ -59,6 +61,7 @@ impl Controller {
         Controller {
             image: Arc::new(image),
             static_config,
+            log_reports: LogReports::default(),
             sessions: BTreeMap::new(),
             away_until: 0,
             connections: BTreeMap::new(),
@@ -86,6 +89,7 @@ impl Controller {
     }
 
     fn run(&mut self, operation: Operation) -> Response {
+        self.log_reports.note(&self.image, &operation);
         let context = Context {
             image: &self.image,
             now: 0,
@@ -94,6 +98,7 @@ impl Controller {
             controllers: &[1],
             static_config: &self.static_config,
             seed: 1,
+            log_reports: &self.log_reports,
             kraft_version: 1,
             kraft_refusal: None,
             controller_versions: &[],
@@ -113,6 +118,7 @@ impl Controller {
 
     pub(crate) fn fail_over(&mut self, until: Timestamp) {
         self.away_until = until;
+        self.log_reports = LogReports::default();
     }
 
     pub(crate) fn on_tick(&mut self, world: &mut World) {
@@ -163,6 +169,11 @@ impl Controller {
                 self.heartbeat(id, *broker_epoch, *metadata_offset, *wants_shut_down, world.now)
             }
             Message::AlterPartition { broker_epoch, change } => self.alter_partition(id, *broker_epoch, change),
+            Message::ReportLog { broker_epoch, report } => {
+                let request = LogReport::request(id, *broker_epoch, std::slice::from_ref(report));
+                self.run(Operation::AssignReplicasToDirs { version: 0, request });
+                None
+            }
             _ => None,
         };
         if self.image.offset != before {
@@ -192,7 +203,7 @@ impl Controller {
             .with_cluster_id(text("cluster"))
             .with_incarnation_id(Uuid::from_u128(incarnation))
             .with_listeners(vec![listener])
-            .with_features(SUPPORTED_FEATURES.iter().map(feature).collect())
+            .with_features(registered_features().map(feature).collect())
             .with_log_dirs(vec![Uuid::from_u128(0x1000 + id as u128)])
             .with_previous_broker_epoch(previous);
         let Response::RegisterBroker(response) = self.run(Operation::RegisterBroker { version: 4, request }) else {

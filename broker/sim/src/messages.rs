@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
+use milena_metadata::log_report::LogReport;
 use milena_partition::{AlterPartition, AlterPartitionOutcome, FetchAnswer, FollowerFetch, Refusal};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -34,6 +35,7 @@ pub(crate) enum Message {
     HeartbeatAnswer { broker_epoch: i64, should_shut_down: bool },
     AlterPartition { broker_epoch: i64, change: AlterPartition },
     AlterPartitionAnswer { change: AlterPartition, outcome: AlterPartitionOutcome },
+    ReportLog { broker_epoch: i64, report: LogReport },
     Metadata(Image),
     Fetch(FollowerFetch),
     FetchAnswer { fetch: FollowerFetch, answer: Result<FetchAnswer, Refusal>, records: Payload },

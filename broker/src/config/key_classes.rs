@@ -81,7 +81,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
             "controller.socket.timeout.ms",
             "log.dir.failure.timeout.ms",
             "request.timeout.ms",
-            "unclean.leader.election.interval.ms",
             "inter.broker.",
         ],
     ),

@@ -1,9 +1,12 @@
 //! Reports to the controller about this broker's log dirs: which partitions they hold, which have failed (KIP-858), which take
-//! no new partitions (KIP-1066); about logs that failed alone; and about leaders that have recovered from an unclean election.
+//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election; and about
+//! the logs of partitions without a leader.
 //!
 //! A failed log dir takes the partitions in it offline at once; the heartbeat that names it lets the controller give their
 //! leadership to others, or to nobody, which is what clients see in the metadata. Source: `AssignmentsManager`,
 //! `BrokerLifecycleManager.propagateDirectoryFailure`.
+
+mod logs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +19,11 @@ use milena_metadata::decide::{Operation, Response};
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::record::LEADER_RECOVERED;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::node::Node;
+use logs::LogReporter;
 
 /// How long one report may take, and how long to wait after one that failed.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,24 +33,44 @@ const PARTITIONS_MAX: usize = 2000;
 
 /// Reports until `stop` turns true. Owned by `Broker`.
 pub(crate) async fn report(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+    tokio::select! {
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = keep_reporting(&node) => {}
+    }
+}
+
+/// Tells the controller which replicas have failed, are missing or are back. The broker must stay fenced unless this returns true:
+/// the controller could elect a replica that has lost its records.
+pub(crate) async fn told_at_start(node: &Node) -> bool {
+    let deadline = Instant::now() + node.config.quorum.registration_timeout;
+    while !(told_where_all_lie(node).await && LogReporter::default().told(node).await) {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        tokio::time::sleep(BACKOFF).await;
+    }
+    true
+}
+
+async fn keep_reporting(node: &Node) {
     let replicas = &node.replicas;
     let mut failures = replicas.directories().failures();
-    let mut reported = Vec::new();
+    let (mut reported, mut logs) = (Vec::new(), LogReporter::default());
     loop {
         let failed = replicas.fail_what_lies_offline();
-        let mut told = told_where_all_lie(&node).await && told_of_cordoned(&node).await && {
+        let mut told = told_where_all_lie(node).await && told_of_cordoned(node).await && {
             let is_news = failed.iter().any(|id| !reported.contains(id));
-            !is_news || told_of_failures(&node, failed.clone()).await
+            !is_news || told_of_failures(node, failed.clone()).await
         };
         if told {
             reported = failed;
         }
-        told &= told_of_recovered(&node).await;
+        told &= told_of_recovered(node).await;
+        told &= logs.told(node).await;
         tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
             () = failures.next() => {}
             () = replicas.placed().notified() => {}
-            () = tokio::time::sleep(BACKOFF), if !told => {}
+            () = tokio::time::sleep(BACKOFF), if !told || logs.has_reports() => {}
         }
     }
 }
@@ -72,7 +97,7 @@ pub(crate) async fn told_of_cordoned(node: &Node) -> bool {
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.
-pub(crate) async fn told_where_all_lie(node: &Node) -> bool {
+async fn told_where_all_lie(node: &Node) -> bool {
     let mut misplaced = node.replicas.misplaced();
     while !misplaced.is_empty() {
         let later = misplaced.split_off(misplaced.len().min(PARTITIONS_MAX));

@@ -315,22 +315,23 @@ impl Directories {
             .unwrap_or_default()
     }
 
-    /// Moves the log of a partition that this broker has no longer out of the way. Answers where it is now.
-    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) -> Option<PathBuf> {
-        let aside = self.with(log_dir, |dir| dir.set_aside(partition, Uuid::from_u128(rand::random())))?;
-        match aside {
-            Ok(path) => {
-                tracing::info!(
-                    target: "kafka.log.LogManager",
-                    "{partition} has moved to other brokers while this one was down; its log is deleted"
-                );
-                Some(path)
+    /// Renames the log of a partition that the metadata does not give this broker to `-stray`.
+    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) {
+        match self.with(log_dir, |dir| dir.set_aside(partition, Uuid::from_u128(rand::random()))) {
+            Some(Ok(path)) => tracing::warn!(
+                target: "kafka.log.LogManager",
+                "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
+            ),
+            Some(Err(error)) => {
+                tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
             }
-            Err(error) => {
-                tracing::error!(target: "kafka.log.LogManager", "cannot delete the log of {partition}: {error}");
-                None
-            }
+            None => {}
         }
+    }
+
+    /// The offset below which a log that was not opened yet was on stable storage; 0 if the checkpoint does not list it.
+    pub fn recovery_point(&self, log_dir: usize, partition: &TopicPartition) -> Offset {
+        self.with(log_dir, |dir| dir.checkpointed(OffsetCheckpoint::RecoveryPoint, partition)).flatten().unwrap_or(0)
     }
 
     /// Whether a directory there is the copy of a move that did not end; false if that cannot be told.

@@ -1,6 +1,7 @@
 //! A start looks for the logs of this broker's partitions: what lies in the log dirs is matched with the metadata.
 //!
-//! Nothing is renamed or removed here but what a deleted topic left. What belongs to nobody is reported and left alone.
+//! No log is deleted here: the metadata may be older than the disk. A log that the metadata does not give this broker is renamed to
+//! `-stray`, as `LogManager.loadLog` does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,7 +14,8 @@ use milena_storage::ScheduledDeletion;
 use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
 use uuid::Uuid;
 
-use super::missing::{Assigned, Traces, Verdict};
+use super::missing::{Assigned, Others, Traces, Verdict};
+use super::strays::knows_broker;
 use super::{Opening, Place, Replicas};
 
 /// Topic id and index.
@@ -24,14 +26,12 @@ type Key = (Uuid, i32);
 pub(super) struct Found {
     /// The log dir of each log.
     logs: BTreeMap<Key, usize>,
-    /// Directories that a Kafka has renamed to `-stray`.
+    /// Directories that were renamed to `-stray`.
     strays: BTreeMap<Key, PartitionDir>,
     /// Copies in the log dirs that partitions were moving to.
     pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
     /// Partitions that have left the log dir where this is, for one that is not found.
     left_behind: BTreeMap<Key, PartitionDir>,
-    /// Partitions that a reassignment took from this broker and gave back while it was down.
-    returned: BTreeSet<Key>,
 }
 
 /// Whether records may be on this broker that no other one has. A replica that a reassignment adds is in none of these sets until
@@ -62,17 +62,19 @@ impl Replicas {
                     registration.is_some_and(|registration| registration.replicas.contains(&self.host.id))
                 });
                 match (directory.kind, directory.topic_id, known) {
-                    // Its replica went to another broker while this one was down.
-                    (PartitionDirKind::Current, _, Some(_)) if !is_ours => {
-                        let aside = self.directories.set_aside(log_dir, &directory.topic_partition);
-                        self.schedule_deletion(log_dir, ScheduledDeletion::at_once(aside.into_iter().collect()));
+                    (PartitionDirKind::Current, Some(_), _) if !is_ours => {
+                        // A node that is only a controller has not waited for current metadata.
+                        if knows_broker(image, self.host.id, self.host.broker_epoch) {
+                            self.directories.set_aside(log_dir, &directory.topic_partition);
+                        } else {
+                            report_strange(&directory);
+                        }
                     }
                     (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
                         self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
                     }
                     (PartitionDirKind::Current, _, Some(topic_id)) => _ = found.logs.insert((topic_id, index), log_dir),
-                    (PartitionDirKind::Current, None, None) => nameless.push((log_dir, directory)),
-                    (PartitionDirKind::Current, Some(_), None) => report_strange(&directory),
+                    (PartitionDirKind::Current, _, None) => nameless.push((log_dir, directory)),
                     (PartitionDirKind::Stray, _, Some(topic_id)) => {
                         found.strays.insert((topic_id, index), directory);
                     }
@@ -125,9 +127,6 @@ impl Replicas {
                 continue;
             }
             self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
-            if !is_needed {
-                found.returned.insert(key);
-            }
         }
         found
     }
@@ -158,7 +157,7 @@ impl Replicas {
                         if let Some(stray) = stray {
                             tracing::warn!(
                                 target: "kafka.log.LogManager",
-                                "{} is another log of {}-{index}, which a Kafka has renamed; it is not read",
+                                "{} is another log of {}-{index}, and is not read",
                                 stray.path.display(), topic.name
                             );
                         }
@@ -177,14 +176,14 @@ impl Replicas {
         for log_dir in renamed {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "A Kafka was started on {} and has renamed partitions that it did not know. To bring them back, stop whatever uses the log dir and run: {}",
+                "Partitions in {} were renamed to -stray, for example by a Kafka that was started there. To bring them back, stop whatever uses the log dir and run: {}",
                 log_dir.display(), command_that_brings_back(log_dir)
             );
         }
         places
     }
 
-    /// Where the log of a partition that was not found is to be created; `None` if it must not be.
+    /// Where the log of a partition that was not found is to be created; `None` if it must not be yet.
     fn place_anew(
         &self,
         topic: &TopicImage,
@@ -203,33 +202,39 @@ impl Replicas {
         let traces = Traces {
             assigned,
             any_offline: directories.any_offline(),
-            is_checkpointed: !found.returned.contains(&(topic.id, index)) && directories.is_checkpointed(&name),
-            is_copied: left_behind.is_none()
-                && !registration.isr.is_empty()
-                && !registration.isr.contains(&self.host.id),
-            is_stray: stray.is_some(),
+            is_checkpointed: directories.is_checkpointed(&name),
+            others: Others::of(registration, self.host.id),
+            is_renamed: stray.or(left_behind).is_some(),
         };
         let verdict = traces.verdict();
-        match verdict {
-            Verdict::New => {}
-            Verdict::Lost => tracing::error!(
+        match (verdict, stray, left_behind) {
+            (Verdict::New | Verdict::Copied(_), ..) => {}
+            (Verdict::Lost, ..) => tracing::error!(
                 target: "kafka.log.LogManager",
                 "The log of {name} is missing: the metadata knows the partition, and no log dir holds it. An empty log takes its place, and its records are lost unless they are brought back from elsewhere"
             ),
-            Verdict::Renamed => tracing::error!(
-                target: "kafka.log.LogManager",
-                "{name} stays offline: its log lies in {}", stray.map_or(Path::new(""), |stray| stray.path.as_path()).display()
+            (Verdict::Waits(_), ..) if traces.others == Others::Undecided => tracing::warn!(
+                target: "kafka.log.LogManager", "{name} has no log here: it is copied when another replica leads"
             ),
-            Verdict::Offline if let Some(old) = left_behind => tracing::error!(
+            (_, Some(stray), _) => tracing::error!(
+                target: "kafka.log.LogManager", "{name} stays offline: its log lies in {}", stray.path.display()
+            ),
+            (_, _, Some(old)) => tracing::error!(
                 target: "kafka.log.LogManager",
                 "{name} stays offline: it has moved to a log dir where it is not found. What it held before is in {}", old.path.display()
             ),
-            Verdict::Offline => tracing::error!(
+            _ => tracing::error!(
                 target: "kafka.log.LogManager", "{name} stays offline: its log is in no log dir that is online"
             ),
         }
+
+        match verdict {
+            Verdict::Copied(loss) | Verdict::Waits(loss) => self.losses.add(topic.id, index, Some(loss)),
+            Verdict::Renamed => self.losses.add(topic.id, index, None),
+            Verdict::New | Verdict::Lost | Verdict::Offline => {}
+        }
         match (verdict, assigned) {
-            (Verdict::Renamed | Verdict::Offline, _) => None,
+            (Verdict::Waits(_) | Verdict::Renamed | Verdict::Offline, _) => None,
             (_, Assigned::Online(log_dir)) => {
                 directories.remember(log_dir);
                 Some(log_dir)

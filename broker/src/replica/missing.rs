@@ -1,6 +1,10 @@
-//! A partition that the metadata gives this broker and whose log is in no log dir: is it new, or is it lost? Pure.
+//! A partition that the metadata gives this broker and whose log is in no log dir: may an empty log take its place? Pure.
 //!
-//! Kafka makes an empty log for both without a word. Here only a new partition is silent.
+//! Kafka always creates one. An empty log that leads makes its followers truncate theirs, so here it is created only when it cannot
+//! lead, or when no other replica exists. Until then the missing log is itself the note of the loss, and no crash erases that.
+
+use milena_metadata::PartitionRegistration;
+use milena_metadata::log_report::Loss;
 
 /// What is known of a partition without a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,10 +15,10 @@ pub(super) struct Traces {
     pub(super) any_offline: bool,
     /// A checkpoint lists it: it had a log.
     pub(super) is_checkpointed: bool,
-    /// Other replicas are in sync, and this one is not: it copies their records, whatever has become of its own.
-    pub(super) is_copied: bool,
-    /// Its directory lies under another name: a Kafka that does not know the partition has renamed it to `-stray`.
-    pub(super) is_stray: bool,
+    /// The partition's other replicas.
+    pub(super) others: Others,
+    /// A directory of the partition lies under another name: `-stray`, or left behind by a move to a log dir that is not found.
+    pub(super) is_renamed: bool,
 }
 
 /// The log dir that the metadata names.
@@ -28,29 +32,59 @@ pub(super) enum Assigned {
     Elsewhere,
 }
 
+/// The other replicas of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Others {
+    /// There is none.
+    None,
+    /// Some are in sync, and this replica is neither in sync nor eligible: it must copy their records before it can lead.
+    InSync,
+    /// They may have records, and this replica could be elected before it has copied them.
+    Undecided,
+}
+
+impl Others {
+    pub(super) fn of(registration: &PartitionRegistration, broker: i32) -> Self {
+        let PartitionRegistration { replicas, isr, elr, .. } = registration;
+        if replicas.len() == 1 {
+            Others::None
+        } else if isr.is_empty() || isr.contains(&broker) || elr.contains(&broker) {
+            Others::Undecided
+        } else {
+            Others::InSync
+        }
+    }
+}
+
 /// What to do about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It never had a log: the crash came between its creation in the metadata and its creation on the disk. Or its disk was
-    /// replaced, and others have its records.
+    /// The only replica never had a log: the crash came between its creation in the metadata and its creation on the disk.
     New,
-    /// Its log is gone. An empty one takes its place, as in Kafka, and somebody must know.
+    /// The log of the only replica is gone. An empty one takes its place, as in Kafka, and the operator must know.
     Lost,
-    /// Its log lies under another name: an empty one in its place would only be in the way.
+    /// An empty log is created and copies the records of the other replicas.
+    Copied(Loss),
+    /// The replica reports its loss. It gets a log when the partition has a leader.
+    Waits(Loss),
+    /// Its records lie under another name, so it cannot report a loss. It gets a log when another replica leads.
     Renamed,
-    /// Its log is, or may be, in a log dir that is not online. Kafka gives such a partition no leader.
+    /// Its log may be in a log dir that is offline.
     Offline,
 }
 
 impl Traces {
     pub(super) fn verdict(self) -> Verdict {
-        match self.assigned {
-            _ if self.is_stray => Verdict::Renamed,
-            Assigned::Elsewhere if self.is_copied && !self.any_offline => Verdict::New,
-            Assigned::Elsewhere => Verdict::Offline,
-            Assigned::Nowhere if self.any_offline => Verdict::Offline,
-            _ if self.is_checkpointed && !self.is_copied => Verdict::Lost,
-            Assigned::Nowhere | Assigned::Online(_) => Verdict::New,
+        let loss = if self.assigned == Assigned::Elsewhere || self.is_renamed { Loss::LogDir } else { Loss::Log };
+        let may_be_offline = self.any_offline && !matches!(self.assigned, Assigned::Online(_));
+        match self.others {
+            _ if may_be_offline => Verdict::Offline,
+            Others::InSync => Verdict::Copied(loss),
+            _ if self.is_renamed => Verdict::Renamed,
+            Others::Undecided => Verdict::Waits(loss),
+            Others::None if loss == Loss::LogDir => Verdict::Waits(loss),
+            Others::None if self.is_checkpointed => Verdict::Lost,
+            Others::None => Verdict::New,
         }
     }
 }
@@ -59,49 +93,59 @@ impl Traces {
 mod tests {
     use super::*;
 
-    const NEW: Traces = Traces {
+    const ALONE: Traces = Traces {
         assigned: Assigned::Nowhere,
         any_offline: false,
         is_checkpointed: false,
-        is_copied: false,
-        is_stray: false,
+        others: Others::None,
+        is_renamed: false,
     };
 
-    #[test]
-    fn only_a_new_partition_gets_its_log_without_a_word() {
-        let check = |traces: Traces, expected| assert_eq!(traces.verdict(), expected, "{traces:?}");
-        check(NEW, Verdict::New);
-        check(Traces { assigned: Assigned::Online(1), ..NEW }, Verdict::New);
-        check(Traces { assigned: Assigned::Online(1), any_offline: true, ..NEW }, Verdict::New);
-        check(Traces { is_checkpointed: true, ..NEW }, Verdict::Lost);
-        check(Traces { assigned: Assigned::Online(1), is_checkpointed: true, ..NEW }, Verdict::Lost);
+    #[track_caller]
+    fn check(traces: Traces, expected: Verdict) {
+        assert_eq!(traces.verdict(), expected, "{traces:?}");
     }
 
     #[test]
-    fn an_empty_disk_is_filled_by_other_replicas() {
-        let replaced = Traces { assigned: Assigned::Elsewhere, is_copied: true, ..NEW };
-        assert_eq!(replaced.verdict(), Verdict::New);
-        assert_eq!(Traces { any_offline: true, ..replaced }.verdict(), Verdict::Offline, "the log may be there");
-        assert_eq!(Traces { is_copied: false, ..replaced }.verdict(), Verdict::Offline, "nobody else has the records");
+    fn the_only_replica_gets_an_empty_log_unless_its_log_dir_is_gone() {
+        check(ALONE, Verdict::New);
+        check(Traces { assigned: Assigned::Online(1), ..ALONE }, Verdict::New);
+        check(Traces { assigned: Assigned::Online(1), any_offline: true, ..ALONE }, Verdict::New);
+        check(Traces { is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Traces { assigned: Assigned::Online(1), is_checkpointed: true, ..ALONE }, Verdict::Lost);
+        check(Traces { assigned: Assigned::Elsewhere, ..ALONE }, Verdict::Waits(Loss::LogDir));
     }
 
+    /// A disk that was formatted again with its old id has no checkpoint, so its partitions counted as new.
     #[test]
-    fn a_damaged_log_that_was_removed_is_copied_anew() {
-        let removed = Traces { is_checkpointed: true, is_copied: true, ..NEW };
-        assert_eq!(removed.verdict(), Verdict::New);
-        assert_eq!(Traces { assigned: Assigned::Online(0), ..removed }.verdict(), Verdict::New);
-    }
-
-    #[test]
-    fn no_empty_log_stands_in_for_one_that_may_come_back() {
-        for (assigned, any_offline) in
-            [(Assigned::Nowhere, true), (Assigned::Elsewhere, true), (Assigned::Elsewhere, false)]
+    fn one_of_several_replicas_gets_an_empty_log_only_while_others_are_in_sync() {
+        for (assigned, loss) in
+            [(Assigned::Nowhere, Loss::Log), (Assigned::Online(0), Loss::Log), (Assigned::Elsewhere, Loss::LogDir)]
         {
-            let traces = Traces { assigned, any_offline, is_checkpointed: true, ..NEW };
-            assert_eq!(traces.verdict(), Verdict::Offline);
+            for is_checkpointed in [false, true] {
+                let missing = Traces { assigned, is_checkpointed, ..ALONE };
+                check(Traces { others: Others::InSync, ..missing }, Verdict::Copied(loss));
+                check(Traces { others: Others::Undecided, ..missing }, Verdict::Waits(loss));
+            }
         }
+    }
+
+    #[test]
+    fn no_empty_log_stands_in_for_one_in_an_offline_log_dir() {
+        for others in [Others::None, Others::InSync, Others::Undecided] {
+            for assigned in [Assigned::Nowhere, Assigned::Elsewhere] {
+                check(Traces { assigned, others, any_offline: true, ..ALONE }, Verdict::Offline);
+            }
+        }
+    }
+
+    #[test]
+    fn a_renamed_log_blocks_only_a_replica_that_cannot_be_copied() {
         for assigned in [Assigned::Nowhere, Assigned::Online(0), Assigned::Elsewhere] {
-            assert_eq!(Traces { assigned, is_stray: true, ..NEW }.verdict(), Verdict::Renamed);
+            let renamed = Traces { assigned, is_renamed: true, ..ALONE };
+            check(renamed, Verdict::Renamed);
+            check(Traces { others: Others::Undecided, ..renamed }, Verdict::Renamed);
+            check(Traces { others: Others::InSync, ..renamed }, Verdict::Copied(Loss::LogDir));
         }
     }
 }

@@ -13,12 +13,14 @@ pub mod handover;
 pub mod health;
 pub mod host;
 pub mod in_sync_changes;
+mod losses;
 mod missing;
 pub mod moving;
 mod opening;
 mod parallel;
 pub mod partition;
 mod placement;
+mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use uuid::Uuid;
 use deletions::Deletions;
 use directories::Directories;
 use host::Host;
+use losses::Losses;
 use moving::Moves;
 use parallel::{in_parallel, side_by_side};
 use partition::{Partition, Refusal};
@@ -97,6 +100,7 @@ pub struct Replicas {
     applied: watch::Sender<i64>,
     deletions: Deletions,
     moves: Moves,
+    losses: Losses,
     /// What a full disk had no room for: to be opened in the log dir where it lies, or to be created.
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// Log dirs whose checkpoints may list partitions that are gone.
@@ -119,6 +123,7 @@ impl Replicas {
             topics: ArcSwap::default(),
             deletions: Deletions::default(),
             moves: Moves::default(),
+            losses: Losses::default(),
             waiting_for_room: Mutex::default(),
             outdated: Mutex::default(),
         };
@@ -213,7 +218,7 @@ impl Replicas {
         let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
         let moved_away = crate::env::blocking(|| {
             for topic in delta.topics.deleted.values() {
-                self.delete(topic);
+                self.delete(&image, topic, now);
             }
             for topic in delta.topics.created.values() {
                 let indexes: Vec<i32> = topic.partitions.keys().copied().collect();
@@ -284,15 +289,19 @@ impl Replicas {
         let (opened, gone) = (Mutex::new(BTreeMap::new()), Mutex::new(Vec::new()));
         let follow_one = |index: &i32| {
             let Some(registration) = topic.partitions.get(index) else { return };
+            let id = self.host.id;
+            if !registration.replicas.contains(&id) {
+                self.losses.remove(topic.id, *index);
+                gone.lock().extend(known.get(index).cloned());
+                return;
+            }
+
             let partition = match known.get(index) {
-                Some(partition) if !registration.replicas.contains(&self.host.id) => {
-                    gone.lock().push(Arc::clone(partition));
+                Some(partition) => Arc::clone(partition),
+                // Its log could not be opened or is missing. An empty one in its place could lose records.
+                None if self.hosted_before(topic.id, *index) && !self.may_replace_log(topic, *index, registration) => {
                     return;
                 }
-                Some(partition) => Arc::clone(partition),
-                None if !registration.replicas.contains(&self.host.id) => return,
-                // Its log could not be opened. An empty one in its place would lose what it holds.
-                None if self.hosted_before(topic.id, *index) => return,
                 None => match self.create_partition(image, topic, *index, &config, now) {
                     Some(partition) => {
                         opened.lock().insert(*index, Arc::clone(&partition));
@@ -301,6 +310,9 @@ impl Replicas {
                     None => return,
                 },
             };
+            if registration.has_leader() && registration.isr.contains(&id) {
+                self.losses.remove(topic.id, *index);
+            }
             lead_or_follow(&partition, registration, image);
         };
         in_parallel(indexes, follow_one);
@@ -310,7 +322,7 @@ impl Replicas {
         }
         let gone = gone.into_inner();
         if !gone.is_empty() {
-            self.remove(&gone, Partition::retire);
+            self.remove(image, &gone, Partition::retire, now);
         }
         gone
     }
@@ -332,18 +344,29 @@ impl Replicas {
     }
 
     /// Gives up a topic's partitions and renames their directories, many at once. Blocks.
-    fn delete(&self, topic: &TopicImage) {
+    fn delete(&self, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
+        topic.partitions.keys().for_each(|index| self.losses.remove(topic.id, *index));
         let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
         let partitions: Vec<_> = partitions.values().map(Arc::clone).collect();
-        self.remove(&partitions, Partition::delete);
+        self.remove(image, &partitions, Partition::delete, now);
     }
 
-    /// Gives partitions up as `end` says, and removes their logs. Blocks.
-    fn remove(&self, partitions: &[Arc<Partition>], end: fn(&Partition)) {
+    /// Gives partitions up as `end` says, and removes their logs. A log that may be newer than `image` is kept as `-stray`. Blocks.
+    fn remove(&self, image: &MetadataImage, partitions: &[Arc<Partition>], end: fn(&Partition), now: Timestamp) {
+        let is_same_history = strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch);
         in_parallel(partitions, |partition| {
             partition.is_removed.store(true, Ordering::Release);
             self.outdated.lock().insert(partition.log_dir());
             end(partition);
+
+            let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
+            let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
+            if is_ahead || !is_same_history {
+                close_all(&[partition], now);
+                self.directories.set_aside(partition.log_dir(), &partition.topic_partition);
+                return self.directories.forget(partition.log_dir());
+            }
+
             match partition.with_log_blocking(|log| log.delete(Uuid::from_u128(rand::random()))) {
                 Ok(deletion) => {
                     self.directories.forget(partition.log_dir());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use imbl::HashMap;
 use milena_metadata::image::{MetadataImage, TopicImage};
+use milena_metadata::log_report::Loss;
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::log_dir::LoadLog;
 use milena_storage::{LogConfig, StorageError};
@@ -208,7 +209,19 @@ impl Replicas {
             producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
         };
         let opened = match opening {
-            Opening::Existing => self.directories.open_log(log_dir, load)?,
+            Opening::Existing => {
+                let stored = self.directories.recovery_point(log_dir, &topic_partition);
+                let opened = self.directories.open_log(log_dir, load)?;
+                let end = opened.log.log_end_offset();
+                if end < stored {
+                    tracing::error!(
+                        target: "kafka.log.LogManager",
+                        "The log of {topic_partition} ends at offset {end}, but had records up to {stored} on stable storage"
+                    );
+                    self.losses.add(topic.id, index, Some(Loss::Log));
+                }
+                opened
+            }
             Opening::New => self.directories.create_log(log_dir, load)?,
         };
         let replication = self.replication(image, &topic.name, config);

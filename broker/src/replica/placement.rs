@@ -44,6 +44,13 @@ impl Replicas {
                     Some(partition) if partition.is_retired() => continue,
                     Some(partition) if !partition.has_failed_alone() => self.directories.get(partition.log_dir()).id,
                     _ if broker.has_online_directory(assigned) => LOST_DIRECTORY,
+                    // It must leave the ELR before it gets an empty log. A controller of an older release reads no report of a loss.
+                    None if registration.has_leader()
+                        && registration.elr.contains(&self.host.id)
+                        && self.losses.contains(topic.id, *index) =>
+                    {
+                        LOST_DIRECTORY
+                    }
                     // The controller knows, and after a restart the id tells where to look for the log.
                     _ => continue,
                 };

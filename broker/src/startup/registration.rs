@@ -15,6 +15,7 @@ use super::StartError;
 use super::log_dirs::random_uuid;
 use crate::config::{Advertised, ServerConfig};
 use crate::logging::lifecycle;
+use crate::maintenance::reports;
 use crate::node::Node;
 use crate::server::BoundListener;
 
@@ -96,8 +97,12 @@ pub(super) async fn register(
     }
 }
 
-/// Lifts the fence and waits until this broker leads what that gives it.
+/// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
 pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
+    if !reports::told_at_start(node).await {
+        return Err(StartError::Registration("the controller did not take the report about the logs".to_owned()));
+    }
+
     let deadline = Instant::now() + node.config.quorum.registration_timeout;
     loop {
         let request = BrokerHeartbeatRequest::default()

@@ -86,7 +86,7 @@ fn the_directory_of_a_deleted_topic_makes_room_for_a_new_topic_of_that_name() {
     std::fs::rename(&left_behind, &in_the_way).unwrap();
 
     let broker = node.start();
-    assert!(in_the_way.exists(), "what belongs to no topic is left alone");
+    assert!(!in_the_way.exists(), "a log of an unknown topic is set aside");
     let mut client = broker.connect();
     client.create_topic("t", 1, &[]);
     assert_eq!(client.produce("t", 0, batch(10)), (0, 0));

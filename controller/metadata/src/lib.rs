@@ -11,6 +11,7 @@ pub mod decide;
 pub mod delegation_token;
 pub mod group_config;
 pub mod image;
+pub mod log_report;
 pub mod partition_change;
 pub mod placement;
 pub mod quota;

@@ -5,10 +5,11 @@
 //!
 //! With eligible leader replicas (KIP-966) the ISR may become empty. A replica that leaves it below `min.insync.replicas`
 //! stays eligible to lead unless it crashes. It leads only while the ISR is empty: it may lack records that the leader has
-//! acknowledged since. If no replica is eligible either, the last known leader returns, and that election counts as unclean.
+//! acknowledged since. If no replica is eligible either, the [`Fallback`] names the leader, and that election counts as unclean.
 
 use uuid::Uuid;
 
+use crate::UNASSIGNED_DIRECTORY;
 use crate::image::PartitionRegistration;
 use crate::reassignment::Reassignment;
 use crate::record::{LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord};
@@ -22,6 +23,15 @@ pub enum Election {
     Online,
     /// As `Online`, else any replica that is there, even if records are lost.
     Unclean,
+}
+
+/// The leaders to choose if no in-sync or eligible replica can lead.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Fallback {
+    /// Leads in any election, if the ISR and the ELR are empty.
+    pub best: Option<i32>,
+    /// Leads in an unclean election. Without it the first acceptable replica does.
+    pub unclean: Option<i32>,
 }
 
 /// A change of one partition in the making.
@@ -44,8 +54,10 @@ pub struct PartitionChange<'a> {
     pub target_isr: Vec<i32>,
     /// [`LEADER_RECOVERING`] after an unclean election, until the leader reports [`crate::record::LEADER_RECOVERED`].
     pub target_leader_recovery_state: i8,
-    /// A replica that stopped without saying so: no longer eligible.
+    /// A replica that may have lost records: it is neither eligible nor the last member of the ISR any longer.
     pub unclean_shutdown_replica: Option<i32>,
+    /// The choices by the replicas' logs.
+    pub fallback: Fallback,
     /// Where replicas are wanted, and which of them a reassignment adds and removes.
     pub target: Reassignment,
 }
@@ -88,6 +100,7 @@ impl<'a> PartitionChange<'a> {
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
             unclean_shutdown_replica: None,
+            fallback: Fallback::default(),
             target: Reassignment::of(partition),
         }
     }
@@ -111,6 +124,9 @@ impl<'a> PartitionChange<'a> {
                 if partition.leader_recovery_state != LEADER_RECOVERING {
                     record.leader_recovery_state = LEADER_RECOVERING;
                 }
+                if !(self.is_acceptable_leader)(elected.leader) {
+                    record.directories = Some(self.directories_without(elected.leader));
+                }
             } else if target_elr.contains(&elected.leader) {
                 target_isr = vec![elected.leader];
                 target_elr.retain(|replica| *replica != elected.leader);
@@ -132,7 +148,7 @@ impl<'a> PartitionChange<'a> {
         if target_elr != partition.elr {
             record.eligible_leader_replicas = Some(target_elr);
         }
-        if !unclean && (!target_isr.is_empty() || self.elr_enabled) && target_isr != partition.isr {
+        if !unclean && (!target_isr.is_empty() || self.empties_isr()) && target_isr != partition.isr {
             record.isr = Some(target_isr);
         }
         self.set_last_known_leader(&mut record);
@@ -179,35 +195,40 @@ impl<'a> PartitionChange<'a> {
         if let Some(replica) = replicas.iter().find(|replica| lost_nothing(**replica)) {
             return clean(*replica);
         }
-        if let Some(leader) = self.last_known_leader(target_isr, target_elr) {
+        if let Some(leader) = self.fallback.best.filter(|_| self.empties_isr() && target_elr.is_empty()) {
             return Elected { leader, unclean: true };
         }
         if self.election == Election::Unclean
-            && let Some(replica) = replicas.iter().find(|replica| acceptable(**replica))
+            && let Some(leader) = self.fallback.unclean.or_else(|| replicas.iter().copied().find(|id| acceptable(*id)))
         {
-            return Elected { leader: *replica, unclean: true };
+            return Elected { leader, unclean: true };
         }
         clean(NO_LEADER)
     }
 
-    /// With nobody in sync or eligible, the one that led last, if it is back.
-    fn last_known_leader(&self, target_isr: &[i32], target_elr: &[i32]) -> Option<i32> {
-        if !self.elr_enabled || !target_isr.is_empty() || !target_elr.is_empty() {
-            return None;
-        }
-        match *self.partition.last_known_elr {
-            [leader] if (self.is_acceptable_leader)(leader) => Some(leader),
-            _ => None,
-        }
+    /// Whether no replica is in sync after the change. Without eligible leader replicas the last one stays in the ISR, unless it
+    /// may have lost records.
+    fn empties_isr(&self) -> bool {
+        self.target_isr.is_empty()
+            && (self.elr_enabled || self.unclean_shutdown_replica.is_some() || self.partition.isr.is_empty())
+    }
+
+    /// The directories after a replica without a log is elected. It chooses a log dir when it creates its log.
+    fn directories_without(&self, leader: i32) -> Vec<Uuid> {
+        let places = self.partition.replicas.iter().zip(&self.partition.directories);
+        places.map(|(replica, directory)| if *replica == leader { UNASSIGNED_DIRECTORY } else { *directory }).collect()
     }
 
     /// Remembers the leader of a partition that becomes leaderless, in the field of the last known eligible replicas.
     fn set_last_known_leader(&self, record: &mut PartitionChangeRecord) {
         let is_known = !self.partition.last_known_elr.is_empty();
         match record.leader {
-            _ if !self.elr_enabled => {}
-            NO_LEADER if !is_known => record.last_known_elr = Some(vec![self.partition.leader]),
             0.. if is_known => record.last_known_elr = Some(Vec::new()),
+            NO_LEADER if self.elr_enabled && !is_known => record.last_known_elr = Some(vec![self.partition.leader]),
+            // Until now the ISR has remembered it.
+            _ if !self.elr_enabled && record.isr.as_ref().is_some_and(Vec::is_empty) => {
+                record.last_known_elr = Some(self.partition.isr.clone());
+            }
             _ => {}
         }
     }

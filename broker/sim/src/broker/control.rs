@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
-use milena_partition::{AlterPartition, AlterPartitionOutcome, Standing};
+use milena_metadata::log_report::LogReport;
+use milena_partition::{AlterPartition, AlterPartitionOutcome, Standing, log_tail};
 use milena_protocol::Timestamp;
 use rand::Rng;
 
@@ -40,6 +41,9 @@ impl Process {
                 wants_shut_down: self.wants_shut_down,
             };
             self.ask_controller(heartbeat, world);
+            if let Some(report) = self.log_report() {
+                self.ask_controller(Message::ReportLog { broker_epoch: self.broker_epoch, report }, world);
+            }
             self.control_sent = world.now;
         }
         if let Some((change, _)) = self.change.take_if(|(_, sent)| world.now - *sent > REQUEST_TIMEOUT_MS) {
@@ -55,6 +59,14 @@ impl Process {
             2 => self.begin_sync(world),
             _ => {}
         }
+    }
+
+    /// The report for an election, while the partition has no leader.
+    fn log_report(&self) -> Option<LogReport> {
+        let topic = self.image.topics.by_name(TOPIC)?;
+        let partition = topic.partitions.get(&0).filter(|partition| self.is_replica && !partition.has_leader())?;
+        let tail = log_tail(&self.log.reader());
+        Some(LogReport { topic_id: topic.id, partition_id: 0, leader_epoch: partition.leader_epoch, loss: None, tail })
     }
 
     pub(super) fn ask_controller(&self, message: Message, world: &mut World) {

@@ -248,6 +248,7 @@ impl Broker {
             Message::Register { .. }
             | Message::Heartbeat { .. }
             | Message::AlterPartition { .. }
+            | Message::ReportLog { .. }
             | Message::ProduceAnswer { .. }
             | Message::ReadAnswer { .. } => {}
         }

@@ -3,6 +3,8 @@
 //! `ReplicationControlManager.handleAssignReplicasToDirs`. A broker with one directory need not ask: its replicas are
 //! placed there. What is assigned already makes no record. A replica in a directory that is not online leaves the ISR, and another
 //! one leads. That is also how a broker reports a replica that failed alone: it assigns it to [`crate::LOST_DIRECTORY`].
+//!
+//! A request may carry [`LogReport`]s in the place of directories.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
@@ -10,11 +12,12 @@ use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirs
 use uuid::Uuid;
 
 use crate::image::{BrokerRegistration, PartitionRegistration, TopicImage};
-use crate::partition_change::{Election, PartitionChange};
+use crate::log_report::LogReport;
+use crate::partition_change::Election;
 use crate::record::{PartitionChangeRecord, Record};
 
 use super::broker_heartbeat::current_registration;
-use super::leadership::{may_lead, min_isr, unclean_leader_election_enabled};
+use super::leadership::{self, unclean_leader_election_enabled};
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsRequest) -> Decision {
@@ -23,6 +26,11 @@ pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsReques
         let code = ResponseError::StaleBrokerEpoch.code();
         return answer(Vec::new(), AssignReplicasToDirsResponse::default().with_error_code(code));
     };
+    if let Some(reports) = LogReport::all_in(request) {
+        let changes = reports.filter_map(|report| on_report(context, broker, &report));
+        return answer(changes.map(Record::PartitionChange).collect(), AssignReplicasToDirsResponse::default());
+    }
+
     let mut records = Vec::new();
     let mut directories = Vec::with_capacity(request.directories.len());
     for directory in &request.directories {
@@ -69,8 +77,9 @@ fn assign(
     } else {
         elect(context, topic, index, &assigned, (!is_online).then_some(broker.id))
     };
-    let record = elected.unwrap_or_else(|| PartitionChangeRecord::new(topic_id, index));
-    Ok(Some(PartitionChangeRecord { directories: Some(assigned.directories), ..record }))
+    let mut record = elected.unwrap_or_else(|| PartitionChangeRecord::new(topic_id, index));
+    record.directories.get_or_insert(assigned.directories);
+    Ok(Some(record))
 }
 
 /// Who is in sync and leads now that the directories are these; `lost` is the replica that has none.
@@ -81,18 +90,33 @@ fn elect(
     partition: &PartitionRegistration,
     lost: Option<i32>,
 ) -> Option<PartitionChangeRecord> {
-    let image = context.image;
-    let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let (min_isr, elr_enabled) = (min_isr(context, topic), image.features.elr_enabled());
-    let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, elr_enabled);
-    if unclean_leader_election_enabled(context, topic) {
-        change.election = Election::Unclean;
+    leadership::elect(context, topic, index, partition, |change, _| {
+        if unclean_leader_election_enabled(context, topic) {
+            change.election = Election::Unclean;
+        }
+        if let Some(lost) = lost {
+            change.target_isr.retain(|replica| *replica != lost);
+            // Its log may lack records that another replica has, also when the directory is back.
+            let has_others = partition.isr.iter().chain(&partition.elr).any(|replica| *replica != lost);
+            change.unclean_shutdown_replica = has_others.then_some(lost);
+        }
+    })
+}
+
+/// A replica that has lost records is no longer in sync or eligible, and the last report of a partition elects its leader.
+fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogReport) -> Option<PartitionChangeRecord> {
+    let topic = context.image.topics.by_id(report.topic_id)?;
+    let partition = topic.partitions.get(&report.partition_id)?;
+    // A replica that is in sync with a leader has caught up since its report.
+    let is_concerned = !partition.has_leader() || partition.elr.contains(&broker.id);
+    if !is_concerned || !report.is_current(context.image, broker.id, broker.epoch) {
+        return None;
     }
-    if let Some(lost) = lost {
-        change.target_isr.retain(|replica| *replica != lost);
-        // Its log may lack records that another replica has, also when the directory is back.
-        let has_others = partition.isr.iter().chain(&partition.elr).any(|replica| *replica != lost);
-        change.unclean_shutdown_replica = has_others.then_some(lost);
-    }
-    change.build()
+
+    leadership::elect(context, topic, report.partition_id, partition, |change, _| {
+        if report.loss.is_some() && partition.replicas.len() > 1 {
+            change.target_isr.retain(|replica| *replica != broker.id);
+            change.unclean_shutdown_replica = Some(broker.id);
+        }
+    })
 }

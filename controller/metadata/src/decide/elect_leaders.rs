@@ -8,11 +8,11 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::partition_change::{Election, PartitionChange};
+use crate::partition_change::Election;
 use crate::record::Record;
 
 use super::answer::ApiError;
-use super::leadership::{may_lead, min_isr};
+use super::leadership::{self, unclean_leader_election_enabled};
 use super::topic_name::shown;
 use super::{Context, Decision, Response};
 
@@ -35,6 +35,19 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeaders
     };
     let response = ElectLeadersResponse::default().with_error_code(error_code).with_replica_election_results(results);
     Decision { records, response: Response::ElectLeaders(response) }
+}
+
+/// The regular election for partitions without a leader whose topics have `unclean.leader.election.enable`.
+pub(super) fn elect_unclean(context: &Context<'_>) -> Decision {
+    let mut records = Vec::new();
+    for topic in context.image.topics.iter().filter(|topic| unclean_leader_election_enabled(context, topic)) {
+        for (index, partition) in topic.partitions.iter().filter(|(_, partition)| !partition.has_leader()) {
+            let elected =
+                leadership::elect(context, topic, *index, partition, |change, _| change.election = Election::Unclean);
+            records.extend(elected.map(Record::PartitionChange));
+        }
+    }
+    Decision { records, response: Response::ElectUncleanLeaders }
 }
 
 fn refuse_all(request: &ElectLeadersRequest, error: &ApiError) -> Vec<ReplicaElectionResult> {
@@ -111,12 +124,11 @@ fn elect(
         let message = "Leader election not needed for topic partition.";
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
-    let acceptable = |replica: i32| may_lead(context.image, partition, replica);
-    let elr_enabled = context.image.features.elr_enabled();
-    let min_isr = min_isr(context, topic);
-    let mut change = PartitionChange::new(partition, topic.id, partition_id, &acceptable, min_isr, elr_enabled);
-    change.election = election;
-    match change.build() {
+    let elected = leadership::elect(context, topic, partition_id, partition, |change, candidates| {
+        change.election = election;
+        change.fallback.unclean = change.fallback.unclean.or_else(|| candidates.without_log());
+    });
+    match elected {
         Some(record) => {
             records.push(Record::PartitionChange(record));
             Ok(())

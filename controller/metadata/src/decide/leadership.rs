@@ -2,10 +2,11 @@
 
 use crate::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::partition_change::{Election, PartitionChange};
-use crate::record::Record;
+use crate::record::{PartitionChangeRecord, Record};
 use crate::topic_config;
 
 use super::Context;
+use super::best_log::{Candidates, all_can_report};
 
 /// What happened to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +42,11 @@ pub(super) fn partition_changes_where(
     also: impl Fn(&PartitionRegistration) -> bool,
 ) -> Vec<Record> {
     let image = context.image;
+    let is_active = |replica: i32| match event {
+        BrokerEvent::Leaves(id) | BrokerEvent::StoppedUncleanly(id) if id == replica => false,
+        BrokerEvent::Returns(id) if id == replica => true,
+        _ => image.brokers.is_active(replica),
+    };
     let mut records = Vec::new();
     for topic in image.topics.iter() {
         let concerned = |partition: &PartitionRegistration| event.concerns(partition) && also(partition);
@@ -50,27 +56,45 @@ pub(super) fn partition_changes_where(
         let min_isr = min_isr(context, topic);
         let unclean_allowed = unclean_leader_election_enabled(context, topic);
         for (partition_id, partition) in topic.partitions.iter().filter(|(_, partition)| concerned(partition)) {
-            let acceptable = |replica: i32| match event {
-                BrokerEvent::Leaves(id) | BrokerEvent::StoppedUncleanly(id) if id == replica => false,
-                BrokerEvent::Returns(id) if id == replica => is_directory_online(image, partition, replica),
-                _ => may_lead(image, partition, replica),
-            };
+            let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
             let elr_enabled = image.features.elr_enabled();
             let mut change =
                 PartitionChange::new(partition, topic.id, *partition_id, &acceptable, min_isr, elr_enabled);
+            change.fallback = Candidates::of(context, (topic.id, *partition_id), partition, &is_active).fallback();
             if unclean_allowed {
                 change.election = Election::Unclean;
             }
             if let BrokerEvent::Leaves(id) | BrokerEvent::StoppedUncleanly(id) = event {
                 change.target_isr.retain(|replica| *replica != id);
             }
-            if let BrokerEvent::StoppedUncleanly(id) = event {
+            // Without eligible leader replicas, only the reports of logs end an empty ISR.
+            if let BrokerEvent::StoppedUncleanly(id) = event
+                && (elr_enabled || (partition.replicas.len() > 1 && all_can_report(image, partition)))
+            {
                 change.unclean_shutdown_replica = Some(id);
             }
             records.extend(change.build().map(Record::PartitionChange));
         }
     }
     records
+}
+
+/// The change that an election makes while no broker comes or goes. `adjust` says what is wanted besides an online leader.
+pub(super) fn elect(
+    context: &Context<'_>,
+    topic: &TopicImage,
+    index: i32,
+    partition: &PartitionRegistration,
+    adjust: impl FnOnce(&mut PartitionChange<'_>, &Candidates<'_>),
+) -> Option<PartitionChangeRecord> {
+    let image = context.image;
+    let acceptable = |replica: i32| may_lead(image, partition, replica);
+    let (min_isr, elr_enabled) = (min_isr(context, topic), image.features.elr_enabled());
+    let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, elr_enabled);
+    let candidates = Candidates::of(context, (topic.id, index), partition, &|id| image.brokers.is_active(id));
+    change.fallback = candidates.fallback();
+    adjust(&mut change, &candidates);
+    change.build()
 }
 
 /// Whether the broker is there, not stopping, and has the partition's directory.

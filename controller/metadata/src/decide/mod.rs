@@ -17,6 +17,7 @@ mod alter_user_scram_credentials;
 mod answer;
 mod assign_replicas_to_dirs;
 mod auto_create_topics;
+mod best_log;
 mod bootstrap;
 mod broker_heartbeat;
 mod config_change;
@@ -29,6 +30,7 @@ mod delete_topics;
 mod elect_leaders;
 mod leadership;
 mod list_partition_reassignments;
+mod log_reports;
 mod mutation_quota;
 mod new_partitions;
 mod older_brokers;
@@ -64,6 +66,7 @@ use mutation_quota::Allowance;
 
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, formatted_records};
+pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
 pub use topic_name::{InvalidTopicName, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name};
 pub use update_features::{ControllerVersions, raises_kraft_version};
@@ -98,6 +101,8 @@ pub struct Context<'a> {
     pub kraft_refusal: Option<&'a str>,
     /// The levels of `milena.version` that the other members of the quorum support.
     pub controller_versions: &'a [ControllerVersions],
+    /// What brokers have reported about the logs of partitions without a leader.
+    pub log_reports: &'a LogReports,
 }
 
 impl<'a> Context<'a> {
@@ -151,6 +156,8 @@ pub enum Operation {
         version: i16,
         request: ElectLeadersRequest,
     },
+    /// Elects leaders where `unclean.leader.election.enable` allows it; decided by the controller itself.
+    ElectUncleanLeaders,
     AlterPartitionReassignments {
         version: i16,
         request: AlterPartitionReassignmentsRequest,
@@ -263,6 +270,7 @@ pub enum Response {
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
     AlterConfigs(AlterConfigsResponse),
     ElectLeaders(ElectLeadersResponse),
+    ElectUncleanLeaders,
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
     RegisterBroker(BrokerRegistrationResponse),
@@ -298,6 +306,7 @@ fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Al
         Operation::IncrementalAlterConfigs { request, .. } => alter_configs::decide(context, &request),
         Operation::AlterConfigs { request, .. } => alter_configs_legacy::decide(context, &request),
         Operation::ElectLeaders { version, request } => elect_leaders::decide(context, version, &request),
+        Operation::ElectUncleanLeaders => elect_leaders::elect_unclean(context),
         Operation::AlterPartitionReassignments { request, .. } => {
             alter_partition_reassignments::decide(context, &request)
         }

@@ -79,7 +79,7 @@ fn register(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Resul
             record.in_controlled_shutdown = existing.in_controlled_shutdown;
             record.cordoned_log_dirs.clone_from(&existing.cordoned_log_dirs);
         } else {
-            let clean = existing.epoch == request.previous_broker_epoch || !image.features.elr_enabled();
+            let clean = existing.epoch == request.previous_broker_epoch;
             let event = if clean { BrokerEvent::Leaves(id) } else { BrokerEvent::StoppedUncleanly(id) };
             records.extend(partition_changes(context, event));
         }

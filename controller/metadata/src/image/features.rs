@@ -44,9 +44,12 @@ pub const SECURITY_RECORDS: &str = "milena.security.records";
 /// Marks the registration of a broker that proves in each fetch who it is. Clients never see it.
 pub const FETCH_PROOF: &str = "milena.fetch.proof";
 
+/// Marks the registration of a broker that reports its logs for elections. Clients never see it.
+pub(super) const LOG_REPORTS: &str = "milena.log.reports";
+
 /// The features that a broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
-    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0), (FETCH_PROOF, 0, 0)])
+    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0), (FETCH_PROOF, 0, 0), (LOG_REPORTS, 0, 0)])
 }
 
 /// The finalized feature levels. A feature at level 0 is not listed.

@@ -115,6 +115,7 @@ fn others_join_the_isr_once_the_leader_has_recovered() {
     for id in [c, b, a] {
         cluster.start_broker(id, 99, -1);
     }
+    cluster.report_equal_logs("t");
     let partition = std::sync::Arc::clone(&cluster.topic("t").partitions[&0]);
     let leader = partition.leader;
     assert_eq!((&*partition.isr, partition.leader_recovery_state), (&[leader][..], LEADER_RECOVERING));

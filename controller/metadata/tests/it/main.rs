@@ -5,6 +5,8 @@ mod alter_partition;
 #[cfg(test)]
 mod authorizer;
 #[cfg(test)]
+mod best_log;
+#[cfg(test)]
 mod configs;
 #[cfg(test)]
 mod directories;

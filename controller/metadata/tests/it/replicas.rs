@@ -142,7 +142,7 @@ fn who_was_in_sync_below_the_minimum_stays_eligible() {
 }
 
 #[test]
-fn an_unclean_stop_ends_eligibility_and_the_last_leader_is_taken_as_a_loss() {
+fn an_unclean_stop_ends_eligibility_and_the_next_election_is_marked_as_unclean() {
     let mut three = Three::new();
     let [a, b, c] = three.replicas()[..] else { panic!("three replicas") };
     for id in [a, b, c] {
@@ -151,7 +151,9 @@ fn an_unclean_stop_ends_eligibility_and_the_last_leader_is_taken_as_a_loss() {
     three.cluster.start_broker(b, 99, -1);
     three.check(NO_LEADER, &[], &[c]);
     three.cluster.start_broker(c, 98, -1);
-    three.check(c, &[c], &[]);
+    three.check(NO_LEADER, &[], &[]);
+    three.cluster.report_equal_logs("t");
+    three.check(b, &[b], &[]);
     assert_eq!(three.cluster.topic("t").partitions[&0].leader_recovery_state, 1);
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use milena_metadata::decide::bootstrap_records;
+use milena_metadata::decide::{LogReports, bootstrap_records};
 use milena_metadata::image::registered_features;
 use milena_metadata::{Context, Decision, MetadataDelta, MetadataImage, Operation, Record, Response, decide};
 use uuid::Uuid;
@@ -30,6 +30,7 @@ pub(crate) struct Cluster {
     pub(crate) static_config: BTreeMap<String, String>,
     pub(crate) now: i64,
     pub(crate) seed: u64,
+    pub(crate) log_reports: LogReports,
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<&'static str>,
     pub(crate) controller_versions: Vec<decide::ControllerVersions>,
@@ -46,6 +47,7 @@ impl Cluster {
             static_config,
             now: 0,
             seed: 7,
+            log_reports: LogReports::default(),
             kraft_version: 1,
             kraft_refusal: None,
             controller_versions: Vec::new(),
@@ -70,6 +72,7 @@ impl Cluster {
             controllers: &[1],
             static_config: &self.static_config,
             seed: self.seed,
+            log_reports: &self.log_reports,
             kraft_version: self.kraft_version,
             kraft_refusal: self.kraft_refusal,
             controller_versions: &self.controller_versions,
@@ -82,6 +85,7 @@ impl Cluster {
 
     /// Decides and applies.
     pub(crate) fn run(&mut self, operation: Operation) -> Decision {
+        self.log_reports.note(&self.image, &operation);
         let decision = self.decide(operation);
         self.apply(&decision.records);
         decision

@@ -1,0 +1,89 @@
+//! Tells the controller about the logs of partitions without a leader, so that it can elect the best one.
+//!
+//! The controller keeps the reports in its memory only. They are repeated until the partition has a leader, which also serves
+//! the next active controller.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_metadata::decide::Operation;
+use milena_metadata::log_report::LogReport;
+use milena_protocol::LeaderEpoch;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{PARTITIONS_MAX, TIMEOUT};
+use crate::node::Node;
+
+/// Time between repetitions, for each request that they need.
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
+/// How long partitions wait for an election before the operator is warned, and the time between warnings.
+const WARN_EVERY: Duration = Duration::from_secs(30);
+
+/// Remembers which reports were sent.
+#[derive(Debug, Default)]
+pub(super) struct LogReporter {
+    /// Topic id, index and leader epoch of the reports since the last repetition.
+    sent: BTreeSet<(Uuid, i32, LeaderEpoch)>,
+    /// `None` while there is nothing to report.
+    repeat_at: Option<Instant>,
+    warn_at: Option<Instant>,
+}
+
+impl LogReporter {
+    /// Whether [`LogReporter::told`] must be called again even if nothing changes.
+    pub(super) fn has_reports(&self) -> bool {
+        self.repeat_at.is_some()
+    }
+
+    /// Sends the reports that are new or due again. Returns whether the controller has received all.
+    pub(super) async fn told(&mut self, node: &Node) -> bool {
+        let (mut reports, now) = (node.replicas.log_reports(), Instant::now());
+        if reports.is_empty() {
+            *self = Self::default();
+            return true;
+        }
+
+        if self.repeat_at.is_none_or(|repeat_at| repeat_at <= now) {
+            self.sent.clear();
+            self.repeat_at = Some(now + REPEAT_EVERY * reports.len().div_ceil(PARTITIONS_MAX) as u32);
+        }
+        if *self.warn_at.get_or_insert(now + WARN_EVERY) <= now {
+            self.warn_at = None;
+            warn_of_waiting(node, &reports);
+        }
+
+        let key = |report: &LogReport| (report.topic_id, report.partition_id, report.leader_epoch);
+        reports.retain(|report| !self.sent.contains(&key(report)));
+        for part in reports.chunks(PARTITIONS_MAX) {
+            let request = LogReport::request(node.id, node.broker_epoch, part);
+            if node.submit(Operation::AssignReplicasToDirs { version: 0, request }, TIMEOUT).await.is_err() {
+                return false;
+            }
+            self.sent.extend(part.iter().map(key));
+        }
+        true
+    }
+}
+
+/// Names the brokers that the partitions without a leader wait for.
+fn warn_of_waiting(node: &Node, reports: &[LogReport]) {
+    let image = node.image();
+    let (mut count, mut example, mut offline) = (0, None, BTreeSet::new());
+    for report in reports {
+        let Some(topic) = image.topics.by_id(report.topic_id) else { continue };
+        let Some(partition) = topic.partitions.get(&report.partition_id).filter(|it| !it.has_leader()) else {
+            continue;
+        };
+        count += 1;
+        example.get_or_insert_with(|| format!("{}-{}", topic.name, report.partition_id));
+        offline
+            .extend(partition.replicas.iter().filter(|id| image.brokers.is_replica_offline(partition, **id)).copied());
+    }
+
+    let Some(example) = example else { return };
+    tracing::warn!(
+        target: "state.change.logger",
+        "Partitions wait for a leader: {count} on this broker, such as {example}. Their replicas on brokers {offline:?} are offline and may have records that the others lack. Bring them back, or give those records up with kafka-leader-election.sh --election-type unclean"
+    );
+}

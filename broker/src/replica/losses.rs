@@ -1,0 +1,93 @@
+//! Replicas that the start found without their records, and the reports of logs that the controller needs for an election.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::log_report::{LogReport, LogTail, Loss};
+use milena_metadata::{PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY};
+use milena_partition::log_tail;
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use super::Replicas;
+use super::missing::Others;
+
+/// The replicas whose logs were missing or too short, until they are in sync again. By topic id and index.
+///
+/// A replica has `None` if its records may still lie under another name: it reports nothing.
+#[derive(Debug, Default)]
+pub(super) struct Losses(Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>);
+
+impl Losses {
+    pub(super) fn add(&self, topic_id: Uuid, index: i32, loss: Option<Loss>) {
+        self.0.lock().insert((topic_id, index), loss);
+    }
+
+    pub(super) fn remove(&self, topic_id: Uuid, index: i32) {
+        self.0.lock().remove(&(topic_id, index));
+    }
+
+    pub(super) fn contains(&self, topic_id: Uuid, index: i32) -> bool {
+        self.0.lock().contains_key(&(topic_id, index))
+    }
+
+    fn get(&self, topic_id: Uuid, index: i32) -> Option<Loss> {
+        self.0.lock().get(&(topic_id, index)).copied().flatten()
+    }
+}
+
+impl Replicas {
+    /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
+    /// in spite of its loss.
+    pub(super) fn may_replace_log(&self, topic: &TopicImage, index: i32, partition: &PartitionRegistration) -> bool {
+        let id = self.host.id;
+        // `retry_for_room` creates those that wait for room.
+        if !self.losses.contains(topic.id, index) || self.waiting_for_room.lock().contains_key(&(topic.id, index)) {
+            return false;
+        }
+
+        let is_elected = partition.leader == id && partition.directory(id) == Some(UNASSIGNED_DIRECTORY);
+        if is_elected {
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "{}-{index} begins with an empty log: no running replica has its records", topic.name
+            );
+        }
+        is_elected || Others::of(partition, id) == Others::InSync
+    }
+
+    /// The reports about partitions without a leader, and about eligible replicas that have lost records.
+    pub(crate) fn log_reports(&self) -> Vec<LogReport> {
+        let image = self.image();
+        let mut reports = Vec::new();
+        for topic in image.topics.iter() {
+            let partitions = topic.partitions.iter();
+            reports.extend(partitions.filter_map(|(index, partition)| self.log_report(topic.id, *index, partition)));
+        }
+        reports
+    }
+
+    fn log_report(&self, topic_id: Uuid, index: i32, registration: &PartitionRegistration) -> Option<LogReport> {
+        let id = self.host.id;
+        let is_wanted = if registration.has_leader() {
+            registration.elr.contains(&id) && self.losses.get(topic_id, index).is_some()
+        } else {
+            registration.replicas.contains(&id)
+        };
+        if !is_wanted {
+            return None;
+        }
+
+        let (loss, leader_epoch) = (self.losses.get(topic_id, index), registration.leader_epoch);
+        let tail = match self.topics.load().get(&topic_id).and_then(|partitions| partitions.get(&index)) {
+            // The only replica is elected without a report.
+            Some(_) if registration.replicas.len() == 1 => return None,
+            // A log that cannot be read may still have the most records.
+            Some(partition) if partition.is_offline() || partition.is_retired() => return None,
+            Some(partition) if partition.published().leader_epoch != leader_epoch => return None,
+            Some(partition) => log_tail(partition.reader()),
+            None if loss.is_some() => LogTail::default(),
+            None => return None,
+        };
+        Some(LogReport { topic_id, partition_id: index, leader_epoch, loss, tail })
+    }
+}

@@ -1,0 +1,140 @@
+//! Chooses a leader by the replicas' logs when no replica is known to have all committed records.
+//!
+//! Kafka elects the last known leader then, whatever is left of its log. Here the partition waits until every replica has
+//! reported its log or its loss, and the best log leads. `docs/replication.md` has the rule and its limits.
+
+use milena_protocol::{LeaderEpoch, Offset};
+use uuid::Uuid;
+
+use crate::image::{MetadataImage, PartitionRegistration};
+use crate::log_report::{LogReport, Loss};
+use crate::partition_change::Fallback;
+
+use super::Context;
+use super::leadership::is_directory_online;
+
+/// Orders logs, the best last: whether it contains the last leader's log, its last epoch, its end, whether it has lost nothing.
+type Rank = (bool, Option<LeaderEpoch>, Offset, bool);
+
+/// The replicas of a partition without a leader, the preferred one first.
+pub(super) struct Candidates<'a> {
+    replicas: Vec<Candidate<'a>>,
+    last_leader: Option<i32>,
+    all_can_report: bool,
+}
+
+struct Candidate<'a> {
+    id: i32,
+    report: Option<&'a LogReport>,
+    /// Its broker is neither fenced nor stopping.
+    is_active: bool,
+    is_directory_online: bool,
+}
+
+impl Candidate<'_> {
+    fn may_lead(&self) -> bool {
+        self.is_active && self.is_directory_online
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        self.report?.loss
+    }
+
+    fn has_lost_all(&self) -> bool {
+        self.report.is_some_and(|report| report.loss.is_some() && report.tail.end_offset() == 0)
+    }
+
+    /// A replica without a log has no directory either. It creates an empty log when it is elected.
+    fn may_begin_anew(&self) -> bool {
+        self.is_active && self.has_lost_all()
+    }
+}
+
+impl<'a> Candidates<'a> {
+    /// `is_active` tells whether a broker may lead after this decision. A partition with a leader has no candidates.
+    pub(super) fn of(
+        context: &Context<'a>,
+        (topic_id, index): (Uuid, i32),
+        partition: &PartitionRegistration,
+        is_active: &dyn Fn(i32) -> bool,
+    ) -> Self {
+        let image = context.image;
+        if partition.has_leader() {
+            return Self { replicas: Vec::new(), last_leader: None, all_can_report: true };
+        }
+
+        let candidate = |id: &i32| Candidate {
+            id: *id,
+            report: context.log_reports.get(image, topic_id, index, *id),
+            is_active: is_active(*id),
+            is_directory_online: is_directory_online(image, partition, *id),
+        };
+        Self {
+            replicas: partition.replicas.iter().map(candidate).collect(),
+            last_leader: partition.last_known_elr.first().copied(),
+            all_can_report: all_can_report(image, partition),
+        }
+    }
+
+    /// The choices for an election.
+    pub(super) fn fallback(&self) -> Fallback {
+        Fallback { best: self.best(), unclean: self.best_available() }
+    }
+
+    /// A running replica that has lost its log. Only an operator's request elects it while another replica may have records.
+    pub(super) fn without_log(&self) -> Option<i32> {
+        self.replicas.iter().find(|replica| replica.may_begin_anew()).map(|replica| replica.id)
+    }
+
+    /// The replica that leads without an unclean election being asked for.
+    fn best(&self) -> Option<i32> {
+        if let [only] = &*self.replicas
+            && only.may_lead()
+        {
+            return Some(only.id);
+        }
+        if !self.all_can_report {
+            return self.last_leader().filter(|leader| leader.may_lead()).map(|leader| leader.id);
+        }
+
+        let ranks: Vec<Rank> = self.replicas.iter().map(|replica| self.rank(replica)).collect::<Option<_>>()?;
+        if self.replicas.iter().all(Candidate::has_lost_all) {
+            // An empty leader would erase the logs on disks that are only not mounted.
+            let may_return = self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir));
+            return self.without_log().filter(|_| !may_return);
+        }
+
+        let highest = ranks.iter().max()?;
+        let mut ranked = self.replicas.iter().zip(&ranks);
+        ranked.find(|(replica, rank)| *rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
+    }
+
+    /// The best choice among the replicas that can lead now.
+    fn best_available(&self) -> Option<i32> {
+        let order = |replica: &&Candidate<'_>| {
+            let is_silent_last_leader = replica.report.is_none() && Some(replica.id) == self.last_leader;
+            (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica))
+        };
+        // Of equal ones `max_by_key` takes the last.
+        self.replicas.iter().rev().filter(|replica| replica.may_lead()).max_by_key(order).map(|replica| replica.id)
+    }
+
+    /// The last leader had all committed records. A log that diverges from its log has none beyond that point, even if it
+    /// has records of a later epoch: a leader also commits the records of earlier epochs.
+    fn rank(&self, replica: &Candidate<'_>) -> Option<Rank> {
+        let LogReport { tail, loss, .. } = replica.report?;
+        let of_last_leader = self.last_leader().and_then(|leader| leader.report);
+        let contains_committed = of_last_leader.is_none_or(|report| tail.contains(&report.tail));
+        Some((contains_committed, tail.last_epoch(), tail.end_offset(), loss.is_none()))
+    }
+
+    /// The last known leader, unless it has lost records.
+    fn last_leader(&self) -> Option<&Candidate<'a>> {
+        self.replicas.iter().find(|replica| Some(replica.id) == self.last_leader && replica.loss().is_none())
+    }
+}
+
+/// Whether no replica is on a broker of a release that does not report logs.
+pub(super) fn all_can_report(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
+    partition.replicas.iter().all(|id| image.brokers.get(*id).is_none_or(|broker| broker.reports_logs()))
+}

@@ -1,0 +1,188 @@
+//! A broker's reports about the logs of its partitions without a leader.
+//!
+//! A log does not change while its partition has no leader. A report therefore holds until the partition has another leader
+//! epoch or the broker another broker epoch.
+//!
+//! They travel in a tagged field of an AssignReplicasToDirs request without directories. A controller of an older release
+//! ignores that request.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
+use milena_protocol::{LeaderEpoch, Offset};
+use uuid::Uuid;
+
+use crate::image::MetadataImage;
+
+/// The tag of the reports. Kafka has no such field.
+const TAG: i32 = 0x4D4C;
+/// Maximum leader epochs in one report.
+const EPOCHS_MAX: usize = 8;
+
+/// The state of one replica's log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogReport {
+    /// The partition's topic.
+    pub topic_id: Uuid,
+    /// The partition's index.
+    pub partition_id: i32,
+    /// The partition's leader epoch in the metadata that the replica acts on.
+    pub leader_epoch: LeaderEpoch,
+    /// Set if the replica has lost records and was not in sync since.
+    pub loss: Option<Loss>,
+    /// The end of its log. A replica without a log reports the default.
+    pub tail: LogTail,
+}
+
+/// How a replica has lost records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// The log dir is there, and the log is missing or shorter than it was. A log that was never created looks the same.
+    Log,
+    /// The log dir is gone. Its disk was replaced, or is only not mounted.
+    LogDir,
+}
+
+/// The end of a log, with enough of its history to compare it with another log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogTail {
+    end_offset: Offset,
+    /// The last leader epochs with their start offsets, newest first. Only an empty log has an epoch that starts at its end.
+    epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+impl LogTail {
+    /// `epochs` are the log's leader epochs with their start offsets, newest first.
+    pub fn new(end_offset: Offset, epochs: impl Iterator<Item = (LeaderEpoch, Offset)>) -> Self {
+        let mut epochs: Vec<_> = epochs.take(EPOCHS_MAX).collect();
+        // A leader that has written nothing is not ahead of its followers.
+        if epochs.iter().any(|(_, start_offset)| *start_offset < end_offset) || end_offset == 0 {
+            epochs.retain(|(_, start_offset)| *start_offset < end_offset);
+        }
+        Self { end_offset, epochs }
+    }
+
+    /// The end of the log, exclusive.
+    pub fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
+    /// The leader epoch of the last record.
+    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+        self.epochs.first().map(|(leader_epoch, _)| *leader_epoch)
+    }
+
+    /// Whether this log has the last record of `other`, or has gone so far beyond it that the reports cannot tell.
+    pub fn contains(&self, other: &LogTail) -> bool {
+        let epochs = self.epoch_before(other.end_offset).zip(other.epoch_before(other.end_offset));
+        self.end_offset >= other.end_offset && epochs.is_none_or(|(own, others)| own == others)
+    }
+
+    /// The leader epoch of the record just below `offset`.
+    fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs.iter().find(|(_, start_offset)| *start_offset < offset).map(|(leader_epoch, _)| *leader_epoch)
+    }
+}
+
+impl LogReport {
+    /// The request that carries a broker's reports.
+    pub fn request(broker_id: i32, broker_epoch: i64, reports: &[LogReport]) -> AssignReplicasToDirsRequest {
+        let mut bytes = BytesMut::new();
+        for report in reports {
+            report.encode(&mut bytes);
+        }
+
+        let request = AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(broker_id));
+        request.with_broker_epoch(broker_epoch).with_unknown_tagged_field(TAG, bytes.freeze())
+    }
+
+    /// The reports in a request, up to the first one that cannot be read. `None` if the request assigns replicas instead.
+    pub(crate) fn all_in(request: &AssignReplicasToDirsRequest) -> Option<impl Iterator<Item = LogReport> + use<>> {
+        let mut bytes = request.unknown_tagged_fields.get(&TAG)?.clone();
+        Some(std::iter::from_fn(move || LogReport::decode(&mut bytes)))
+    }
+
+    fn encode(&self, bytes: &mut BytesMut) {
+        bytes.put_u128(self.topic_id.as_u128());
+        bytes.put_i32(self.partition_id);
+        bytes.put_i32(self.leader_epoch);
+        bytes.put_u8(match self.loss {
+            None => 0,
+            Some(Loss::Log) => 1,
+            Some(Loss::LogDir) => 2,
+        });
+        bytes.put_i64(self.tail.end_offset);
+        bytes.put_u8(self.tail.epochs.len() as u8);
+        for (leader_epoch, start_offset) in &self.tail.epochs {
+            bytes.put_i32(*leader_epoch);
+            bytes.put_i64(*start_offset);
+        }
+    }
+
+    fn decode(bytes: &mut Bytes) -> Option<LogReport> {
+        let topic_id = Uuid::from_u128(bytes.try_get_u128().ok()?);
+        let (partition_id, leader_epoch) = (bytes.try_get_i32().ok()?, bytes.try_get_i32().ok()?);
+        let loss = *[None, Some(Loss::Log), Some(Loss::LogDir)].get(usize::from(bytes.try_get_u8().ok()?))?;
+        let end_offset = bytes.try_get_i64().ok()?;
+        let count = bytes.try_get_u8().ok()?;
+        let epochs = (0..count).map(|_| Some((bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?)));
+        let tail = LogTail { end_offset, epochs: epochs.collect::<Option<_>>()? };
+        Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail })
+    }
+
+    /// Whether the report of this incarnation of a broker still describes one of its replicas.
+    pub(crate) fn is_current(&self, image: &MetadataImage, broker_id: i32, broker_epoch: i64) -> bool {
+        let partition = image.topics.partition_by_id(self.topic_id, self.partition_id);
+        image.brokers.get(broker_id).is_some_and(|broker| broker.epoch == broker_epoch)
+            && partition.is_some_and(|it| it.leader_epoch == self.leader_epoch && it.replicas.contains(&broker_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn tail(end_offset: Offset, epochs: &[(LeaderEpoch, Offset)]) -> LogTail {
+        LogTail::new(end_offset, epochs.iter().rev().copied())
+    }
+
+    #[test]
+    fn an_epoch_without_records_counts_only_in_a_log_whose_records_are_all_deleted() {
+        assert_eq!(tail(10, &[(1, 0), (4, 10)]).last_epoch(), Some(1));
+        assert_eq!(tail(10, &[(4, 10)]).last_epoch(), Some(4));
+        assert_eq!(tail(0, &[(4, 0)]), LogTail::default());
+    }
+
+    #[test]
+    fn a_log_contains_its_beginnings_and_no_log_that_diverges() {
+        let log = tail(20, &[(1, 5), (3, 10)]);
+        for beginning in [tail(0, &[]), tail(4, &[(0, 0)]), tail(10, &[(1, 0)]), tail(11, &[(3, 10)]), log.clone()] {
+            assert!(log.contains(&beginning), "{beginning:?}");
+        }
+        for other in [tail(11, &[(1, 0)]), tail(9, &[(1, 0), (2, 8)]), tail(21, &[(3, 10)])] {
+            assert!(!log.contains(&other), "{other:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn reports_arrive_as_they_were_sent(end_offset: i64, epochs: Vec<(i32, i64)>, leader_epoch: i32) {
+            let report = |loss| LogReport {
+                topic_id: Uuid::from_u128(7),
+                partition_id: 3,
+                leader_epoch,
+                loss,
+                tail: tail(end_offset, &epochs),
+            };
+            let sent = [None, Some(Loss::Log), Some(Loss::LogDir)].map(report);
+            let arrived: Vec<_> = LogReport::all_in(&LogReport::request(1, 2, &sent)).unwrap().collect();
+            prop_assert_eq!(arrived, sent);
+        }
+
+        #[test]
+        fn any_bytes_are_read_without_panic(bytes: Vec<u8>) {
+            _ = LogReport::decode(&mut bytes.into());
+        }
+    }
+}
