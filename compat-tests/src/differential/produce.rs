@@ -8,7 +8,7 @@ use rand::Rng;
 
 use super::{
     log::{FIRST_TIME, Stored},
-    names::{COMPACTED, LARGE, LIMITED, Names, index_of_topic},
+    names::{AGING, COMPACTED, LARGE, LIMITED, Names, index_of_topic},
     workload::{Brokers, Place, TRANSACTIONAL_PRODUCERS, Workload, by_topic, one_of},
 };
 use crate::{
@@ -54,7 +54,10 @@ impl<B: Brokers> Workload<B> {
             let writer = &mut self.writers[index];
             writer.continue_as(writer.id, writer.epoch + 1);
         }
-        let (version, places) = (self.random.random_range(3..=13), self.some_sorted_places(4));
+        let (version, mut places) = (self.random.random_range(3..=13), self.some_sorted_places(4));
+        // Kafka rolls a segment before it checks a sequence, and Milena only for a batch that it appends. So batches that
+        // may be refused for their sequence stay away from rolls by time here, and from rolls by size in `some_batch`.
+        places.retain(|place| place.topic != AGING);
         self.produce(version, Some(index), &places)
     }
 
@@ -96,7 +99,8 @@ impl<B: Brokers> Workload<B> {
 
     fn some_batch(&mut self, place: Place, writer: Option<usize>, epoch: i16) -> Batch {
         let (sequence, count) = self.some_sequence(place, writer);
-        let first = "x".repeat(self.some_value_bytes(place));
+        let bytes_max = if writer.is_some() { 5000 } else { usize::MAX };
+        let first = "x".repeat(self.some_value_bytes(place).min(bytes_max));
         let mut values = vec!["value"; count as usize];
         values[0] = &first;
         let time = (self.time - one_of(&mut self.random, &[0, 0, 0, 7, 900])).max(FIRST_TIME);
