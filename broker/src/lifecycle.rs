@@ -71,7 +71,9 @@ async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
             () = due => {
                 let now = Instant::now();
                 let is_full = fullness.look(node.replicas.directories().refused(), now);
-                let is_cut_off = lag.look(node.controller.image().offset, now) > session;
+                // A large change takes long to act on. With a log dir that hangs it may take for ever.
+                let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
+                let is_cut_off = lag.look(image.offset, now) > session;
                 let gives_way = (is_full || is_cut_off) && others_have_all(&node.image(), node.id);
                 if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
                     tracing::warn!(

@@ -45,6 +45,7 @@ use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
 use crate::replica::Replicas;
 use crate::replica::directories::Directories;
+use crate::replica::hanging;
 use crate::replica::host::Host;
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
@@ -172,6 +173,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         node.coordinators.run(&node.controller, &stopped);
         duties.spawn(replication::run(Arc::clone(&node), brokers, stopped.clone()));
         unfence(&node).await?;
+        duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
         duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;

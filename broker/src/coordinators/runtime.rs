@@ -175,11 +175,16 @@ impl<S: Shard> Runtime<S> {
 
     /// Acts on changes of the metadata once replicas do, until `stop` turns true. Owned by `Broker`.
     pub async fn follow(self: Arc<Self>, mut changes: Changes, mut stop: watch::Receiver<bool>) {
+        let mut caught_up = self.around.replicas.host().caught_up.subscribe();
         self.lead();
         loop {
             let change = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => break,
                 change = changes.next() => change,
+                _ = caught_up.changed() => {
+                    self.lead();
+                    continue;
+                }
             };
             let Some(change) = change else { break };
             self.around.replicas.applied(change.image.offset).await;

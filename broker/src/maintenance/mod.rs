@@ -1,5 +1,5 @@
 //! What has to be done from time to time: apply retention, delete what is due, write checkpoints, sync what is old,
-//! forget producers. One task, one second's step; the work itself runs on disk threads. When an append finds no room
+//! forget producers. One task, one second's step; the work runs on a disk thread for each log dir. When an append finds no room
 //! retention does not wait for its time, and deleted files go at once. `cleaner` compacts logs on threads of its own, and
 //! `moves` lets partitions move to other log dirs.
 
@@ -15,6 +15,7 @@ use milena_storage::disk::Disk;
 use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use crate::node::Node;
 use crate::replica::partition::Partition;
@@ -55,6 +56,7 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
     let mut high_watermarks = every(settings.replica_high_watermark_checkpoint_interval_ms);
     let mut producers = every(i64::from(settings.producer_id_expiration_check_interval_ms));
     let mut makes_room = false;
+    let mut steps: Vec<Steps> = node.replicas.directories().iter().map(|_| Steps::default()).collect();
     let cleaner = tokio::spawn(cleaner::run(Arc::clone(&node), stop.clone()));
     let moves = tokio::spawn(moves::run(Arc::clone(&node), stop.clone()));
     loop {
@@ -72,19 +74,53 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
             high_watermarks: high_watermarks.take(now_ms),
             producers: producers.take(now_ms),
         };
-        let (node, disk) = (Arc::clone(&node), Arc::clone(&disk));
-        let step = crate::env::spawn_blocking(move || due.execute(&node, &*disk));
-        if step.await.is_err() {
-            tracing::error!(target: "kafka.server.KafkaScheduler", "a maintenance step ended early");
+        let partitions: Arc<[_]> = node.replicas.all().into();
+        for (log_dir, steps) in steps.iter_mut().enumerate() {
+            let (node, disk, partitions) = (Arc::clone(&node), Arc::clone(&disk), Arc::clone(&partitions));
+            steps.take(due, move |due| due.execute(&node, &*disk, log_dir, &partitions));
         }
     }
     // The logs are closed when this ends.
+    for running in steps.into_iter().filter_map(|steps| steps.running) {
+        let _ = running.await;
+    }
     let _ = cleaner.await;
     let _ = moves.await;
 }
 
+/// The steps of one log dir, one at a time. A disk that hangs delays only its own.
+#[derive(Debug, Default)]
+struct Steps {
+    running: Option<JoinHandle<()>>,
+    /// What became due while a step was running.
+    owed: Due,
+}
+
+impl Steps {
+    fn take(&mut self, due: Due, execute: impl FnOnce(Due) + Send + 'static) {
+        let owed = std::mem::take(&mut self.owed);
+        let due = Due {
+            retention: due.retention || owed.retention,
+            recovery_points: due.recovery_points || owed.recovery_points,
+            log_starts: due.log_starts || owed.log_starts,
+            high_watermarks: due.high_watermarks || owed.high_watermarks,
+            producers: due.producers || owed.producers,
+        };
+        if self.running.as_ref().is_some_and(|running| !running.is_finished()) {
+            self.owed = due;
+            return;
+        }
+
+        self.running = Some(tokio::spawn(async move {
+            if crate::env::spawn_blocking(move || execute(due)).await.is_err() {
+                tracing::error!(target: "kafka.server.KafkaScheduler", "a maintenance step ended early");
+            }
+        }));
+    }
+}
+
 /// What a step has to do.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Due {
     retention: bool,
     recovery_points: bool,
@@ -94,10 +130,10 @@ struct Due {
 }
 
 impl Due {
-    fn execute(self, node: &Node, disk: &dyn Disk) {
+    fn execute(self, node: &Node, disk: &dyn Disk, log_dir: usize, partitions: &[Arc<Partition>]) {
         let now = node.now();
-        let partitions = node.replicas.all();
-        for partition in partitions.iter().filter(|partition| !partition.is_offline()) {
+        for partition in partitions.iter().filter(|partition| partition.log_dir() == log_dir && !partition.is_offline())
+        {
             partition.sync_if_older_than_flush_ms(now);
             if self.retention {
                 retain(node, partition, now);
@@ -107,7 +143,7 @@ impl Due {
             }
         }
         let directories = node.replicas.directories();
-        for (log_dir, deletion) in node.replicas.due_deletions(node.clock.monotonic()) {
+        for deletion in node.replicas.due_deletions(log_dir, node.clock.monotonic()) {
             if let Err(error) = deletion.execute(disk) {
                 tracing::error!(target: "kafka.log.LogManager", "{error}");
                 if error.is_device_failure() {
@@ -115,22 +151,20 @@ impl Due {
                 }
             }
         }
-        for log_dir in 0..directories.len() {
-            if self.recovery_points {
-                directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, &partitions, |partition| {
-                    Some(partition.recovery_point())
-                });
-            }
-            if self.high_watermarks {
-                directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, &partitions, |partition| {
-                    Some(partition.high_watermark())
-                });
-            }
-            if self.log_starts {
-                directories.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, &partitions, |partition| {
-                    Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
-                });
-            }
+        if self.recovery_points {
+            directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
+                Some(partition.recovery_point())
+            });
+        }
+        if self.high_watermarks {
+            directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
+                Some(partition.high_watermark())
+            });
+        }
+        if self.log_starts {
+            directories.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
+                Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
+            });
         }
     }
 }

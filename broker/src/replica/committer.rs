@@ -3,6 +3,7 @@
 //! It collects while the sync before runs: under load many producers and partitions share one wait, alone a producer
 //! waits for one fdatasync. On a simulated node a task takes the thread's place. An error from a sync is never tried again: the log dir goes offline.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -36,13 +37,23 @@ pub struct Committer {
     filled: Condvar,
     clock: Arc<dyn Clock>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// An acknowledgement waits for a sync, in this batch or the next.
+    is_awaited: AtomicBool,
+    /// A sync has ended since the last [`Committer::has_moved_on`].
+    has_synced: AtomicBool,
 }
 
 impl Committer {
     /// Starts the thread; [`Committer::stop`] ends it.
     pub fn start(log_dir: usize, clock: Arc<dyn Clock>) -> std::io::Result<Arc<Self>> {
-        let committer =
-            Arc::new(Self { queue: Mutex::default(), filled: Condvar::new(), clock, thread: Mutex::new(None) });
+        let committer = Arc::new(Self {
+            queue: Mutex::default(),
+            filled: Condvar::new(),
+            clock,
+            thread: Mutex::new(None),
+            is_awaited: false.into(),
+            has_synced: false.into(),
+        });
         if has_one_thread() {
             return Ok(committer);
         }
@@ -65,6 +76,16 @@ impl Committer {
         self.filled.notify_one();
     }
 
+    /// An acknowledgement waits for the sync that is asked for next. Other syncs may take any time: a whole segment is large.
+    pub fn expect_progress(&self) {
+        self.is_awaited.store(true, Ordering::Relaxed);
+    }
+
+    /// False if an acknowledgement waits and no sync has ended since the last call.
+    pub fn has_moved_on(&self) -> bool {
+        self.has_synced.swap(false, Ordering::Relaxed) || !self.is_awaited.load(Ordering::Relaxed)
+    }
+
     /// Syncs what is still asked for and ends the thread.
     pub fn stop(&self) {
         self.queue.lock().stopped = true;
@@ -84,7 +105,12 @@ impl Committer {
     fn sync(&self, batch: Vec<Weak<dyn Commit>>) {
         let logs: Vec<Arc<dyn Commit>> = batch.iter().filter_map(Weak::upgrade).collect();
         let now = self.clock.now();
-        in_parallel(&logs, |log| log.commit(now));
+        in_parallel(&logs, |log| {
+            log.commit(now);
+            self.has_synced.store(true, Ordering::Relaxed);
+        });
+        // A log that still waits says so again when its sync begins.
+        self.is_awaited.store(false, Ordering::Relaxed);
     }
 
     fn run(&self) {

@@ -28,15 +28,15 @@ impl Deletions {
         self.waiting.lock().push(Waiting { log_dir, deletion, due: None });
     }
 
-    /// Takes the deletions whose time has come, and all of log dirs that are full. `now` is the steady clock.
-    pub(super) fn take_due(&self, now: Duration, is_full: impl Fn(usize) -> bool) -> Vec<(usize, ScheduledDeletion)> {
+    /// Takes the deletions of a log dir whose time has come, or all if it is full. `now` is the steady clock.
+    pub(super) fn take_due(&self, log_dir: usize, now: Duration, is_full: bool) -> Vec<ScheduledDeletion> {
         let mut waiting = self.waiting.lock();
         let due = waiting.extract_if(.., |waiting| {
             let delay = Duration::from_millis(waiting.deletion.delay_ms.max(0).unsigned_abs());
             let due = *waiting.due.get_or_insert(now.saturating_add(delay));
-            due <= now || is_full(waiting.log_dir)
+            waiting.log_dir == log_dir && (due <= now || is_full)
         });
-        due.map(|waiting| (waiting.log_dir, waiting.deletion)).collect()
+        due.map(|waiting| waiting.deletion).collect()
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     }
 
     fn due(deletions: &Deletions, now: Duration) -> Vec<usize> {
-        deletions.take_due(now, |_| false).into_iter().map(|(log_dir, _)| log_dir).collect()
+        (0..3).filter(|log_dir| !deletions.take_due(*log_dir, now, false).is_empty()).collect()
     }
 
     #[test]
@@ -71,8 +71,7 @@ mod tests {
     #[test]
     fn a_full_log_dir_waits_for_nothing() {
         let deletions = deletions(&[i64::MAX, i64::MAX]);
-        let taken = deletions.take_due(SECOND, |log_dir| log_dir == 1);
-        assert_eq!(taken.len(), 1);
-        assert_eq!(taken[0].0, 1);
+        assert!(deletions.take_due(0, SECOND, false).is_empty());
+        assert_eq!(deletions.take_due(1, SECOND, true).len(), 1);
     }
 }

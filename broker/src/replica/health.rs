@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::{Notify, watch};
 
+use super::hanging::Progress;
+
 /// Which log dirs serve, all told.
 #[derive(Debug, Clone, Default)]
 struct State {
@@ -69,6 +71,8 @@ impl Failures {
 /// The state of one log dir, shared with its partitions.
 #[derive(Debug)]
 pub struct Health {
+    /// Whether it hangs.
+    pub progress: Progress,
     failed: AtomicBool,
     /// The last append found no room.
     full: AtomicBool,
@@ -80,12 +84,12 @@ pub struct Health {
 impl Health {
     /// A log dir that serves, one of those counted by `online`. `needed`: what to say when the broker ends with it.
     pub fn new(online: &Online, needed: Option<String>) -> Self {
-        Self { failed: AtomicBool::new(false), full: AtomicBool::new(false), online: online.clone(), needed }
+        Self { progress: Progress::default(), failed: false.into(), full: false.into(), online: online.clone(), needed }
     }
 
     /// A log dir that could not be used at the start, and is not counted.
     pub fn unusable(online: &Online) -> Self {
-        Self { failed: AtomicBool::new(true), full: AtomicBool::new(false), online: online.clone(), needed: None }
+        Self { failed: true.into(), ..Self::new(online, None) }
     }
 
     /// Whether its disk has failed.

@@ -1,6 +1,7 @@
 //! What all partitions of this broker have in common.
 
 mod mandate;
+mod workers;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -9,7 +10,7 @@ use arc_swap::ArcSwap;
 use milena_metadata::image::MetadataImage;
 use milena_partition::Context;
 use milena_storage::env::Clock;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::directories::Directory;
 use super::following::Following;
@@ -17,6 +18,7 @@ use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 
 pub use mandate::Mandate;
+use workers::Workers;
 
 /// This broker, as its partitions know it.
 #[derive(Debug)]
@@ -39,6 +41,11 @@ pub struct Host {
     pub brokers_changed: Notify,
     /// Replicas have come to lie somewhere, or have failed.
     pub placed: Notify,
+    /// A log dir has begun to hang, or answers again.
+    pub hanging_changed: Notify,
+    /// A partition has acted on the metadata later than the others.
+    pub caught_up: watch::Sender<()>,
+    pub(super) workers: Workers,
     /// The epoch of its registration.
     pub broker_epoch: i64,
     clock: Arc<dyn Clock>,
@@ -64,10 +71,18 @@ impl Host {
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
             placed: Notify::new(),
+            hanging_changed: Notify::new(),
+            caught_up: watch::Sender::new(()),
+            workers: Workers::new(),
             broker_epoch,
             clock,
             image: ArcSwap::new(image),
         })
+    }
+
+    /// Whether a log dir hangs.
+    pub fn any_hangs(&self) -> bool {
+        self.directories.iter().any(|directory| directory.health.progress.hangs())
     }
 
     /// The metadata that partitions act on.

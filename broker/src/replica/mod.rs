@@ -2,14 +2,16 @@
 //!
 //! [`Replicas::apply`] is called with every change in order by one task; when it returns, this broker acts on the
 //! change, and [`Replicas::applied`] lets an answer wait for that. The image handlers see is the one that replicas
-//! act on, never a newer one.
+//! act on, never a newer one. Only a partition whose disk is stuck is left behind (`catching_up`).
 
+mod catching_up;
 pub mod committer;
 mod deletions;
 pub mod directories;
 mod finding;
 pub mod following;
 pub mod handover;
+pub mod hanging;
 pub mod health;
 pub mod host;
 pub mod in_sync_changes;
@@ -20,6 +22,7 @@ mod opening;
 mod parallel;
 pub mod partition;
 mod placement;
+mod removal;
 mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +34,7 @@ use arc_swap::ArcSwap;
 use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition::Settings;
-use milena_protocol::Timestamp;
+use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
@@ -101,10 +104,12 @@ pub struct Replicas {
     deletions: Deletions,
     moves: Moves,
     losses: Losses,
-    /// What a full disk had no room for: to be opened in the log dir where it lies, or to be created.
+    /// What a disk that is full or hangs could not take: to be opened in the log dir where it lies, or to be created.
     waiting_for_room: Mutex<BTreeMap<(Uuid, i32), Option<usize>>>,
     /// Log dirs whose checkpoints may list partitions that are gone.
     outdated: Mutex<BTreeSet<usize>>,
+    /// Partitions that are given up and still have their directory. No new one of that name is created meanwhile.
+    leaving: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Replicas {
@@ -126,6 +131,7 @@ impl Replicas {
             losses: Losses::default(),
             waiting_for_room: Mutex::default(),
             outdated: Mutex::default(),
+            leaving: Mutex::default(),
         };
         replicas.load(now);
         replicas
@@ -201,10 +207,9 @@ impl Replicas {
         &self.directories
     }
 
-    /// Files whose time has come, to be removed by their log dir: on a full disk it has come for all. `now` is the steady
-    /// clock.
-    pub fn due_deletions(&self, now: Duration) -> Vec<(usize, ScheduledDeletion)> {
-        self.deletions.take_due(now, |log_dir| self.directories.get(log_dir).health.is_full())
+    /// Files of a log dir whose time has come: on a full disk it has come for all. `now` is the steady clock.
+    pub fn due_deletions(&self, log_dir: usize, now: Duration) -> Vec<ScheduledDeletion> {
+        self.deletions.take_due(log_dir, now, self.directories.get(log_dir).health.is_full())
     }
 
     /// Remembers files to be removed later.
@@ -212,24 +217,24 @@ impl Replicas {
         self.deletions.add(log_dir, deletion);
     }
 
-    /// Acts on one change, then publishes it. The disk's part of it runs on threads of its own.
-    pub async fn apply(&self, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
+    /// Acts on one change, then publishes it. The disk's part of it runs on other threads.
+    pub async fn apply(self: &Arc<Self>, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
         // Partitions give up their leadership before the image names the next leader.
         let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
-        let moved_away = crate::env::blocking(|| {
-            for topic in delta.topics.deleted.values() {
-                self.delete(&image, topic, now);
+        for topic in delta.topics.deleted.values() {
+            self.delete(&image, topic, now).await;
+        }
+        let (mut moved_away, mut behind) = (Vec::new(), Vec::new());
+        crate::env::blocking(|| {
+            let created =
+                delta.topics.created.values().map(|topic| (topic, topic.partitions.keys().copied().collect()));
+            let changed = delta.topics.changed.values().map(|it| (&it.after, it.partitions.iter().copied().collect()));
+            for (topic, indexes) in created.chain(changed) {
+                let indexes: Vec<i32> = indexes;
+                moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
             }
-            for topic in delta.topics.created.values() {
-                let indexes: Vec<i32> = topic.partitions.keys().copied().collect();
-                self.follow(&image, topic, &indexes, now);
-            }
-            let changed = delta.topics.changed.values().flat_map(|change| {
-                let indexes: Vec<i32> = change.partitions.iter().copied().collect();
-                self.follow(&image, &change.after, &indexes, now)
-            });
-            changed.collect::<Vec<_>>()
         });
+        tokio::join!(self.remove(&image, moved_away.clone(), Partition::retire, now), self.catch_up(behind));
         self.reconfigure(delta, &image).await;
         let offset = image.offset;
         self.host.set_image(image);
@@ -259,7 +264,7 @@ impl Replicas {
         let of_broker = |kind: ConfigResourceType| kind == ConfigResourceType::Broker;
         let everything = delta.configs.iter().any(|resource| of_broker(resource.resource_type));
         let producer_id_expiration_ms = self.settings.producer_id_expiration_ms(image);
-        let topics = self.topics.load_full();
+        let (topics, mut behind) = (self.topics.load_full(), Vec::new());
         for topic in image.topics.iter() {
             let concerned = everything
                 || delta
@@ -270,23 +275,27 @@ impl Replicas {
             let config = self.settings.log_config(image, &topic.name);
             let replication = self.replication(image, &topic.name, &config);
             for partition in partitions.values() {
-                partition.configure(Arc::clone(&config), replication, producer_id_expiration_ms).await;
+                if partition.offer_config(Arc::clone(&config), replication, producer_id_expiration_ms) {
+                    behind.push(Arc::clone(partition));
+                }
             }
         }
+        self.catch_up(behind).await;
     }
 
-    /// Opens what is new and takes or gives up leadership, many partitions at once: each waits for the disk. Removes the logs of
-    /// replicas that have moved away, and answers these.
+    /// Opens what is new, many partitions at once: each waits for the disk. Offers the metadata to the others, and adds those
+    /// to `behind` that must catch up. Answers the replicas that have moved away.
     fn follow(
         &self,
-        image: &MetadataImage,
+        image: &Arc<MetadataImage>,
         topic: &TopicImage,
         indexes: &[i32],
+        behind: &mut Vec<Arc<Partition>>,
         now: Timestamp,
     ) -> Vec<Arc<Partition>> {
         let known = self.topics.load().get(&topic.id).cloned().unwrap_or_default();
         let config = self.settings.log_config(image, &topic.name);
-        let (opened, gone) = (Mutex::new(BTreeMap::new()), Mutex::new(Vec::new()));
+        let (opened, gone, behind) = (Mutex::new(BTreeMap::new()), Mutex::new(Vec::new()), Mutex::new(behind));
         let follow_one = |index: &i32| {
             let Some(registration) = topic.partitions.get(index) else { return };
             let id = self.host.id;
@@ -313,18 +322,18 @@ impl Replicas {
             if registration.has_leader() && registration.isr.contains(&id) {
                 self.losses.remove(topic.id, *index);
             }
-            lead_or_follow(&partition, registration, image);
+            if !known.contains_key(index) {
+                lead_or_follow(&partition, registration, image);
+            } else if partition.offer_metadata(registration, image) {
+                behind.lock().push(partition);
+            }
         };
         in_parallel(indexes, follow_one);
         let opened = opened.into_inner();
         if !opened.is_empty() {
             self.take_in(topic.id, opened);
         }
-        let gone = gone.into_inner();
-        if !gone.is_empty() {
-            self.remove(image, &gone, Partition::retire, now);
-        }
-        gone
+        gone.into_inner()
     }
 
     fn take_in(&self, topic_id: Uuid, opened: BTreeMap<i32, Arc<Partition>>) {
@@ -341,43 +350,6 @@ impl Replicas {
         let image = self.image();
         let before = image.topics.partition_by_id(topic_id, index);
         before.is_some_and(|registration| registration.replicas.contains(&self.host.id))
-    }
-
-    /// Gives up a topic's partitions and renames their directories, many at once. Blocks.
-    fn delete(&self, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
-        topic.partitions.keys().for_each(|index| self.losses.remove(topic.id, *index));
-        let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
-        let partitions: Vec<_> = partitions.values().map(Arc::clone).collect();
-        self.remove(image, &partitions, Partition::delete, now);
-    }
-
-    /// Gives partitions up as `end` says, and removes their logs. A log that may be newer than `image` is kept as `-stray`. Blocks.
-    fn remove(&self, image: &MetadataImage, partitions: &[Arc<Partition>], end: fn(&Partition), now: Timestamp) {
-        let is_same_history = strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch);
-        in_parallel(partitions, |partition| {
-            partition.is_removed.store(true, Ordering::Release);
-            self.outdated.lock().insert(partition.log_dir());
-            end(partition);
-
-            let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
-            let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
-            if is_ahead || !is_same_history {
-                close_all(&[partition], now);
-                self.directories.set_aside(partition.log_dir(), &partition.topic_partition);
-                return self.directories.forget(partition.log_dir());
-            }
-
-            match partition.with_log_blocking(|log| log.delete(Uuid::from_u128(rand::random()))) {
-                Ok(deletion) => {
-                    self.directories.forget(partition.log_dir());
-                    self.schedule_deletion(partition.log_dir(), deletion);
-                }
-                Err(error) => tracing::error!(
-                    target: "kafka.log.LogManager",
-                    "cannot delete the directory of {}: {error}", partition.topic_partition
-                ),
-            }
-        });
     }
 
     fn replication(&self, image: &MetadataImage, topic: &str, config: &LogConfig) -> Settings {

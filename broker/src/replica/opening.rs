@@ -115,10 +115,18 @@ impl Replicas {
         config: &Arc<LogConfig>,
         now: Timestamp,
     ) -> Option<Arc<Partition>> {
-        let mut tried = Vec::new();
-        let mut is_full = false;
         let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
+        if self.leaving.lock().contains(&name) {
+            self.waiting_for_room.lock().insert((topic.id, index), None);
+            return None;
+        }
+
+        // A log dir that hangs is tried again later, as a full one is.
+        let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
+        let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
+        let mut is_full = !tried.is_empty();
         while let Some(log_dir) = self.directories.choose(&name, &tried) {
+            let _write = progress(log_dir).begin_write();
             if !self.forget_removed(log_dir) {
                 is_full = true;
                 self.directories.forget(log_dir);

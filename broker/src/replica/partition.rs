@@ -8,6 +8,7 @@
 mod following;
 mod leading;
 mod log_dir;
+mod metadata;
 mod nearest;
 mod pace;
 mod reading;
@@ -19,7 +20,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::BytesMut;
-use milena_metadata::image::{MetadataImage, PartitionRegistration};
 use milena_partition::{Context, Effects, PartitionCore, Published, Settings, Standing};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 use milena_storage::error::DiskError;
@@ -28,7 +28,7 @@ use milena_storage::{
     Verification, VerificationGuard,
 };
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{MutexGuard, Notify, watch};
 use uuid::Uuid;
 
 use super::directories::OpenedLog;
@@ -38,6 +38,7 @@ use crate::fetch::followers::WaitingFollowers;
 use crate::fetch::wait::FetchWaiters;
 
 pub use following::LeadersAnswer;
+use metadata::Pending;
 pub use milena_partition::Refusal;
 use pace::Pace;
 pub use reading::{FetchSpec, Fetched, Isolation};
@@ -128,6 +129,8 @@ pub struct Partition {
     config: ArcSwap<LogConfig>,
     /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
     metadata_offset: AtomicI64,
+    /// Locked after the core.
+    pending: Mutex<Pending>,
     checks: Pace,
     writes: Pace,
     last_append_ms: AtomicI64,
@@ -164,6 +167,7 @@ impl Partition {
             published: watch::Sender::new(core.published()),
             core: Mutex::new(core),
             metadata_offset: AtomicI64::new(-1),
+            pending: Mutex::default(),
             checks: Pace::default(),
             writes: Pace::default(),
             last_append_ms: AtomicI64::new(0),
@@ -231,53 +235,6 @@ impl Partition {
         Ok(self.published().check_leader(client_epoch)?)
     }
 
-    /// Takes, keeps or gives up leadership, as the metadata says; what is offline stays so. Blocks: for threads outside of the runtime.
-    pub fn follow_metadata(
-        &self,
-        registration: &PartitionRegistration,
-        image: &MetadataImage,
-    ) -> Result<(), StorageError> {
-        let mut log = self.lock_blocking();
-        if self.is_offline() {
-            return Ok(());
-        }
-        let before = self.published();
-        let effects = {
-            let mut core = self.core.lock();
-            self.metadata_offset.store(image.offset, Ordering::Relaxed);
-            core.set_resigned(self.host.mandate.is_fenced_since(image.offset));
-            core.on_metadata(registration, &self.host.context(image))
-        };
-        let begun = effects.start_leader_epoch.map_or(Ok(()), |leader_epoch| log.start_leader_epoch(leader_epoch));
-        if let Some(high_watermark) = effects.high_watermark {
-            log.on_high_watermark(high_watermark);
-        }
-        if let Some(change) = effects.alter_partition {
-            self.host.in_sync_changes.add(self.weak(), change);
-        }
-        self.on_log_changed(&mut log);
-        let now = self.published();
-        let leader = now.followed_leader();
-        if now.standing == Standing::Led && registration.isr.len() < registration.replicas.len() {
-            // Those out of sync must fetch after this moment. What they said before it may have been forgotten just now.
-            self.followers.wake_all(self);
-        }
-        if (now.standing, now.leader_epoch) != (before.standing, before.leader_epoch) {
-            self.host.following.set_leader(self, leader);
-        } else if leader.is_some() && !registration.isr.contains(&self.host.id) {
-            // The leader may wait for it before it counts this replica again.
-            self.host.following.ask(self);
-        }
-        begun
-    }
-
-    /// Stops leading if this broker has been fenced since the metadata that it acts on here. Needs no append lock.
-    pub fn follow_mandate(&self) {
-        let mut core = self.core.lock();
-        core.set_resigned(self.host.mandate.is_fenced_since(self.metadata_offset.load(Ordering::Relaxed)));
-        self.publish(&core);
-    }
-
     /// Appends records as the leader. The acknowledgement may have to wait: see [`Appended::wait`].
     ///
     /// Not cancel-safe in the sense of HTTP handlers: a dropped call may still have appended.
@@ -309,7 +266,7 @@ impl Partition {
         kind: Verification,
         now: Timestamp,
     ) -> Result<Option<VerificationGuard>, AppendFailure> {
-        let mut log = self.log.lock().await;
+        let mut log = self.lock_while_leading().await?;
         self.check_leader(-1)?;
         Ok(log.begin_verification(writer, kind, now).map_err(AppendError::Producer)?)
     }
@@ -326,20 +283,18 @@ impl Partition {
         // after those of the partition, by `Log::append_prepared`.
         let prepared =
             self.checks.run(|| Prepared::new(records, &self.topic_partition, &self.config.load(), origin, now));
-        let mut log = self.log.lock().await;
-        let check =
-            || if self.is_offline() { Err(Refusal::Offline) } else { self.core.lock().check_append(term, acks) };
-        let mut checked = check();
-        if checked == Err(Refusal::NotLeader) || self.host.mandate.has_lapsed() {
-            drop(log);
+        let mut locked = self.lock_to_append(term, acks).await;
+        if matches!(locked, Err(Refusal::NotLeader)) || self.host.mandate.has_lapsed() {
+            drop(locked);
             Box::pin(self.host.mandate.renewed()).await;
             Box::pin(self.host.handovers.finished()).await;
             // This broker may be the next leader. It must not refuse this batch and then accept the one behind it.
-            log = self.log.lock().await;
-            checked = check();
+            locked = self.lock_to_append(term, acks).await;
         }
-        let leader_epoch = checked?;
-        let info = self.append_prepared(&mut log, prepared, leader_epoch)?;
+        let (mut log, leader_epoch) = locked?;
+
+        let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
+        let info = self.on_appended(&mut log, result)?;
         self.last_append_ms.store(now, Ordering::Relaxed);
         if info.segment_rolled {
             self.request_commit();
@@ -347,6 +302,34 @@ impl Partition {
         let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);
         drop(log);
         Ok(Appended { info, wait: wait.and_then(|wait| self.until(wait)) })
+    }
+
+    /// The append lock, and the leader epoch in which records may be appended.
+    async fn lock_to_append(
+        &self,
+        term: Option<LeaderEpoch>,
+        acks: i16,
+    ) -> Result<(MutexGuard<'_, Log>, LeaderEpoch), Refusal> {
+        let log = self.lock_while_leading().await?;
+        if self.is_offline() {
+            return Err(Refusal::Offline);
+        }
+        let leader_epoch = self.core.lock().check_append(term, acks)?;
+        Ok((log, leader_epoch))
+    }
+
+    /// The append lock. The wait for it ends with the leadership, as a disk that hangs may hold it. Cancel-safe.
+    async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
+        let refusal = async {
+            let mut published = self.published.subscribe();
+            let has_ended = Box::pin(published.wait_for(|now| now.standing != Standing::Led)).await;
+            has_ended.ok().and_then(|now| now.check_leader(-1).err()).unwrap_or(Refusal::NotLeader)
+        };
+        tokio::select! {
+            biased;
+            log = self.log.lock() => Ok(log),
+            refusal = refusal => Err(refusal),
+        }
     }
 
     /// What must come before everything below `end` is on all in-sync replicas; `None` if it is.
@@ -368,13 +351,7 @@ impl Partition {
         (!has_come).then(|| AckWait { published, wait, handovers: self.host.handovers.clone() })
     }
 
-    fn append_prepared(
-        &self,
-        log: &mut Log,
-        prepared: Prepared,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<AppendInfo, AppendError> {
-        let result = self.writes.run(|| log.append_prepared(prepared, leader_epoch));
+    fn on_appended(&self, log: &mut Log, result: Result<AppendInfo, AppendError>) -> Result<AppendInfo, AppendError> {
         match &result {
             Ok(info) if !info.duplicate => self.note_room(),
             Err(AppendError::DiskFull(error)) => self.note_full(error),
@@ -405,22 +382,25 @@ impl Partition {
     /// Lends the log to an operation that changes it, off the connection threads.
     pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         let mut log = self.log.lock().await;
-        let result = crate::env::blocking(|| change(&mut log));
-        self.on_log_changed(&mut log);
+        let _thread = self.progress().thread().await;
+        crate::env::blocking(|| self.lend(&mut log, change))
+    }
+
+    fn lend<T>(&self, log: &mut Log, change: impl FnOnce(&mut Log) -> T) -> T {
+        let _write = self.progress().begin_write();
+        let result = change(log);
+        self.on_log_changed(log);
         result
     }
 
     /// The append lock, for a thread outside of the runtime. On a simulated node it is free: nobody holds it while he waits.
-    fn lock_blocking(&self) -> tokio::sync::MutexGuard<'_, Log> {
+    fn lock_blocking(&self) -> MutexGuard<'_, Log> {
         self.log.try_lock().unwrap_or_else(|_| self.log.blocking_lock())
     }
 
     /// The same from a thread outside of the runtime.
     pub fn with_log_blocking<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
-        let mut log = self.lock_blocking();
-        let result = change(&mut log);
-        self.on_log_changed(&mut log);
-        result
+        self.lend(&mut self.lock_blocking(), change)
     }
 
     /// The same from a thread of low priority. At first it does not queue up: the lock would be handed to a thread that may
@@ -428,22 +408,11 @@ impl Partition {
     pub fn with_log_in_background<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         for _ in 0..BACKGROUND_TRIES {
             if let Ok(mut log) = self.log.try_lock() {
-                let result = change(&mut log);
-                self.on_log_changed(&mut log);
-                return result;
+                return self.lend(&mut log, change);
             }
             std::thread::sleep(BACKGROUND_PAUSE);
         }
         self.with_log_blocking(change)
-    }
-
-    /// New configuration of the topic or the broker; acts from the next request on.
-    pub async fn configure(&self, config: Arc<LogConfig>, settings: Settings, producer_id_expiration_ms: i64) {
-        let mut log = self.log.lock().await;
-        self.config.store(Arc::clone(&config));
-        log.set_config(config);
-        log.set_producer_id_expiration_ms(producer_id_expiration_ms);
-        self.decide(&mut log, |core, context| core.on_settings(settings, context));
     }
 
     /// DeleteRecords up to an offset, -1 for the high watermark. Answers the low watermark.
@@ -517,13 +486,15 @@ impl Partition {
             effects
         });
         if effects.sync {
+            self.directory().committer.expect_progress();
             self.request_commit();
         }
         if let Some(change) = effects.alter_partition {
             self.host.in_sync_changes.add(self.weak(), change);
         }
         if let Some(log_start_offset) = effects.log_start_offset {
-            if let Err(error) = log.increment_log_start_offset(log_start_offset) {
+            let _write = self.progress().begin_write();
+            if let Err(error) = crate::env::blocking(|| log.increment_log_start_offset(log_start_offset)) {
                 let name = &self.topic_partition;
                 tracing::error!(target: "kafka.log.LogManager", "cannot delete the first records of {name}: {error}");
             }

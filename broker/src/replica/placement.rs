@@ -32,6 +32,7 @@ impl Replicas {
 
     /// Log dir, topic and index of the partitions that the metadata has in another log dir, or in none. Those whose log has failed or
     /// could not be opened, while the log dir serves, are in [`LOST_DIRECTORY`]: the controller gives their leadership to others.
+    /// So are those of a log dir that hangs, unless no other replica is in sync.
     pub(crate) fn misplaced(&self) -> Vec<(Uuid, Uuid, i32)> {
         let (image, hosted) = (self.image(), self.topics.load());
         let Some(broker) = image.brokers.get(self.host.id) else { return Vec::new() };
@@ -42,6 +43,12 @@ impl Replicas {
                 let Some(assigned) = registration.directory(self.host.id) else { continue };
                 let actual = match hosted.and_then(|partitions| partitions.get(index)) {
                     Some(partition) if partition.is_retired() => continue,
+                    Some(partition) if partition.progress().hangs() => {
+                        if registration.isr.len() < 2 || !registration.isr.contains(&self.host.id) {
+                            continue;
+                        }
+                        LOST_DIRECTORY
+                    }
                     Some(partition) if !partition.has_failed_alone() => self.directories.get(partition.log_dir()).id,
                     _ if broker.has_online_directory(assigned) => LOST_DIRECTORY,
                     // It must leave the ELR before it gets an empty log. A controller of an older release reads no report of a loss.

@@ -26,13 +26,25 @@ pub(crate) async fn run(node: Arc<Node>, brokers: Arc<Brokers>, mut stop: watch:
     let mut duties = JoinSet::new();
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
     duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
+    let (host, mut fetchers) = (node.replicas.host(), Vec::new());
+    let fetch = |leader, followed: &Arc<_>| {
+        Fetcher { node: Arc::clone(&node), brokers: Arc::clone(&brokers), leader, followed: Arc::clone(followed) }.run()
+    };
     loop {
-        let (leader, followed) = tokio::select! {
+        tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
-            next = node.replicas.host().following.next_leader() => next,
-        };
-        let (node, brokers) = (Arc::clone(&node), Arc::clone(&brokers));
-        duties.spawn(Fetcher { node, brokers, leader, followed }.run());
+            (leader, followed) = host.following.next_leader() => {
+                let task = duties.spawn(fetch(leader, &followed));
+                fetchers.push((leader, followed, task));
+            }
+            // A fetcher may be stuck in a write. A new one asks for the partitions of all log dirs that do not hang.
+            () = host.hanging_changed.notified() => {
+                while duties.try_join_next().is_some() {}
+                for (leader, followed, task) in &mut fetchers {
+                    std::mem::replace(task, duties.spawn(fetch(*leader, followed))).abort();
+                }
+            }
+        }
     }
     duties.shutdown().await;
 }

@@ -7,6 +7,7 @@
 mod client;
 mod damaged;
 mod degraded;
+mod hanging;
 mod impostors;
 mod pauses;
 

@@ -23,8 +23,12 @@ pub enum LeadersAnswer<'a> {
 }
 
 impl Partition {
-    /// The broker to ask, and for what. `None` while this one does not follow, or must sync before it says what it has.
+    /// The broker to ask, and for what. `None` while this one does not follow, must sync before it says what it has, or has
+    /// a log dir that hangs.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
+        if self.progress().hangs() {
+            return None;
+        }
         self.host.with_context(|context| self.core.lock().next_fetch(context))
     }
 
@@ -62,7 +66,7 @@ impl Partition {
         });
         let changed = match action {
             FollowerAction::None => return Ok(()),
-            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now),
+            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await,
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();
                 if offset < end {
@@ -72,28 +76,29 @@ impl Partition {
                         "truncating {name} from {end} to {offset}: its leader has other records from there on"
                     );
                 }
-                crate::env::blocking(|| self.truncate(&mut log, offset, now, write_recovery_point))
+                crate::env::blocking(|| {
+                    self.lend(&mut log, |log| self.truncate(log, offset, now, write_recovery_point))
+                })
             }
-            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => {
-                crate::env::blocking(|| self.start_at(&mut log, offset, now, write_recovery_point))
-            }
+            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => crate::env::blocking(|| {
+                self.lend(&mut log, |log| self.start_at(log, offset, now, write_recovery_point))
+            }),
         };
-        self.on_log_changed(&mut log);
         changed.map_err(PartitionError::from)?;
         if let FollowerAction::StartAtAndAppend(_) = action {
-            self.append_checked(&mut log, batches.as_ref(), now)?;
+            self.append_checked(&mut log, batches.as_ref(), now).await?;
         }
         Ok(())
     }
 
-    fn append_checked(
+    async fn append_checked(
         &self,
         log: &mut Log,
         replicated: Option<&Replicated<'_>>,
         now: Timestamp,
     ) -> Result<(), AppendFailure> {
         let Some(replicated) = replicated else { return Ok(()) };
-        let result = self.writes.run(|| log.append_replicated(replicated, now));
+        let result = self.write(|| log.append_replicated(replicated, now)).await;
         match &result {
             Ok(info) => {
                 self.note_room();

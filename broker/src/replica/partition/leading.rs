@@ -16,7 +16,12 @@ const LOG_PATIENCE: Duration = Duration::from_millis(100);
 impl Partition {
     /// A follower says how far its log reaches. Answers whether the two logs agree there.
     pub async fn on_follower_fetch(&self, fetch: &FollowerFetch) -> Result<ReadPosition, PartitionError> {
-        let mut log = self.log.lock().await;
+        // The follower's other partitions wait behind this one.
+        let mut log = tokio::select! {
+            biased;
+            log = self.lock_while_leading() => log?,
+            () = self.progress().hanging() => return Err(Refusal::Offline.into()),
+        };
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
@@ -75,7 +80,9 @@ impl Partition {
     /// Time has passed: followers that fell behind leave the in-sync replicas.
     pub async fn look_after_followers(&self) {
         self.follower_heard.notify_waiters();
-        _ = tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await;
+        if !self.progress().hangs() {
+            _ = tokio::time::timeout(LOG_PATIENCE, self.ask_again()).await;
+        }
     }
 
     /// The same however long the log is busy: a change of the in-sync replicas waits for it. Cancel-safe.

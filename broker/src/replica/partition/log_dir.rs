@@ -7,6 +7,7 @@ use milena_storage::error::DiskError;
 
 use super::Partition;
 use crate::replica::directories::Directory;
+use crate::replica::hanging::Progress;
 
 impl Partition {
     /// Which of `log.dirs` holds it.
@@ -16,6 +17,11 @@ impl Partition {
 
     pub(super) fn directory(&self) -> &Directory {
         &self.host.directories[self.log_dir()]
+    }
+
+    /// Tells whether its log dir hangs.
+    pub fn progress(&self) -> &Progress {
+        &self.directory().health.progress
     }
 
     /// Whether the log has failed, and its log dir has not.

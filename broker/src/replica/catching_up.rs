@@ -1,0 +1,47 @@
+//! The part of a change of the metadata that needs a partition's append lock or its disk.
+//!
+//! Each partition does it in a task of its own. The change waits for them as long as they make progress, and never for a log dir
+//! that hangs. A task that is late ends when its disk answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::Replicas;
+use super::partition::Partition;
+
+/// How long a change waits while no partition finishes its part.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+impl Replicas {
+    /// Runs `work` for each partition, and waits for those that are not stuck.
+    pub(super) async fn unless_stuck<F>(&self, partitions: Vec<Arc<Partition>>, work: impl Fn(Arc<Partition>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (mut awaited, mut late) = (JoinSet::new(), JoinSet::new());
+        for partition in partitions {
+            let tasks = if partition.progress().hangs() { &mut late } else { &mut awaited };
+            tasks.spawn(work(partition));
+        }
+        while let Ok(Some(_)) = timeout(PATIENCE, awaited.join_next()).await {}
+
+        for mut tasks in [awaited, late].into_iter().filter(|tasks| !tasks.is_empty()) {
+            let host = Arc::clone(&self.host);
+            tokio::spawn(async move {
+                while tasks.join_next().await.is_some() {
+                    host.following.wake();
+                    host.placed.notify_one();
+                    host.caught_up.send_replace(());
+                }
+            });
+        }
+    }
+
+    /// Has partitions act on what they were offered.
+    pub(super) async fn catch_up(&self, partitions: Vec<Arc<Partition>>) {
+        self.unless_stuck(partitions, |partition| async move { partition.catch_up().await }).await;
+    }
+}

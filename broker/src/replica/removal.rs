@@ -1,0 +1,72 @@
+//! Gives up partitions that the metadata has taken from this broker, and removes their logs.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_metadata::image::{MetadataImage, TopicImage};
+use milena_protocol::Timestamp;
+use milena_storage::Log;
+use uuid::Uuid;
+
+use super::partition::Partition;
+use super::{Replicas, strays};
+
+impl Replicas {
+    /// Gives up a topic's partitions and renames their directories, many at once.
+    pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
+        topic.partitions.keys().for_each(|index| self.losses.remove(topic.id, *index));
+        let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
+        self.remove(image, partitions.values().map(Arc::clone).collect(), Partition::delete, now).await;
+    }
+
+    /// Gives partitions up as `end` says, and removes their logs. A log that may be newer than `image` is kept as `-stray`.
+    pub(super) async fn remove(
+        self: &Arc<Self>,
+        image: &MetadataImage,
+        partitions: Vec<Arc<Partition>>,
+        end: fn(&Partition),
+        now: Timestamp,
+    ) {
+        for partition in &partitions {
+            partition.is_removed.store(true, Ordering::Release);
+            self.outdated.lock().insert(partition.log_dir());
+            self.leaving.lock().insert(partition.topic_partition.clone());
+            end(partition);
+        }
+
+        let is_same_history = strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch);
+        let remove = |partition: Arc<Partition>| {
+            let known = image.topics.partition_by_id(partition.topic_id, partition.topic_partition.partition);
+            let is_ahead = known.is_some_and(|known| partition.reader().latest_epoch() > Some(known.leader_epoch));
+            let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
+            async move {
+                let remove_log = |log: &mut Log| {
+                    if is_kept { this.keep_log(&partition, log, now) } else { this.delete_log(&partition, log) }
+                };
+                partition.with_log(remove_log).await;
+                this.leaving.lock().remove(&partition.topic_partition);
+            }
+        };
+        self.unless_stuck(partitions, remove).await;
+    }
+
+    fn keep_log(&self, partition: &Partition, log: &mut Log, now: Timestamp) {
+        if let Err(error) = log.close(now) {
+            tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
+        }
+        self.directories.set_aside(partition.log_dir(), &partition.topic_partition);
+        self.directories.forget(partition.log_dir());
+    }
+
+    fn delete_log(&self, partition: &Partition, log: &mut Log) {
+        match log.delete(Uuid::from_u128(rand::random())) {
+            Ok(deletion) => {
+                self.directories.forget(partition.log_dir());
+                self.schedule_deletion(partition.log_dir(), deletion);
+            }
+            Err(error) => tracing::error!(
+                target: "kafka.log.LogManager", "cannot delete the directory of {}: {error}", partition.topic_partition
+            ),
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! A broker whose disk blocks without an error. It runs in this process, as node 1 beside two others.
+
+mod disk;
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use milena::Broker;
+use milena::config::{Sources, load};
+use tokio::runtime::Runtime;
+
+use super::*;
+use disk::{Calls, HangingDisk};
+
+struct Hanging {
+    disk: HangingDisk,
+    running: Option<(Runtime, Broker)>,
+    cluster: Cluster,
+}
+
+impl Drop for Hanging {
+    fn drop(&mut self) {
+        self.disk.resume();
+        if let Some((runtime, _broker)) = self.running.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Hanging {
+    /// Node 1 has two log dirs, another directory for the metadata, and two threads. It is not the active controller.
+    fn start() -> Self {
+        let keys = "log.dirs=DIR,DIR-second\nmetadata.log.dir=DIR-metadata\nbroker.session.timeout.ms=4000\n";
+        let mut cluster = Cluster::start_with(keys);
+        eventually("the cluster has formed", || cluster.controller_of(1));
+        cluster.stop(1);
+        eventually("another node is the controller", || cluster.controller_of(2).filter(|id| *id != 1));
+
+        let file = Some(cluster.dir.path().join("1.properties"));
+        let config = load(&Sources { file, ..Sources::default() }).unwrap().config;
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        let disk = HangingDisk::default();
+        let broker = runtime.block_on(Box::pin(Broker::start_on(config, Arc::new(disk.clone())))).unwrap();
+        Self { disk, running: Some((runtime, broker)), cluster }
+    }
+
+    fn create(&self, name: &str, partitions: i32, replicas: &[i32]) {
+        let assignment = |index| {
+            let replicas = replicas.iter().map(|id| BrokerId(*id)).collect();
+            CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(replicas)
+        };
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_assignments((0..partitions).map(assignment).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        eventually("the topic is created", || {
+            let created: CreateTopicsResponse = self.cluster.ask(2, ApiKey::CreateTopics, 7, &request)?;
+            (created.topics[0].error_code == 0).then_some(())
+        });
+    }
+
+    /// The log dir of node 1 that holds a partition.
+    fn log_dir_of(&self, topic: &str, index: i32) -> PathBuf {
+        let log_dirs = ["1", "1-second"].map(|name| self.cluster.dir.path().join(name));
+        let holds = |dir: &&PathBuf| dir.join(format!("{topic}-{index}")).exists();
+        eventually("the log is created", || log_dirs.iter().find(holds).cloned())
+    }
+
+    /// Sends a record to a broker. [`error_of`] waits for the answer.
+    fn send(&self, id: i32, topic: &str, index: i32, acks: i16) -> Client {
+        let mut request = produce_request(BatchBuilder::new(), acks, "record").with_timeout_ms(600_000);
+        request.topic_data[0].name = topic_name(topic);
+        request.topic_data[0].partition_data[0].index = index;
+        let mut client = Client::connect(("127.0.0.1", self.cluster.ports[id as usize - 1]));
+        client.send(ApiKey::Produce, 9, &request);
+        client
+    }
+
+    fn until_served(&self, id: i32, topic: &str, index: i32) {
+        eventually("the broker serves", || (error_of(self.send(id, topic, index, -1)) == 0).then_some(()));
+    }
+
+    /// Creates the topic with three replicas, and has node 1 lead it.
+    fn lead(&self) {
+        self.cluster.create_topic(&[1, 2, 3]);
+        self.cluster.until_in_sync(&[1, 2, 3]);
+        self.until_served(1, TOPIC, 0);
+    }
+}
+
+fn error_of(mut client: Client) -> i16 {
+    let answer: ProduceResponse = client.receive(ApiKey::Produce, 9);
+    answer.responses[0].partition_responses[0].error_code
+}
+
+/// Each partition's first write blocked a thread of the runtime, until the broker answered nothing. It also went on leading.
+#[test]
+fn a_broker_serves_its_other_log_dir_while_one_hangs_and_resumes_by_itself() {
+    let node = Hanging::start();
+    node.lead();
+    node.create("alone", 8, &[1]);
+    node.create("deleted", 2, &[1]);
+    let stuck_dir = node.log_dir_of(TOPIC, 0);
+    let (stuck, free): (Vec<i32>, Vec<i32>) = (0..8).partition(|index| node.log_dir_of("alone", *index) == stuck_dir);
+    assert!(stuck.len() > 2 && !free.is_empty());
+    node.until_served(1, "deleted", 1);
+
+    node.disk.hang(&stuck_dir, Calls::All);
+    let waiting: Vec<Client> = stuck.iter().map(|index| node.send(1, "alone", *index, 1)).collect();
+    let writing = node.send(1, TOPIC, 0, 1);
+    eventually("the write blocks", || node.disk.has_blocked(&stuck_dir.join(format!("{TOPIC}-0"))).then_some(()));
+    let behind_it = node.send(1, TOPIC, 0, 1);
+
+    node.cluster.until_in_sync(&[2, 3]);
+    node.cluster.produce("elsewhere");
+    assert_eq!(error_of(behind_it), ResponseError::NotLeaderOrFollower.code());
+    for index in free {
+        node.until_served(1, "alone", index);
+    }
+
+    // The metadata goes on, also for partitions in the log dir that hangs.
+    assert_eq!(Client::connect(("127.0.0.1", node.cluster.ports[0])).delete_topic("deleted"), 0);
+    node.cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+    node.create("deleted", 2, &[1]);
+    node.create("new", 2, &[1]);
+    (0..2).for_each(|index| node.until_served(1, "new", index));
+
+    node.disk.resume();
+    assert_eq!(error_of(writing), ResponseError::NotLeaderOrFollower.code(), "the record is truncated");
+    assert!(waiting.into_iter().all(|client| error_of(client) == 0));
+    (0..2).for_each(|index| node.until_served(1, "deleted", index));
+    node.cluster.until_in_sync(&[1, 2, 3]);
+}
+
+#[test]
+fn a_follower_keeps_up_in_its_other_log_dir() {
+    let node = Hanging::start();
+    node.create("stuck", 1, &[2, 1]);
+    let stuck_dir = node.log_dir_of("stuck", 0);
+    // Its `min.insync.replicas` needs both.
+    node.cluster.create_topic(&[2, 1]);
+    assert_ne!(node.log_dir_of(TOPIC, 0), stuck_dir);
+    node.until_served(2, "stuck", 0);
+
+    node.disk.hang(&stuck_dir, Calls::All);
+    node.until_served(2, "stuck", 0);
+    node.until_served(2, TOPIC, 0);
+}
+
+#[test]
+fn another_broker_leads_while_the_syncs_of_a_leader_hang() {
+    let node = Hanging::start();
+    node.lead();
+    node.cluster.alter_config(ConfigResourceType::Topic, "flush.messages", Some("1"));
+    let log_dir = node.log_dir_of(TOPIC, 0);
+
+    node.disk.hang(&log_dir, Calls::Syncs);
+    let refusal = eventually("it resigns", || Some(error_of(node.send(1, TOPIC, 0, 1))).filter(|error| *error != 0));
+    assert_eq!(refusal, ResponseError::NotLeaderOrFollower.code());
+    node.cluster.until_in_sync(&[2, 3]);
+
+    node.disk.resume();
+    node.cluster.until_in_sync(&[1, 2, 3]);
+}
+
+/// The creation of a log keeps the broker from all later metadata, so only the answer to a heartbeat tells it that it is fenced.
+#[test]
+fn a_broker_that_cannot_act_on_metadata_stops_leading() {
+    let node = Hanging::start();
+    node.lead();
+    let used = node.log_dir_of(TOPIC, 0);
+    let empty = used.with_file_name(if used.ends_with("1") { "1-second" } else { "1" });
+
+    node.disk.hang(&empty, Calls::All);
+    node.create("stuck", 1, &[2, 1]);
+    node.cluster.until_in_sync(&[2, 3]);
+    eventually("it knows no leader", || {
+        (partition_of(node.cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
+    });
+    eventually("it acknowledges nothing", || (error_of(node.send(1, TOPIC, 0, 1)) != 0).then_some(()));
+
+    node.disk.resume();
+    node.cluster.until_in_sync(&[1, 2, 3]);
+}
