@@ -9,6 +9,7 @@ mod damaged;
 mod degraded;
 mod hanging;
 mod impostors;
+mod outages;
 mod pauses;
 
 use std::collections::BTreeMap;
