@@ -70,7 +70,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
-    let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env.clock)?);
+    let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
     let usable = directories.iter().filter(|directory| !directory.health.is_offline());
     let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
@@ -206,7 +206,7 @@ pub(crate) async fn open_stopped(
     config.tls.load()?;
     let descriptors = Descriptors::new(1, 0);
     let found = log_dirs::open(&mut config, disk, &descriptors).await?;
-    let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, &env.clock)?;
+    let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
     let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, disk, &descriptors)?;
     security::of_controller(&mut of_quorum, &config, &sasl)?;
     Ok((of_quorum, directories))

@@ -20,7 +20,7 @@ use milena_partition::Settings;
 use milena_protocol::TopicPartition;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;
-use milena_storage::env::{Clock, ManualClock};
+use milena_storage::env::{Clock, Env, InlineThreads, ManualClock};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, Descriptors, LogConfig, LogDir, SimDisk};
 use uuid::Uuid;
@@ -69,7 +69,8 @@ impl Fixture {
         let dir = LogDir::open(Arc::new(disk.clone()), Descriptors::new(10, 1 << 20), path).unwrap();
         let found = FoundDir { path: path.to_owned(), dir: Some((dir, Uuid::from_u128(2))) };
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(NOW));
-        let directories = Directories::new(vec![found], path, 1, &clock).unwrap();
+        let env = Env { clock: Arc::clone(&clock), disk_threads: Arc::new(InlineThreads), seed: 0 };
+        let directories = Directories::new(vec![found], path, 1, &env).unwrap();
         let log = directories.open_log(0, load(flush_messages)).unwrap();
         let host = Host::new(LOCAL, 1, directories.shared(), clock, Arc::default());
         let settings = Settings { min_in_sync_replicas: 1, flush_messages, replica_lag_time_max_ms: i64::MAX };

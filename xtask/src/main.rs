@@ -109,6 +109,12 @@ enum Task {
         /// Shows what nodes and clients log in one seed.
         #[arg(long)]
         log: bool,
+        /// Gives each seed exactly these kinds of trouble, such as `kill,slow-network`.
+        #[arg(long)]
+        only: Option<String>,
+        /// Leaves these kinds of trouble out.
+        #[arg(long)]
+        without: Option<String>,
     },
     /// Runs the fuzz targets, or one of them; installs cargo-fuzz first. `frame_dispatch` and `segment_recovery` are the
     /// large ones.
@@ -172,7 +178,9 @@ fn main() -> ExitCode {
         Task::Faults { only, seed, rounds } => test::faults(only.as_deref(), seed, rounds),
         Task::Planted { only } => test::planted(only.as_deref()),
         Task::Simulate { seeds, seed, planted } => test::simulate(seeds, seed, planted.as_deref()),
-        Task::SimulateNodes { seeds, seed, log } => test::simulate_nodes(seeds, seed, log),
+        Task::SimulateNodes { seeds, seed, log, only, without } => {
+            test::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref())
+        }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
         Task::Upgrade { from } => test::upgrade(&from),

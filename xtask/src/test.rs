@@ -30,6 +30,10 @@ const GATE_SEEDS: u64 = 1_000;
 
 /// Seeds of the simulator of whole nodes in the gate, where it is not optimised.
 const GATE_NODE_SEEDS: &str = "10";
+/// The kinds of trouble that these seeds leave out. `cargo xtask simulate-nodes` has them.
+const NOT_IN_GATE_NODE_SEEDS: &str = "empty-disk,unsynced-power-cuts,refusing-port";
+/// So many seeds may search for one planted bug. The first few usually find it.
+const GATE_NODE_SEEDS_PER_BUG: &str = "60";
 
 /// The broker that everything but unit tests runs on: the one that users install. And the simulator of its replication.
 const BUILD_BROKER: [&str; 6] = ["build", "--release", "--package", "milena", "--package", "milena-sim"];
@@ -103,9 +107,9 @@ pub(crate) fn test() -> Outcome<bool> {
 
     unit_tests(&mut gate, &built, Ignored::Included)?;
     let mut nodes = Command::new(built.program("simulate-nodes")?);
-    nodes.args(["--seeds", GATE_NODE_SEEDS]);
+    nodes.args(["--seeds", GATE_NODE_SEEDS, "--without", NOT_IN_GATE_NODE_SEEDS]);
     let mut planted = Command::new(workspace().join("target/debug/examples/simulate_nodes_with_planted_bugs"));
-    planted.args(["--planted", "--seeds", GATE_NODE_SEEDS]);
+    planted.args(["--planted", "--seeds", GATE_NODE_SEEDS_PER_BUG]);
     let mut java_lints = Command::new(std::env::current_exe()?);
     java_lints.args(["kafka-tests", "--lint"]);
     // These only compute, and the tests below often wait.
@@ -251,10 +255,17 @@ pub(crate) fn simulate(seeds: u64, seed: u64, planted: Option<&str>) -> Outcome<
 }
 
 /// Simulates whole nodes.
-pub(crate) fn simulate_nodes(seeds: u64, seed: u64, is_logged: bool) -> Outcome<bool> {
+pub(crate) fn simulate_nodes(
+    seeds: u64,
+    seed: u64,
+    is_logged: bool,
+    only: Option<&str>,
+    without: Option<&str>,
+) -> Outcome<bool> {
     run(&mut cargo(["build", "--release", "--package", "milena-sim-nodes"]))?;
     let mut command = Command::new(workspace().join("target/release/simulate-nodes"));
     command.args(["--seeds", &seeds.to_string(), "--seed", &seed.to_string()]);
+    command.args(option("--only", only)).args(option("--without", without));
     command.args(is_logged.then_some(["--one", "--log"]).into_iter().flatten());
     Ok(run(&mut command).is_ok())
 }

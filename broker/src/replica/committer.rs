@@ -1,22 +1,18 @@
 //! Group commit: one thread per log dir syncs what partitions asked for, together.
 //!
 //! It collects while the sync before runs: under load many producers and partitions share one wait, alone a producer
-//! waits for one fdatasync. On a simulated node a task takes the thread's place. An error from a sync is never tried again: the log dir goes offline.
+//! waits for one fdatasync. On a simulated node a disk job takes the thread's place. An error from a sync is never tried again: the log dir goes offline.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use milena_protocol::Timestamp;
-use milena_storage::env::Clock;
+use milena_storage::env::Env;
 use parking_lot::{Condvar, Mutex};
 
 use super::parallel::in_parallel;
 use crate::env::has_one_thread;
-
-/// How long a simulated disk takes.
-const SIMULATED_SYNC: Duration = Duration::from_millis(1);
 
 /// A log that can be synced by a thread that may wait for the disk.
 pub trait Commit: Send + Sync + std::fmt::Debug {
@@ -35,7 +31,8 @@ struct Queue {
 pub struct Committer {
     queue: Mutex<Queue>,
     filled: Condvar,
-    clock: Arc<dyn Clock>,
+    log_dir: usize,
+    env: Env,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// An acknowledgement waits for a sync, in this batch or the next.
     is_awaited: AtomicBool,
@@ -45,11 +42,12 @@ pub struct Committer {
 
 impl Committer {
     /// Starts the thread; [`Committer::stop`] ends it.
-    pub fn start(log_dir: usize, clock: Arc<dyn Clock>) -> std::io::Result<Arc<Self>> {
+    pub fn start(log_dir: usize, env: Env) -> std::io::Result<Arc<Self>> {
         let committer = Arc::new(Self {
             queue: Mutex::default(),
             filled: Condvar::new(),
-            clock,
+            log_dir,
+            env,
             thread: Mutex::new(None),
             is_awaited: false.into(),
             has_synced: false.into(),
@@ -68,10 +66,7 @@ impl Committer {
         self.queue.lock().waiting.push(log);
         if has_one_thread() {
             let this = Arc::clone(self);
-            tokio::spawn(async move {
-                tokio::time::sleep(SIMULATED_SYNC).await;
-                this.sync(this.take());
-            });
+            self.env.disk_threads.run(self.log_dir, Box::new(move || this.sync(this.take())));
         }
         self.filled.notify_one();
     }
@@ -104,7 +99,7 @@ impl Committer {
 
     fn sync(&self, batch: Vec<Weak<dyn Commit>>) {
         let logs: Vec<Arc<dyn Commit>> = batch.iter().filter_map(Weak::upgrade).collect();
-        let now = self.clock.now();
+        let now = self.env.clock.now();
         in_parallel(&logs, |log| {
             log.commit(now);
             self.has_synced.store(true, Ordering::Relaxed);

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use milena_protocol::{Offset, TopicPartition};
 use milena_storage::disk::Space;
-use milena_storage::env::Clock;
+use milena_storage::env::Env;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{LoadLog, MetaProperties, OffsetCheckpoint, PartitionDir, least_loaded};
 use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError};
@@ -109,7 +109,7 @@ impl Directories {
         dirs: Vec<FoundDir>,
         metadata_log_dir: &Path,
         recovery_threads: usize,
-        clock: &Arc<dyn Clock>,
+        env: &Env,
     ) -> std::io::Result<Self> {
         let online = Online::new(dirs.iter().filter(|found| found.dir.is_some()).count());
         let all = dirs
@@ -125,7 +125,7 @@ impl Directories {
                     path: std::path::absolute(path)?,
                     id,
                     health,
-                    committer: Committer::start(index, Arc::clone(clock))?,
+                    committer: Committer::start(index, env.clone())?,
                     partitions: AtomicUsize::new(0),
                     checkpointed: Mutex::default(),
                     cordoned: AtomicBool::new(false),

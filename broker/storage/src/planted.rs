@@ -49,6 +49,8 @@ pub enum Bug {
     ServeBeforeLoad,
     /// An active controller answers from what it knows although no majority hears it.
     AnswerWithoutQuorum,
+    /// The quorum waits 100 ms for the answer to a heartbeat and 200 ms for a vote.
+    ImpatientQuorum,
 }
 
 /// Whether this process has this bug.
@@ -89,7 +91,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 18] = [
+const BUGS: [Bug; 19] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -108,4 +110,5 @@ const BUGS: [Bug; 18] = [
     Bug::ForgetLastDecision,
     Bug::ServeBeforeLoad,
     Bug::AnswerWithoutQuorum,
+    Bug::ImpatientQuorum,
 ];

@@ -8,19 +8,19 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, ElectLeadersRequest,
     ElectLeadersResponse,
 };
-use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 
 use crate::client::Client;
-use crate::history::History;
-use crate::produce;
+use crate::cluster::Cluster;
+use crate::produce::{self, PARTITIONS};
 
 const PAUSE_MS_MAX: u64 = 4_000;
 /// Until a replica that was taken away comes back.
 const ABSENCE_MS_MAX: u64 = 300;
 
 /// Asks for one change after the other until nothing breaks any more. What is refused or not answered is given up.
-pub(crate) async fn run(brokers: i32, partitions: i32, history: Arc<Mutex<History>>) -> turmoil::Result {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = produce::client(brokers);
     while !history.lock().is_calm {
         tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
@@ -30,7 +30,7 @@ pub(crate) async fn run(brokers: i32, partitions: i32, history: Arc<Mutex<Histor
             tracing::info!("preferred replicas lead: {}", answer.is_ok());
             continue;
         }
-        let partition = rand::random_range(0..partitions);
+        let partition = rand::random_range(0..PARTITIONS);
         let mut replicas: Vec<BrokerId> = (1..=brokers).map(BrokerId).collect();
         replicas.shuffle(&mut rand::rng());
         // `min.insync.replicas` is 2.
@@ -43,7 +43,6 @@ pub(crate) async fn run(brokers: i32, partitions: i32, history: Arc<Mutex<Histor
             assign(&mut client, partition, &all).await;
         }
     }
-    Ok(())
 }
 
 async fn assign(client: &mut Client, partition: i32, replicas: &[BrokerId]) {

@@ -15,13 +15,18 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_net::PeerStream;
 
-use crate::node::{PORT, address};
+use crate::files::PORT;
+use crate::network::address;
+use crate::process;
 
 /// `request.timeout.ms`: shorter than a client's 30 s, so that a simulation has more of them.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// `retry.backoff.ms`
 const BACKOFF: Duration = Duration::from_millis(100);
+const QUICK_RETRIES: u32 = 10;
+/// After that many failures in a row, and for a partition without a leader.
+const LONG_BACKOFF: Duration = Duration::from_millis(500);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// What a group or a transactional id belongs to.
@@ -44,6 +49,9 @@ pub(crate) struct Client {
     coordinator: Option<i32>,
     streams: BTreeMap<i32, PeerStream>,
     correlation_id: i32,
+    last_sent_away: Duration,
+    /// How often it was sent away in a row.
+    failures: u32,
 }
 
 impl Client {
@@ -58,6 +66,8 @@ impl Client {
             coordinator: None,
             streams: BTreeMap::new(),
             correlation_id: 0,
+            last_sent_away: Duration::ZERO,
+            failures: 0,
         }
     }
 
@@ -103,7 +113,7 @@ impl Client {
         request: &impl Encodable,
     ) -> Option<T> {
         let Some(leader) = self.leaders.get(&partition).copied() else {
-            self.find_leaders().await;
+            self.find_leaders(partition).await;
             return None;
         };
         self.try_to_ask(leader, key, version, request).await
@@ -131,10 +141,13 @@ impl Client {
     pub(crate) async fn sent_away(&mut self) {
         self.leaders.clear();
         self.coordinator = None;
-        tokio::time::sleep(BACKOFF).await;
+        let is_in_a_row = process::now() < self.last_sent_away + LONG_BACKOFF * 2;
+        self.failures = if is_in_a_row { self.failures + 1 } else { 1 };
+        self.last_sent_away = process::now();
+        tokio::time::sleep(if self.failures > QUICK_RETRIES { LONG_BACKOFF } else { BACKOFF }).await;
     }
 
-    async fn find_leaders(&mut self) {
+    async fn find_leaders(&mut self, wanted: i32) {
         let topic = MetadataRequestTopic::default().with_name(Some(self.topic_name()));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
         let answer: io::Result<MetadataResponse> = self.ask_any(ApiKey::Metadata, 12, &request).await;
@@ -147,8 +160,8 @@ impl Client {
                 self.leaders.insert(row.partition_index, row.leader_id.0);
             }
         }
-        if self.leaders.is_empty() {
-            tokio::time::sleep(BACKOFF).await;
+        if !self.leaders.contains_key(&wanted) {
+            tokio::time::sleep(LONG_BACKOFF).await;
         }
     }
 
@@ -171,6 +184,10 @@ impl Client {
             return None;
         };
         self.try_to_ask(coordinator, key, version, request).await
+    }
+
+    pub(crate) fn leader(&self, partition: i32) -> Option<i32> {
+        self.leaders.get(&partition).copied()
     }
 
     pub(crate) fn topic_name(&self) -> TopicName {

@@ -10,11 +10,13 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::records;
-use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::history::{History, Value};
-use crate::produce;
+use crate::cluster::Cluster;
+use crate::history::Value;
+use crate::produce::{self, PARTITIONS};
+
+const PAUSE_MS_MAX: u64 = 200;
 
 /// `isolation.level`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,27 +25,33 @@ pub(crate) enum Isolation {
     ReadCommitted,
 }
 
-/// Reads all partitions from their beginning until nobody writes any more; then once more.
-pub(crate) async fn run(brokers: i32, partitions: i32, history: Arc<Mutex<History>>) -> turmoil::Result {
+/// Follows all partitions until the producers have ended. Now and then, and at the end, it reads them from their beginning.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = produce::client(brokers);
+    let mut positions = vec![0; PARTITIONS as usize];
     loop {
         let is_last = history.lock().producing == 0;
-        for partition in 0..partitions {
+        for partition in 0..PARTITIONS {
             // The high watermark of a new leader may be below what clients have seen, and then it shows no records yet.
             let is_whole = |end, _: &PartitionData| end >= history.lock().end(partition);
-            let records = read(&mut client, partition, Isolation::ReadUncommitted, is_whole).await;
+            let position = &mut positions[partition as usize];
+            let from = if is_last || rand::random_ratio(1, 20) { 0 } else { *position };
+            let records = read(&mut client, partition, from, Isolation::ReadUncommitted, is_whole).await;
             let records: Vec<(i64, Value)> = records.iter().map(|(offset, text)| (*offset, value(text))).collect();
             let mut history = history.lock();
             for (offset, value) in &records {
                 history.read(partition, *offset, *value);
+                *position = *offset;
             }
             if is_last {
                 history.check_whole(partition, &records);
             }
         }
         if is_last {
-            return Ok(());
+            return;
         }
+        tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
     }
 }
 
@@ -52,14 +60,15 @@ fn value(text: &str) -> Value {
     parsed.unwrap_or_else(|| panic!("nobody wrote {text:?}"))
 }
 
-/// Reads from the beginning until there is nothing more, and `is_whole` agrees.
+/// Reads from an offset until there is nothing more, and `is_whole` agrees.
 pub(crate) async fn read(
     client: &mut Client,
     partition: i32,
+    from: i64,
     isolation: Isolation,
     is_whole: impl Fn(i64, &PartitionData) -> bool,
 ) -> Vec<(i64, String)> {
-    let (mut found, mut offset, mut aborted) = (Vec::new(), 0, BTreeSet::new());
+    let (mut found, mut offset, mut aborted) = (Vec::new(), from, BTreeSet::new());
     loop {
         let row = fetch(client, partition, isolation, offset).await;
         let before = offset;

@@ -1,170 +1,142 @@
-//! What breaks, and when: decided by the seed.
+//! What breaks, and when. Each fault is a task that ends with its repair.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_storage::disk::Crash;
-use rand::Rng;
-use rand::rngs::SmallRng;
-use turmoil::Sim;
+use rand::seq::IndexedRandom;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use crate::node::Machine;
+use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::files::{CONTROLLER_PORT, PORT};
+use crate::network;
+use crate::trouble::{Lasting, Trouble};
+use crate::world::{Kind, up_to};
 
-/// Between two faults, at most.
-const PAUSE_MS_MAX: u64 = 6_000;
+/// A kind that stands here twice is twice as frequent.
+const KINDS: [Kind; 15] = [
+    Kind::Kill,
+    Kind::Kill,
+    Kind::PowerCut,
+    Kind::Stop,
+    Kind::Stop,
+    Kind::Cut,
+    Kind::Cut,
+    Kind::Cut,
+    Kind::Jitter,
+    Kind::Clock,
+    Kind::HangingDisk,
+    Kind::RefusingPort,
+    Kind::RefusingPort,
+    Kind::FailingNames,
+    Kind::Outage,
+];
 /// Longer than `broker.session.timeout.ms`, so that some nodes are given up and others are not.
-const OUTAGE_MS_MAX: u64 = 15_000;
-/// Until another look at a process that is to end.
-const END_AGAIN: Duration = Duration::from_millis(100);
+const USUAL_LENGTH_MAX: Duration = Duration::from_secs(15);
+const SHORT_LENGTH_MAX: Duration = Duration::from_millis(300);
 const CLOCK_ERROR_MS_MAX: i64 = 3_600_000;
 
-/// How machines may end without an order to. In each case Kafka promises that nothing acknowledged is lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Crashes {
-    /// Every record is synced before it is acknowledged: all machines may lose their power.
-    Synced,
-    /// Only processes are killed: what they wrote stays.
-    Killed,
-    /// One machine may lose its power, and no process of another one is killed.
-    OneMachine(usize),
+/// Tells the operator that all nodes have gone down.
+pub(crate) static OUTAGE: Notify = Notify::const_new();
+
+/// Breaks one thing after the other until the trouble is over. Returns the number of faults when all are repaired.
+pub(crate) async fn run(cluster: Arc<Cluster>) -> usize {
+    let kinds: Vec<Kind> = KINDS.into_iter().filter(|kind| cluster.world.has(*kind)).collect();
+    let (mut faults, mut count) = (JoinSet::new(), 0);
+
+    // Most seeds let the cluster form first, so that it has something to lose.
+    let waits = rand::random_ratio(3, 4);
+    while waits && cluster.history.lock().batches.is_empty() && !cluster.trouble_left().is_zero() {
+        sleep(LOOK_AGAIN).await;
+    }
+
+    loop {
+        while faults.len() >= cluster.world.faults_max {
+            faults.join_next().await;
+        }
+        sleep(up_to(cluster.world.pause_max).min(cluster.trouble_left())).await;
+        if cluster.trouble_left().is_zero() {
+            faults.join_all().await;
+            return count;
+        }
+        let Some(&kind) = kinds.choose(&mut rand::rng()) else { continue };
+
+        let targets = if kind == Kind::Outage { (1..=cluster.world.nodes).collect() } else { vec![target(&cluster)] };
+        for id in targets {
+            let troubles = begin(&cluster, kind, id);
+            let length = length(&cluster, kind).min(cluster.trouble_left());
+            faults.spawn(async move {
+                sleep(length).await;
+                drop(troubles);
+            });
+        }
+        count += 1;
+        if kind == Kind::Outage {
+            OUTAGE.notify_waiters();
+        }
+    }
 }
 
-/// What ends a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Repair {
-    Start(usize),
-    Release(IpAddr, IpAddr),
-    Reconnect(IpAddr, IpAddr),
+/// Any node, but the active controller more often than the others.
+fn target(cluster: &Cluster) -> i32 {
+    let controller = cluster.controller().filter(|_| rand::random_ratio(1, 4));
+    controller.unwrap_or_else(|| rand::random_range(1..=cluster.world.nodes))
 }
 
-/// The faults of one simulation.
-#[derive(Debug)]
-pub(crate) struct Faults {
-    random: SmallRng,
-    machines: Vec<Machine>,
-    crashes: Crashes,
-    next: Duration,
-    until: Duration,
-    repairs: BTreeMap<Repair, Duration>,
-    count: usize,
+/// Some faults are over before a node notices them, and some outlast the patience of the checks.
+fn length(cluster: &Cluster, kind: Kind) -> Duration {
+    match rand::random_range(0..10) {
+        0 | 1 => up_to(SHORT_LENGTH_MAX),
+        2 | 3 if kind != Kind::Outage => cluster.world.patience() + up_to(USUAL_LENGTH_MAX),
+        4..=6 => up_to(USUAL_LENGTH_MAX / 3),
+        _ => up_to(USUAL_LENGTH_MAX),
+    }
 }
 
-impl Faults {
-    pub(crate) fn new(random: SmallRng, machines: Vec<Machine>, crashes: Crashes, until: Duration) -> Self {
-        Self { random, machines, crashes, next: Duration::ZERO, until, repairs: BTreeMap::new(), count: 0 }
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.count
-    }
-
-    fn may_be_killed(&self, index: usize) -> bool {
-        !matches!(self.crashes, Crashes::OneMachine(one) if one != index)
-    }
-
-    /// Breaks and repairs what is due. Returns whether all faults are over.
-    pub(crate) fn step(&mut self, sim: &mut Sim<'_>) -> bool {
-        let now = sim.elapsed();
-        let is_over = now >= self.until;
-        let due: Vec<Repair> =
-            self.repairs.iter().filter(|(_, at)| is_over || **at <= now).map(|(repair, _)| *repair).collect();
-        for repair in due {
-            self.repairs.remove(&repair);
-            self.repair(sim, repair);
+fn begin(cluster: &Cluster, kind: Kind, id: i32) -> Vec<Lasting> {
+    let (world, machine) = (&cluster.world, cluster.machine(id));
+    tracing::info!("FAULT {kind:?} of node {id}");
+    match kind {
+        Kind::PowerCut | Kind::Outage if world.may_lose_power(id) => {
+            let troubles = vec![Trouble::Down(id).begin(), Trouble::Off(id).begin()];
+            cluster.cut_power(id);
+            troubles
         }
-        if is_over {
-            // One that ended by itself, or that is still ending.
-            for index in 0..self.machines.len() {
-                if !sim.is_host_running(self.machines[index].address()) {
-                    self.start(sim, index);
-                }
-            }
-        } else if now >= self.next {
-            self.next = now + Duration::from_millis(self.random.random_range(0..PAUSE_MS_MAX));
-            self.fault(sim);
-            self.count += 1;
+        Kind::Kill | Kind::PowerCut | Kind::Outage if world.may_crash(id) => {
+            machine.crash(Crash::Process);
+            vec![Trouble::Down(id).begin()]
         }
-        is_over && self.repairs.is_empty()
-    }
-
-    fn fault(&mut self, sim: &mut Sim<'_>) {
-        let index = self.random.random_range(0..self.machines.len());
-        let other = (index + self.random.random_range(1..self.machines.len())) % self.machines.len();
-        let (here, there) = (self.machines[index].address(), self.machines[other].address());
-        let end = sim.elapsed() + Duration::from_millis(self.random.random_range(0..OUTAGE_MS_MAX));
-        match self.random.random_range(0..9) {
-            0 | 1 if self.may_be_killed(index) => {
-                tracing::info!("FAULT kill -9 of node {}", index + 1);
-                self.machines[index].crash(Crash::Process);
-                sim.crash(here);
-                self.repairs.insert(Repair::Start(index), end);
-            }
-            2 if self.crashes != Crashes::Killed && self.may_be_killed(index) => {
-                tracing::info!("FAULT node {} loses power", index + 1);
-                self.machines[index].crash(Crash::Power(self.random.random()));
-                sim.crash(here);
-                self.repairs.insert(Repair::Start(index), end);
-            }
-            3 => {
-                tracing::info!("FAULT node {} is stopped", index + 1);
-                self.machines[index].terminate();
-                self.repairs.insert(Repair::Start(index), end);
-            }
-            4 => {
-                tracing::info!("FAULT nodes {} and {} do not hear each other", index + 1, other + 1);
-                sim.hold(here, there);
-                self.repairs.insert(Repair::Release(here, there), end);
-            }
-            5 => {
-                tracing::info!("FAULT what node {} sends to {} is lost", index + 1, other + 1);
-                sim.partition_oneway(here, there);
-                self.repairs.insert(Repair::Reconnect(here, there), end);
-            }
-            6 => {
-                tracing::info!("FAULT node {} is cut off", index + 1);
-                for machine in &self.machines {
-                    if machine.address() != here {
-                        sim.hold(here, machine.address());
-                        self.repairs.insert(Repair::Release(here, machine.address()), end);
-                    }
-                }
-            }
-            7 => {
-                let latency = self.random.random_range(1..200);
-                tracing::info!("FAULT messages take up to {latency} ms");
-                sim.set_max_message_latency(Duration::from_millis(latency));
-            }
-            _ => {
-                let error = self.random.random_range(-CLOCK_ERROR_MS_MAX..CLOCK_ERROR_MS_MAX);
-                tracing::info!("FAULT the clock of node {} is {error} ms off", index + 1);
-                self.machines[index].set_clock_error(error);
-            }
+        Kind::Stop | Kind::Kill | Kind::PowerCut | Kind::Outage => {
+            machine.terminate();
+            vec![Trouble::Down(id).begin()]
         }
-    }
-
-    fn repair(&mut self, sim: &mut Sim<'_>, repair: Repair) {
-        match repair {
-            Repair::Start(index) if sim.is_host_running(self.machines[index].address()) => {
-                // It has not ended yet, or had not begun when it was told to end.
-                if self.machines[index].is_ending() {
-                    self.repairs.insert(repair, sim.elapsed() + END_AGAIN);
-                }
-            }
-            Repair::Start(index) => self.start(sim, index),
-            Repair::Release(here, there) => {
-                tracing::info!("REPAIR between {here} and {there}");
-                sim.release(here, there);
-            }
-            Repair::Reconnect(here, there) => {
-                tracing::info!("REPAIR from {here} to {there}");
-                sim.repair_oneway(here, there);
-            }
+        Kind::Cut => cut(id, world.nodes),
+        Kind::Jitter => vec![Trouble::Jitter(id).begin()],
+        Kind::Clock => {
+            machine.set_clock_error(rand::random_range(-CLOCK_ERROR_MS_MAX..CLOCK_ERROR_MS_MAX));
+            Vec::new()
         }
+        Kind::HangingDisk => vec![Trouble::Hanging(id).begin()],
+        Kind::RefusingPort => {
+            let port = if rand::random_ratio(1, 3) { PORT } else { CONTROLLER_PORT };
+            network::reset(id, port);
+            vec![Trouble::Refusing(id, port).begin()]
+        }
+        Kind::FailingNames => vec![Trouble::Nameless(id).begin()],
+        _ => unreachable!("{kind:?} is not among the faults"),
     }
+}
 
-    fn start(&mut self, sim: &mut Sim<'_>, index: usize) {
-        tracing::info!("REPAIR node {} is started", index + 1);
-        sim.bounce(self.machines[index].address());
-    }
+/// Cuts a node off from all others, or from one in one or both directions.
+fn cut(id: i32, nodes: i32) -> Vec<Lasting> {
+    let other = (id - 1 + rand::random_range(1..nodes)) % nodes + 1;
+    let directions = match rand::random_range(0..3) {
+        0 => vec![(id, other)],
+        1 => vec![(id, other), (other, id)],
+        _ => (1..=nodes).filter(|other| *other != id).flat_map(|other| [(id, other), (other, id)]).collect(),
+    };
+    let trouble = if rand::random() { Trouble::Held } else { Trouble::Lost };
+    directions.into_iter().map(|(from, to)| trouble(from, to).begin()).collect()
 }

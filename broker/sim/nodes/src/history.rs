@@ -1,15 +1,40 @@
 //! What clients were told: whatever contradicts it later is a violation.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_protocol::record_batch::BatchHeader;
+
+use crate::process;
 
 /// A record: who wrote it, and its number among those that he wrote to this partition.
 pub(crate) type Value = (u32, u32);
+
+/// A batch at its place in a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Batch {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) crc: u32,
+}
 
 /// What was acknowledged and read, of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     acknowledged: BTreeMap<(i32, Value), i64>,
     read: BTreeMap<(i32, i64), Value>,
+    /// Acknowledged with `acks=all`, and not taken by a fault since.
+    pub(crate) batches: Vec<Batch>,
+    /// How often a fault has taken something from a disk.
+    pub(crate) damages: usize,
+    /// When the last batch with `acks=all` was acknowledged.
+    pub(crate) last_batch: Duration,
+    /// When the last topic that probes the quorum was created.
+    pub(crate) last_topic: Duration,
+    /// For a partition and a broker, when the last batch was sent that the broker acknowledged with `acks=1`.
+    pub(crate) last_unreplicated: BTreeMap<(i32, i32), Duration>,
+    /// The number of faults, once all are over.
+    pub(crate) faults: usize,
     /// Producers at work.
     pub(crate) producing: usize,
     /// Nothing breaks any more.
@@ -19,6 +44,17 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn of(producing: usize) -> Self {
         Self { producing, ..Self::default() }
+    }
+
+    pub(crate) fn calm(&mut self, faults: usize) {
+        (self.is_calm, self.faults) = (true, faults);
+    }
+
+    /// The answer to a duplicate may name no offset.
+    pub(crate) fn acknowledge_batch(&mut self, partition: i32, offset: Option<i64>, batch: &[u8]) {
+        let crc = BatchHeader::parse(batch).expect("a client has built it").crc;
+        self.batches.extend(offset.map(|offset| Batch { partition, offset, crc }));
+        self.last_batch = process::now();
     }
 
     pub(crate) fn acknowledge(&mut self, partition: i32, value: Value, offset: i64) {
@@ -50,10 +86,6 @@ impl History {
         let acknowledged =
             self.acknowledged.range((partition, (0, 0))..(partition + 1, (0, 0))).map(|(_, offset)| *offset);
         read.into_iter().chain(acknowledged).max().map_or(0, |last| last + 1)
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.acknowledged.len()
     }
 
     /// A partition was read from its beginning to its end when nobody wrote any more.

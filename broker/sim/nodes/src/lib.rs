@@ -1,18 +1,23 @@
 //! Simulates whole nodes and their clients, one seed in each process.
-
 //!
 //! [`run`] is the command `simulate-nodes`, and the example `simulate_nodes_with_planted_bugs`, whose nodes can have a bug.
 
 #![expect(clippy::print_stdout, reason = "it is a command")]
 
 mod administrator;
+mod checks;
 mod client;
+mod cluster;
 mod consume;
 mod faults;
+mod files;
 mod history;
+mod host;
 mod network;
 mod node;
 mod offsets;
+mod operator;
+mod plain;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod process;
@@ -21,14 +26,18 @@ mod simulation;
 mod topics;
 mod trace;
 mod transactions;
+mod trouble;
+mod wire;
+mod world;
 
 use std::io;
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::sync::atomic::Ordering;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::Parser;
+
+use crate::world::{Choice, World};
 
 /// Simulates nodes that lose their power, their network and their clocks, and clients that must not notice.
 #[derive(Parser)]
@@ -46,7 +55,9 @@ struct Arguments {
     /// Shows what nodes and clients log. With `--one`.
     #[arg(long)]
     log: bool,
-    /// Gives the nodes each of the bugs that only a cluster shows, one after the other: one of the seeds must fail.
+    #[command(flatten)]
+    choice: Choice,
+    /// Gives the nodes each of the bugs that only a cluster shows, one after the other: one of `--seeds` seeds must fail.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
     planted: bool,
@@ -57,7 +68,7 @@ pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     #[cfg(feature = "planted-bugs")]
     if arguments.planted {
-        return exit_code(planted::are_found(arguments.seed, arguments.seeds));
+        return exit_code(planted::are_found(arguments.seeds));
     }
     exit_code(if arguments.one { run_one(&arguments) } else { run_all(&arguments) })
 }
@@ -71,22 +82,22 @@ fn run_one(arguments: &Arguments) -> bool {
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         print_panic(info);
-        simulation::HAS_PANICKED.store(true, Ordering::Relaxed);
+        simulation::PANIC.lock().get_or_insert_with(|| info.payload_as_str().unwrap_or("a panic").to_owned());
     }));
     let seed = arguments.seed;
-    match simulation::run(seed) {
+    match simulation::run(seed, World::draw(seed, &arguments.choice)) {
         Ok(outcome) => {
             println!(
-                "test seed {seed}: {} faults in {:.0} s, {} records acknowledged, digest {:016x} ... ok",
+                "test seed {seed}: {} faults in {:.0} s, {} batches acknowledged, digest {:016x} ... ok",
                 outcome.faults,
                 outcome.simulated.as_secs_f64(),
-                outcome.records,
+                outcome.batches,
                 trace::digest()
             );
             true
         }
         Err(violation) => {
-            println!("{violation}\ntest seed {seed} ... FAILED");
+            println!("at {:.1?}: {violation}\ntest seed {seed} ... FAILED", process::now());
             false
         }
     }
@@ -101,7 +112,7 @@ fn run_all(arguments: &Arguments) -> bool {
     loop {
         while running.len() < available_parallelism().map_or(1, usize::from) && failed.is_empty() {
             let Some(seed) = seeds.next() else { break };
-            match start(seed) {
+            match command(seed, &arguments.choice).and_then(|mut command| command.spawn()) {
                 Ok(child) => running.push((seed, child)),
                 Err(error) => {
                     println!("cannot start a simulation: {error}");
@@ -131,21 +142,19 @@ fn run_all(arguments: &Arguments) -> bool {
             failed.push(seed);
         }
     }
+    let choice = arguments.choice.arguments().join(" ");
     for seed in &failed {
-        println!("to see it again: cargo xtask simulate-nodes --log --seed {seed}");
+        println!("to see it again: cargo xtask simulate-nodes --log --seed {seed} {choice}");
     }
     let result = if failed.is_empty() { "ok" } else { "FAILED" };
     println!("test result: {result}. {passed} passed; {} failed; 0 ignored", failed.len());
     failed.is_empty()
 }
 
-fn start(seed: u64) -> io::Result<Child> {
-    command(seed)?.spawn()
-}
-
 /// One seed in a process of its own, whose output is to be read.
-fn command(seed: u64) -> io::Result<Command> {
+fn command(seed: u64, choice: &Choice) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["--one", "--seed", &seed.to_string()]).stdin(Stdio::null()).stdout(Stdio::piped());
+    command.args(["--one", "--seed", &seed.to_string()]).args(choice.arguments());
+    command.stdin(Stdio::null()).stdout(Stdio::piped());
     Ok(command)
 }

@@ -1,84 +1,204 @@
-//! The simulated network, as the broker's sockets see it.
+//! The simulated network, as the broker's sockets see it: names, ports, and connections with a delay of their own.
+//!
+//! A write never waits: buffers have no limit.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use futures_util::FutureExt;
 use milena_net::socket::{Accept, Connection, Later, Network};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use turmoil::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
 
-/// The network of the simulation that runs.
+use crate::trouble::Trouble;
+use crate::wire::Wire;
+use crate::world::{World, nearly};
+use crate::{host, process};
+
+/// Until TCP repeats an attempt to connect that got no answer.
+const CONNECT_AGAIN: Duration = Duration::from_secs(1);
+const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
+
+/// A host and a port.
+type Place = (i32, u16);
+type Accepted = (Box<dyn Connection>, SocketAddr);
+
+static LISTENERS: Mutex<BTreeMap<Place, mpsc::UnboundedSender<Accepted>>> = Mutex::new(BTreeMap::new());
+/// All connections, with the port that they were made to.
+static LINKS: Mutex<Vec<(Place, Weak<Link>)>> = Mutex::new(Vec::new());
+/// The connections that have something under way.
+static BUSY: Mutex<Vec<Arc<Link>>> = Mutex::new(Vec::new());
+
+/// Both directions of a connection.
+type Link = Mutex<[Wire; 2]>;
+
+pub(crate) fn name(id: i32) -> String {
+    format!("node-{id}")
+}
+
+pub(crate) fn address(id: i32) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(192, 168, 1, id as u8))
+}
+
+/// Delivers what is due.
+pub(crate) fn step() {
+    let now = process::now();
+    BUSY.lock().retain(|link| {
+        let [there, back] = &mut *link.lock();
+        if there.deliver(now).is_err() || back.deliver(now).is_err() {
+            there.reset();
+            back.reset();
+        }
+        there.is_busy() || back.is_busy()
+    });
+}
+
+/// Breaks all connections that were made to a port.
+pub(crate) fn reset(id: i32, port: u16) {
+    for link in LINKS.lock().iter().filter(|(to, _)| *to == (id, port)).filter_map(|(_, link)| link.upgrade()) {
+        link.lock().iter_mut().for_each(Wire::reset);
+    }
+}
+
+/// The network of a world.
 #[derive(Debug)]
-pub(crate) struct Simulated;
+pub(crate) struct Simulated(pub(crate) Arc<World>);
 
 impl Network for Simulated {
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Accept>> {
-        let bound = TcpListener::bind(address).now_or_never().ok_or(io::ErrorKind::WouldBlock)?;
-        Ok(Box::new(Listening(bound?)))
+        let (sender, backlog) = mpsc::unbounded_channel();
+        let before = LISTENERS.lock().insert((host::current(), address.port()), sender);
+        assert!(before.is_none_or(|before| before.is_closed()), "{address} is bound twice");
+        Ok(Box::new(Listening { address, backlog: Mutex::new(backlog) }))
     }
 
     fn connect(&self, host: &str, port: u16) -> Later<'static, Box<dyn Connection>> {
-        let host = host.to_owned();
+        let (world, from, host) = (Arc::clone(&self.0), host::current(), host.parse());
         Box::pin(async move {
-            let stream = TcpStream::connect((host, port)).await?;
-            Ok(Box::new(Connected(stream)) as Box<dyn Connection>)
+            let to = (1..=world.nodes).find(|id| host == Ok(address(*id))).ok_or(io::ErrorKind::HostUnreachable)?;
+            while !hears(from, to) || !hears(to, from) {
+                sleep(CONNECT_AGAIN).await;
+            }
+
+            let delay = if from == to { Duration::ZERO } else { world.draw_delay() };
+            sleep(delay).await;
+            let connected = knock(from, (to, port), delay);
+            sleep(delay).await;
+            connected
+        })
+    }
+
+    fn look_up(&self, host: &str) -> Later<'static, Vec<IpAddr>> {
+        let (world, from, host) = (Arc::clone(&self.0), host::current(), host.to_owned());
+        Box::pin(async move {
+            if let Ok(address) = host.parse() {
+                return Ok(vec![address]);
+            }
+            sleep(nearly(world.look_up_max)).await;
+            let found = (1..=world.nodes).find(|id| name(*id) == host && !Trouble::Nameless(from).is_present());
+            found.map(|id| vec![address(id)]).ok_or_else(|| io::Error::other("failed to lookup address information"))
         })
     }
 }
 
-struct Listening(TcpListener);
+fn hears(from: i32, to: i32) -> bool {
+    ![Trouble::Off(to), Trouble::Held(from, to), Trouble::Lost(from, to)].into_iter().any(Trouble::is_present)
+}
 
-impl std::fmt::Debug for Listening {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("Listening").field(&self.0.local_addr().ok()).finish()
-    }
+/// Gives the listener its end of a new connection, and returns the other end.
+fn knock(from: i32, (to, port): Place, delay: Duration) -> io::Result<Box<dyn Connection>> {
+    let is_open =
+        |listener: &mpsc::UnboundedSender<_>| !listener.is_closed() && !Trouble::Refusing(to, port).is_present();
+    let listener =
+        LISTENERS.lock().get(&(to, port)).cloned().filter(is_open).ok_or(io::ErrorKind::ConnectionRefused)?;
+
+    let link = Arc::new(Mutex::new([Wire::new(from, to, delay), Wire::new(to, from, delay)]));
+    let mut links = LINKS.lock();
+    links.retain(|(_, link)| link.strong_count() > 0);
+    links.push(((to, port), Arc::downgrade(&link)));
+
+    let caller = SocketAddr::new(address(from), rand::random_range(EPHEMERAL_PORTS));
+    let called = Connected { link: Arc::clone(&link), side: 1, address: SocketAddr::new(address(to), port) };
+    listener.send((Box::new(called), caller)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+    Ok(Box::new(Connected { link, side: 0, address: caller }))
+}
+
+#[derive(Debug)]
+struct Listening {
+    address: SocketAddr,
+    backlog: Mutex<mpsc::UnboundedReceiver<Accepted>>,
 }
 
 impl Accept for Listening {
     fn local_address(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        Ok(self.address)
     }
 
-    fn accept(&self) -> Later<'_, (Box<dyn Connection>, SocketAddr)> {
-        Box::pin(async move {
-            let (stream, peer) = self.0.accept().await?;
-            Ok((Box::new(Connected(stream)) as Box<dyn Connection>, peer))
-        })
+    fn accept(&self) -> Later<'_, Accepted> {
+        let closed = || io::ErrorKind::NotConnected.into();
+        Box::pin(std::future::poll_fn(move |task| self.backlog.lock().poll_recv(task).map(|it| it.ok_or_else(closed))))
     }
 }
 
+/// One end of a connection.
 #[derive(Debug)]
-struct Connected(TcpStream);
+struct Connected {
+    link: Arc<Link>,
+    /// Index of the wire that it writes to.
+    side: usize,
+    address: SocketAddr,
+}
+
+impl Connected {
+    fn write<T>(&self, write: impl FnOnce(&mut Wire) -> T) -> T {
+        let mut wires = self.link.lock();
+        if !wires[0].is_busy() && !wires[1].is_busy() {
+            BUSY.lock().push(Arc::clone(&self.link));
+        }
+        write(&mut wires[self.side])
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        self.write(Wire::close);
+    }
+}
 
 impl Connection for Connected {
     fn local_address(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        Ok(self.address)
     }
 
-    fn poll_peek(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
-        self.0.poll_peek(context, buffer)
+    fn poll_peek(&mut self, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
+        self.link.lock()[1 - self.side].poll_peek(task, buffer)
     }
 }
 
 impl AsyncRead for Connected {
-    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(task, buffer)
+    fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let wire = &mut self.link.lock()[1 - self.side];
+        wire.poll_peek(task, buffer).map_ok(|count| wire.consume(count))
     }
 }
 
 impl AsyncWrite for Connected {
-    fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(task, bytes)
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(self.write(|wire| wire.send(bytes)).map(|()| bytes.len()))
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(task)
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(task)
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.write(Wire::close);
+        Poll::Ready(Ok(()))
     }
 }

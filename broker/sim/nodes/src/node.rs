@@ -1,57 +1,84 @@
-//! One node: the broker as users run it, on a simulated disk.
+//! One node: the broker as users run it, on a simulated disk. It is started again whenever it has ended and is not down.
 
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena::Broker;
 use milena::config::ServerConfig;
 use milena::node::Node;
-use milena_metadata::image::MetadataImage;
+use milena::{Broker, StartError};
 use milena_protocol::Timestamp;
 use milena_storage::disk::{Crash, SimDisk};
 use milena_storage::env::{Clock, DiskJob, DiskThreads, Env};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
+use crate::host::Host;
 use crate::process;
+use crate::trouble::{self, Trouble};
+use crate::world::nearly;
 
-/// Where clients reach brokers.
-pub(crate) const PORT: u16 = 9092;
-/// A slow disk takes this long for a job.
-const JOB_MS_MAX: u64 = 3;
+/// Until a job looks again whether its disk still hangs.
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// What outlives the process of a node.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) id: i32,
-    disk: SimDisk,
+    sync_max: Duration,
+    disk: Mutex<SimDisk>,
+    /// The disk was replaced, and no process has served from it yet.
+    is_empty: AtomicBool,
+    /// `server.properties`
+    properties: Mutex<String>,
     /// How far its wall clock is off.
-    clock_error_ms: Arc<AtomicI64>,
+    clock_error_ms: AtomicI64,
     stop: watch::Sender<bool>,
-    /// The process that runs, or the last one.
-    node: Arc<Mutex<Weak<Node>>>,
+    process: Mutex<Option<Host>>,
+    /// Of the process, while it serves.
+    node: Mutex<Weak<Node>>,
 }
 
 impl Machine {
-    pub(crate) fn new(id: i32, seed: u64) -> Self {
-        Self {
+    pub(crate) fn new(id: i32, sync_max: Duration, properties: String) -> Arc<Self> {
+        Arc::new(Self {
             id,
-            disk: SimDisk::new(seed),
-            clock_error_ms: Arc::default(),
+            sync_max,
+            disk: Mutex::new(SimDisk::new(rand::random())),
+            is_empty: AtomicBool::new(false),
+            properties: Mutex::new(properties),
+            clock_error_ms: AtomicI64::new(0),
             stop: watch::Sender::new(false),
-            node: Arc::default(),
+            process: Mutex::new(None),
+            node: Mutex::default(),
+        })
+    }
+
+    /// Lets `tick` pass.
+    pub(crate) fn step(self: &Arc<Self>, tick: Duration) {
+        let mut process = self.process.lock();
+        if process.is_none() && !Trouble::Down(self.id).is_present() {
+            self.stop.send_replace(false);
+            *process = Some(Host::start(self.id, Arc::clone(self).run()));
+        }
+        let Some(host) = &*process else { return };
+        host.step(tick);
+        if host.has_ended() {
+            drop(process);
+            self.crash(Crash::Process);
         }
     }
 
-    pub(crate) fn address(&self) -> IpAddr {
-        address(self.id)
-    }
-
-    /// Whatever runs on it has ended.
+    /// Ends the process at once.
     pub(crate) fn crash(&self, how: Crash) {
-        self.disk.crash(how);
+        *self.node.lock() = Weak::new();
+        let disk = self.disk();
+        // First, so that the files of the process are dead when its tasks are dropped.
+        disk.crash(how);
+        if let Some(host) = self.process.lock().take() {
+            host.kill();
+        }
     }
 
     /// Asks the process to end in order.
@@ -59,67 +86,87 @@ impl Machine {
         self.stop.send_replace(true);
     }
 
-    pub(crate) fn is_ending(&self) -> bool {
-        *self.stop.borrow()
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.lock().is_some()
+    }
+
+    /// Whether its process runs and is not asked to end.
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_running() && !*self.stop.borrow()
+    }
+
+    /// Whether the others can count on it.
+    pub(crate) fn is_well(&self) -> bool {
+        self.is_up() && !self.is_empty.load(Ordering::Relaxed) && trouble::of(self.id).is_empty()
+    }
+
+    pub(crate) fn disk(&self) -> SimDisk {
+        self.disk.lock().clone()
+    }
+
+    pub(crate) fn replace_disk(&self) {
+        *self.disk.lock() = SimDisk::new(rand::random());
+        self.is_empty.store(true, Ordering::Relaxed);
+    }
+
+    /// For the next start.
+    pub(crate) fn set_properties(&self, properties: String) {
+        *self.properties.lock() = properties;
     }
 
     pub(crate) fn set_clock_error(&self, milliseconds: i64) {
         self.clock_error_ms.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// The metadata that its broker acts on.
-    pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
-        self.node.lock().upgrade().map(|node| node.image())
+    /// The node, from the end of its start until it begins to stop.
+    pub(crate) fn node(&self) -> Option<Arc<Node>> {
+        self.node.lock().upgrade()
     }
 
-    /// The life of one process.
-    pub(crate) async fn run(self, properties: String) -> turmoil::Result {
-        self.stop.send_replace(false);
-        let config = ServerConfig::from_properties(properties.lines().filter_map(|line| line.split_once('=')))?;
-        let clock = Arc::new(MachineClock { error_ms: Arc::clone(&self.clock_error_ms) });
-        let env = Env { clock, disk_threads: Arc::new(Tasks), seed: rand::random() };
+    /// The life of one process. Its disk and its files are in order, so it must neither be refused nor fail.
+    async fn run(self: Arc<Self>) {
+        let properties = self.properties.lock().clone();
+        let config = ServerConfig::from_properties(properties.lines().filter_map(|line| line.split_once('=')));
+        let config = config.expect("valid properties");
+        let gives_up = process::now() + config.quorum.registration_timeout;
+        let parts = Arc::new(Parts(Arc::clone(&self)));
+        let env = Env { clock: Arc::<Parts>::clone(&parts), disk_threads: parts, seed: rand::random() };
         let mut stop = self.stop.subscribe();
-        let broker = match Box::pin(Broker::start_in(config, Arc::new(self.disk.clone()), env)).await {
+
+        let broker = match Box::pin(Broker::start_in(config, Arc::new(self.disk()), env)).await {
             Ok(broker) => broker,
-            Err(error) => {
-                tracing::error!("the broker does not start: {error}");
-                return Ok(());
+            // As in Kafka, a start ends when it finds no controller. The checks notice if it should have found one.
+            Err(error @ (StartError::Refused(_) | StartError::Registration(_) | StartError::DuplicateBroker(_)))
+                if process::now() + Duration::from_secs(1) >= gives_up =>
+            {
+                return tracing::warn!("the start is given up: {error}");
             }
+            Err(error) => panic!("healthy node {} is refused at its start: {error}", self.id),
         };
         *self.node.lock() = Arc::downgrade(broker.node());
+        self.is_empty.store(false, Ordering::Relaxed);
+
         tokio::select! {
-            reason = broker.failed() => tracing::error!("the broker failed: {reason}"),
+            reason = broker.failed() => panic!("healthy node {} is refused or fails: {reason}", self.id),
             _ = stop.wait_for(|stop| *stop) => {}
         }
+        *self.node.lock() = Weak::new();
         Box::pin(broker.shutdown()).await;
-        Ok(())
     }
 }
 
-pub(crate) fn address(id: i32) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(192, 168, 1, id as u8))
+/// The clocks and disk threads of a machine.
+struct Parts(Arc<Machine>);
+
+impl std::fmt::Debug for Parts {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "machine {}", self.0.id)
+    }
 }
 
-/// `server.properties` of one of `count` nodes. `more` are lines of all of them.
-pub(crate) fn properties(id: i32, count: i32, more: &str) -> String {
-    let voters: Vec<_> = (1..=count).map(|id| format!("{id}@{}:9093", address(id))).collect();
-    format!(
-        "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\n\
-         listeners=PLAINTEXT://0.0.0.0:{PORT},CONTROLLER://0.0.0.0:9093\nadvertised.listeners=PLAINTEXT://{}:{PORT}\n\
-         log.dirs=/data\nlog.cleaner.enable=false\ndefault.replication.factor=3\noffsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\nmin.insync.replicas=2\n{more}",
-        voters.join(","),
-        address(id)
-    )
-}
-
-#[derive(Debug)]
-struct MachineClock {
-    error_ms: Arc<AtomicI64>,
-}
-
-impl Clock for MachineClock {
+impl Clock for Parts {
     fn now(&self) -> Timestamp {
-        process::wall_clock_ms() + self.error_ms.load(Ordering::Relaxed)
+        process::wall_clock_ms() + self.0.clock_error_ms.load(Ordering::Relaxed)
     }
 
     fn monotonic(&self) -> Duration {
@@ -127,14 +174,15 @@ impl Clock for MachineClock {
     }
 }
 
-/// Disk jobs as tasks, each after a while.
-#[derive(Debug)]
-struct Tasks;
-
-impl DiskThreads for Tasks {
+/// Disk jobs are tasks, and each takes as long as a sync. A write outside of a job takes no time.
+impl DiskThreads for Parts {
     fn run(&self, _log_dir: usize, job: DiskJob) {
+        let (id, sync) = (self.0.id, nearly(self.0.sync_max));
         tokio::spawn(async move {
-            tokio::time::sleep(Duration::from_millis(rand::random_range(0..=JOB_MS_MAX))).await;
+            sleep(sync).await;
+            while Trouble::Hanging(id).is_present() {
+                sleep(LOOK_AGAIN).await;
+            }
             job();
         });
     }

@@ -1,7 +1,6 @@
 //! A group whose offsets only grow: what was acknowledged once is never below that again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -10,10 +9,9 @@ use kafka_protocol::messages::{
     ApiKey, GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use parking_lot::Mutex;
 
 use crate::client::{Client, Coordinator};
-use crate::history::History;
+use crate::cluster::Cluster;
 use crate::produce;
 
 const GROUP: &str = "group";
@@ -21,7 +19,8 @@ const CALM_COMMITS: u32 = 5;
 const PAUSE_MS_MAX: u64 = 300;
 
 /// Commits and fetches until the last fault is over, and a few times more.
-pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::Result {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = produce::client(brokers);
     let (mut committed, mut left) = (0, CALM_COMMITS);
     while left > 0 {
@@ -30,10 +29,9 @@ pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::
         let found = fetch(&mut client).await;
         assert_eq!(found, committed, "the offset that was committed last");
         left -= u32::from(history.lock().is_calm);
-        tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
+        tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
     }
     tracing::info!("{committed} offsets committed");
-    Ok(())
 }
 
 async fn commit(client: &mut Client, offset: i64) {

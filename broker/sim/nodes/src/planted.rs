@@ -3,36 +3,54 @@
 use std::process::Stdio;
 
 use crate::command;
+use crate::world::{Choice, Kind};
 
-/// The bugs that need several nodes to show. `docs/planted-bugs.md` lists them.
-const BUGS: [&str; 2] = ["ServeBeforeLoad", "AnswerWithoutQuorum"];
 /// Names the bug of a process.
 const VARIABLE: &str = "MILENA_PLANTED_BUG";
 
-/// Whether each of them is found within these seeds.
-pub(crate) fn are_found(first: u64, seeds: u64) -> bool {
-    let missed = BUGS.iter().filter(|bug| !is_found(bug, first, seeds)).count();
+/// A bug that needs several nodes to show. `docs/planted-bugs.md` lists them.
+struct Planted {
+    bug: &'static str,
+    /// The kinds of trouble that show it. Seeds with all their kinds find it too, but take longer.
+    kinds: &'static [Kind],
+    /// The search begins here. A change of the broker changes what a seed does, and then the search goes on.
+    seed: u64,
+    /// Words of the violation.
+    words: &'static str,
+}
+
+const BUGS: [Planted; 3] = [
+    Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 3, words: "" },
+    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
+    Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 3, words: "no progress" },
+];
+
+/// Whether each bug is found within so many seeds.
+pub(crate) fn are_found(seeds: u64) -> bool {
+    let missed = BUGS.iter().filter(|planted| !planted.is_found(seeds)).count();
     let result = if missed == 0 { "ok" } else { "FAILED" };
     println!("test result: {result}. {} passed; {missed} failed; 0 ignored", BUGS.len() - missed);
     missed == 0
 }
 
-fn is_found(bug: &str, first: u64, seeds: u64) -> bool {
-    for seed in first..first.saturating_add(seeds) {
-        // What the nodes say of their end is of no interest.
-        let output = command(seed).and_then(|mut command| command.env(VARIABLE, bug).stderr(Stdio::null()).output());
-        match output {
-            Ok(output) if output.status.success() => {}
-            Ok(output) if String::from_utf8_lossy(&output.stdout).contains("FAILED") => {
+impl Planted {
+    fn is_found(&self, seeds: u64) -> bool {
+        let (bug, choice) = (self.bug, Choice { only: self.kinds.to_vec(), without: Vec::new() });
+        for seed in (self.seed..).take(seeds as usize) {
+            // What the nodes say of their end is of no interest.
+            let output = command(seed, &choice).and_then(|mut it| it.env(VARIABLE, bug).stderr(Stdio::null()).output());
+            let said = output.as_ref().map(|output| String::from_utf8_lossy(&output.stdout)).unwrap_or_default();
+            let has_run = said.contains("test seed") && !said.contains("there is no bug");
+            if has_run && said.contains("... FAILED") && said.contains(self.words) {
                 println!("test planted {bug}: found by seed {seed} ... ok");
                 return true;
             }
-            other => {
-                println!("test planted {bug}: {other:?} ... FAILED");
+            if !has_run {
+                println!("test planted {bug}: {output:?} ... FAILED");
                 return false;
             }
         }
+        println!("test planted {bug}: not found within {seeds} seeds ... FAILED");
+        false
     }
-    println!("test planted {bug}: not found within {seeds} seeds ... FAILED");
-    false
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -12,17 +11,24 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::records::BatchBuilder;
-use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::history::History;
+use crate::cluster::Cluster;
 use crate::process;
 
 /// Batches of one producer to one partition after the last fault.
 const CALM_BATCHES: u32 = 3;
 const BATCH_RECORDS_MAX: u32 = 4;
-const PAUSE_MS_MAX: u64 = 60;
-const TOPIC: &str = "records";
+const PAUSE_MS_MAX: u64 = 120;
+pub(crate) const TOPIC: &str = "records";
+pub(crate) const PARTITIONS: i32 = 3;
+
+/// `acks`
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Acks {
+    All = -1,
+    Leader = 1,
+}
 
 /// A client of the topic that these producers write to.
 pub(crate) fn client(brokers: i32) -> Client {
@@ -30,9 +36,10 @@ pub(crate) fn client(brokers: i32) -> Client {
 }
 
 /// Writes until the last fault is over, and a few batches more.
-pub(crate) async fn run(id: u32, brokers: i32, partitions: i32, history: Arc<Mutex<History>>) -> turmoil::Result {
+pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
+    let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = client(brokers);
-    client.create_topic(partitions).await;
+    client.create_topic(PARTITIONS).await;
     let (producer_id, producer_epoch) = loop {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         match client.ask_any::<InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request).await {
@@ -43,20 +50,22 @@ pub(crate) async fn run(id: u32, brokers: i32, partitions: i32, history: Arc<Mut
             }
         }
     };
-    let mut next: BTreeMap<i32, u32> = (0..partitions).map(|partition| (partition, 0)).collect();
+    let mut next: BTreeMap<i32, u32> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
     let mut left: BTreeMap<i32, u32> = next.keys().map(|partition| (*partition, CALM_BATCHES)).collect();
     while !left.is_empty() {
-        let partition = rand::random_range(0..partitions);
+        let partition = rand::random_range(0..PARTITIONS);
         let (first, count) = (next[&partition], rand::random_range(1..=BATCH_RECORDS_MAX));
         let mut batch = BatchBuilder::new().producer(producer_id, producer_epoch, first as i32);
         for number in first..first + count {
             batch.append(process::wall_clock_ms(), None, Some(format!("{id} {number}").as_bytes()), []);
         }
-        let offset = match append(&mut client, partition, None, batch.build()?.freeze()).await {
+        let batch = batch.build().expect("nothing is compressed").freeze();
+        let offset = match append(&mut client, partition, Acks::All, None, batch.clone()).await {
             Ok(offset) => offset,
             Err(error) => panic!("a producer that did nothing wrong is refused: {error}"),
         };
         next.insert(partition, first + count);
+        history.lock().acknowledge_batch(partition, offset, &batch);
         // An answer to a duplicate may not know where the batch stands.
         if let Some(offset) = offset {
             let mut history = history.lock();
@@ -69,10 +78,9 @@ pub(crate) async fn run(id: u32, brokers: i32, partitions: i32, history: Arc<Mut
         {
             left.remove(&partition);
         }
-        tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
+        tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
     }
     history.lock().producing -= 1;
-    Ok(())
 }
 
 /// Sends a batch until the broker acknowledges it. Returns the batch's first offset if the answer contains it.
@@ -82,6 +90,7 @@ pub(crate) async fn run(id: u32, brokers: i32, partitions: i32, history: Arc<Mut
 pub(crate) async fn append(
     client: &mut Client,
     partition: i32,
+    acks: Acks,
     transactional_id: Option<&'static str>,
     batch: Bytes,
 ) -> Result<Option<i64>, ResponseError> {
@@ -89,7 +98,7 @@ pub(crate) async fn append(
     let topic = TopicProduceData::default().with_name(client.topic_name()).with_partition_data(vec![data]);
     let request = ProduceRequest::default()
         .with_transactional_id(transactional_id.map(|id| TransactionalId(StrBytes::from_static_str(id))))
-        .with_acks(-1)
+        .with_acks(acks as i16)
         .with_timeout_ms(3_000)
         .with_topic_data(vec![topic]);
     loop {

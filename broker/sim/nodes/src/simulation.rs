@@ -1,102 +1,123 @@
 //! One simulation, from a seed to its end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use tokio::task::JoinSet;
 
-use crate::faults::{Crashes, Faults};
+use crate::cluster::Cluster;
 use crate::history::History;
-use crate::network::Simulated;
-use crate::node::{Machine, properties};
-use crate::{administrator, consume, offsets, process, produce, topics, transactions};
+use crate::host::{CLIENTS, Host};
+use crate::network::{self, Simulated};
+use crate::produce::PARTITIONS;
+use crate::world::{Crashes, Kind, World};
+use crate::{administrator, checks, consume, faults, offsets, operator, plain, process, produce, topics, transactions};
 
-const TICK: Duration = Duration::from_millis(1);
-const LATENCY_MAX: Duration = Duration::from_millis(2);
-/// In which things break.
-const TROUBLE: Duration = Duration::from_mins(1);
-/// By then everything works again, and all clients have ended.
-const RECOVERY: Duration = Duration::from_mins(2);
-const PARTITIONS: i32 = 3;
+/// Messages are delivered, and the process's clock moves, in steps of this length.
+const TICK: Duration = Duration::from_millis(2);
+/// Things break for so many times the patience of the checks: a minute in a quick world.
+const TROUBLE: u32 = 3;
+/// After so many more everything works again, and all clients have ended.
+const RECOVERY: u32 = 4;
 const PRODUCERS: u32 = 2;
 
-/// Something panicked, in whatever task.
-pub(crate) static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+/// The first panic, in whatever task.
+pub(crate) static PANIC: Mutex<Option<String>> = Mutex::new(None);
+/// The clients that have not ended.
+static AT_WORK: Mutex<Vec<&str>> = Mutex::new(Vec::new());
 
 /// What a simulation did.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) simulated: Duration,
-    pub(crate) records: usize,
+    pub(crate) batches: usize,
     pub(crate) faults: usize,
 }
 
 /// Simulates one seed. A process can do this only once, because the broker keeps some of its state in statics.
-pub(crate) fn run(seed: u64) -> Result<Outcome, String> {
+pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     process::simulate(seed);
-    milena_net::socket::replace(Box::new(Simulated));
-    let mut random = SmallRng::seed_from_u64(seed);
-    let mut sim = turmoil::Builder::new()
-        .rng_seed(seed)
-        .epoch(UNIX_EPOCH)
-        .tick_duration(TICK)
-        .simulation_duration(Duration::MAX)
-        .min_message_latency(Duration::ZERO)
-        .max_message_latency(LATENCY_MAX)
-        .tcp_capacity(1024)
-        .build();
-    let nodes = if random.random_ratio(1, 4) { 5 } else { 3 };
-    let crashes = match random.random_range(0..3) {
-        0 => Crashes::Synced,
-        1 => Crashes::Killed,
-        _ => Crashes::OneMachine(random.random_range(0..nodes as usize)),
-    };
-    let keys = if crashes == Crashes::Synced { "log.flush.interval.messages=1\n" } else { "" };
-    tracing::info!("seed {seed}: {nodes} nodes, {crashes:?}");
-    let machines: Vec<_> = (1..=nodes).map(|id| Machine::new(id, random.random())).collect();
-    for machine in &machines {
-        let (machine, properties) = (machine.clone(), properties(machine.id, nodes, keys));
-        sim.host(machine.address(), move || machine.clone().run(properties.clone()));
-    }
-    let history = Arc::new(Mutex::new(History::of(PRODUCERS as usize)));
-    for id in 0..PRODUCERS {
-        sim.client(format!("producer-{id}"), produce::run(id, nodes, PARTITIONS, Arc::clone(&history)));
-    }
-    sim.client("consumer", consume::run(nodes, PARTITIONS, Arc::clone(&history)));
-    sim.client("group", offsets::run(nodes, Arc::clone(&history)));
-    if random.random() {
-        sim.client("administrator", administrator::run(nodes, PARTITIONS, Arc::clone(&history)));
-    }
-    sim.client("topics", topics::run(nodes, Arc::clone(&history)));
-    sim.client("transactions", transactions::run(nodes, Arc::clone(&history)));
+    tracing::info!("seed {seed}: {world:?}");
+    let (patience, world) = (world.patience(), Arc::new(world));
+    milena_net::socket::replace(Box::new(Simulated(Arc::clone(&world))));
+    let cluster = Cluster::new(world, History::of(PRODUCERS as usize), patience * TROUBLE);
+    let clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
 
-    let mut faults = Faults::new(random, machines.clone(), crashes, TROUBLE);
-    loop {
-        process::set_now(sim.elapsed());
-        if faults.step(&mut sim) {
-            history.lock().is_calm = true;
+    while !clients.has_ended() {
+        network::step();
+        for machine in &cluster.machines {
+            machine.step(TICK);
         }
-        let is_done = sim.step().map_err(|error| error.to_string())?;
-        if HAS_PANICKED.load(Ordering::Relaxed) {
-            return Err("a panic".to_owned());
+        clients.step(TICK);
+        process::set_now(process::now() + TICK);
+
+        if let Some(panic) = PANIC.lock().take() {
+            return Err(panic);
         }
-        if is_done {
-            compare_images(&machines)?;
-            let records = history.lock().count();
-            return Ok(Outcome { simulated: sim.elapsed(), records, faults: faults.count() });
+        if process::now() > cluster.calm_at + patience * RECOVERY {
+            let shortcomings: Vec<_> = (1..=cluster.world.nodes).filter_map(|id| cluster.shortcoming(id)).collect();
+            return Err(format!("no recovery after the last fault: {:?} still wait; {shortcomings:?}", AT_WORK.lock()));
         }
-        if sim.elapsed() > TROUBLE + RECOVERY {
-            return Err(format!("{RECOVERY:?} after the last fault clients still wait: {:?}", history.lock()));
+    }
+    compare_images(&cluster)?;
+    let history = cluster.history.lock();
+    Ok(Outcome { simulated: process::now(), batches: history.batches.len(), faults: history.faults })
+}
+
+/// Everything outside of the nodes. It ends when all clients have ended and the cluster is whole.
+async fn outside(cluster: Arc<Cluster>) {
+    let world = &cluster.world;
+    let shared = || Arc::clone(&cluster);
+    tokio::spawn(checks::stored::run(shared()));
+    tokio::spawn(checks::progress::run(shared()));
+    tokio::spawn(checks::deposed::run(shared()));
+
+    let mut clients = Clients::default();
+    clients.start("operator", operator::run(shared()));
+    clients.start("topics", topics::run(shared()));
+    (0..PARTITIONS).for_each(|partition| clients.start("acks=1", plain::to_leader(shared(), partition)));
+    if world.crashes == Crashes::Unsynced {
+        // The other clients rely on every acknowledgement.
+        (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
+    } else {
+        (0..PRODUCERS).for_each(|id| clients.start("producer", produce::run(id, shared())));
+        clients.start("consumer", consume::run(shared()));
+        clients.start("group", offsets::run(shared()));
+        clients.start("transactions", transactions::run(shared()));
+        if world.has(Kind::Reassignments) {
+            clients.start("administrator", administrator::run(shared()));
         }
+    }
+
+    let faults = faults::run(shared()).await;
+    tracing::info!("all faults are over");
+    cluster.history.lock().calm(faults);
+    while clients.0.join_next().await.is_some() {}
+    for id in 1..=world.nodes {
+        cluster.until_whole(id).await;
+    }
+    checks::stored::check(&cluster);
+}
+
+#[derive(Default)]
+struct Clients(JoinSet<()>);
+
+impl Clients {
+    fn start(&mut self, name: &'static str, client: impl Future<Output = ()> + Send + 'static) {
+        AT_WORK.lock().push(name);
+        self.0.spawn(async move {
+            client.await;
+            let mut at_work = AT_WORK.lock();
+            let index = at_work.iter().position(|other| *other == name).expect("it has started");
+            at_work.remove(index);
+        });
     }
 }
 
 /// The metadata of all nodes is the same at the same offset.
-fn compare_images(machines: &[Machine]) -> Result<(), String> {
-    let images: Vec<_> = machines.iter().filter_map(Machine::image).collect();
+fn compare_images(cluster: &Cluster) -> Result<(), String> {
+    let images: Vec<_> = cluster.nodes().map(|node| node.image()).collect();
     for (index, image) in images.iter().enumerate() {
         if let Some(other) = images[..index].iter().find(|other| other.offset == image.offset && *other != image) {
             return Err(format!("at offset {} there are two images: {other:?} and {image:?}", image.offset));

@@ -4,8 +4,11 @@ use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Write};
 
 use parking_lot::Mutex;
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::prelude::*;
 
 use crate::process;
 
@@ -16,7 +19,9 @@ pub(crate) fn begin(is_shown: bool) {
     *DIGEST.lock() = Some(DefaultHasher::new());
     let writer = move || Trace { is_shown };
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_timer(SimulatedTime).with_writer(writer);
-    subscriber.with_max_level(tracing::Level::INFO).init();
+    // Raft reports each heartbeat that fails.
+    let levels = Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
+    subscriber.finish().with(levels).init();
 }
 
 /// Of everything that was logged so far.

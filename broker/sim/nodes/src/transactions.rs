@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -12,12 +11,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_protocol::records::BatchBuilder;
-use parking_lot::Mutex;
 
 use crate::client::{Client, Coordinator};
+use crate::cluster::Cluster;
 use crate::consume::{Isolation, read};
-use crate::history::History;
-use crate::{process, produce};
+use crate::process;
+use crate::produce::{self, Acks};
 
 const ID: &str = "transactions";
 const PARTITIONS: i32 = 2;
@@ -44,7 +43,8 @@ struct Producer {
 }
 
 /// Writes transactions until the last fault is over, and a few more. Then it reads what was committed.
-pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::Result {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = Client::new(brokers, ID);
     client.create_topic(PARTITIONS).await;
     let mut producer = Producer { client, id: -1, epoch: -1, sequences: [0; 2] };
@@ -58,7 +58,7 @@ pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::
         if left == 0 {
             break;
         }
-        tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
+        tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
     }
     let mut found = Vec::new();
     for partition in 0..PARTITIONS {
@@ -66,7 +66,7 @@ pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::
         let is_whole = |end, row: &kafka_protocol::messages::fetch_response::PartitionData| {
             end == row.high_watermark && end == row.last_stable_offset
         };
-        let records = read(&mut producer.client, partition, Isolation::ReadCommitted, is_whole).await;
+        let records = read(&mut producer.client, partition, 0, Isolation::ReadCommitted, is_whole).await;
         let numbers: Vec<u32> = records.iter().filter_map(|(_, text)| text.parse().ok()).collect();
         assert!(numbers.is_sorted_by(|one, next| one < next), "a duplicate, or another order: {numbers:?}");
         found.push(numbers.into_iter().collect::<BTreeSet<_>>());
@@ -79,7 +79,6 @@ pub(crate) async fn run(brokers: i32, history: Arc<Mutex<History>>) -> turmoil::
             "transaction {number}: {end:?}, {is_found}"
         );
     }
-    Ok(())
 }
 
 impl Producer {
@@ -139,7 +138,7 @@ impl Producer {
             batch.append(process::wall_clock_ms(), None, Some(number.to_string().as_bytes()), []);
             *sequence += 1;
             let batch = batch.build().expect("nothing is compressed").freeze();
-            produce::append(&mut self.client, partition, Some(ID), batch).await?;
+            produce::append(&mut self.client, partition, Acks::All, Some(ID), batch).await?;
         }
         Ok(())
     }

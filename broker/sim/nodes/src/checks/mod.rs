@@ -1,0 +1,5 @@
+//! Checks that look into the nodes while the trouble lasts. Each panics at a violation.
+
+pub(crate) mod deposed;
+pub(crate) mod progress;
+pub(crate) mod stored;

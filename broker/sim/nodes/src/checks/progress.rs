@@ -1,0 +1,76 @@
+//! A majority that is slow but connected makes progress, whatever happens to the other nodes meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::produce::{self, PARTITIONS, TOPIC};
+use crate::{process, topics};
+
+/// Between two topics that probe the quorum.
+const PROBE_PAUSE: Duration = Duration::from_secs(4);
+
+/// Checks until the trouble is over.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    tokio::spawn(probe(Arc::clone(&cluster)));
+    let patience = cluster.world.patience();
+    let mut well_since = BTreeMap::new();
+    let mut writable_since = Duration::ZERO;
+    while !cluster.trouble_left().is_zero() {
+        sleep(LOOK_AGAIN).await;
+        let now = process::now();
+        let voters = cluster.voters.lock().clone();
+        for machine in &cluster.machines {
+            if machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
+                well_since.entry(machine.id).or_insert(now);
+            } else {
+                well_since.remove(&machine.id);
+            }
+        }
+        let mut times: Vec<Duration> = well_since.values().copied().collect();
+        times.sort_unstable();
+        let majority_since = voters.and_then(|voters| times.get(voters.len() / 2).copied()).unwrap_or(now);
+        if !is_writable(&cluster) {
+            writable_since = now;
+        }
+
+        let history = cluster.history.lock();
+        assert!(
+            now <= majority_since.max(history.last_topic) + patience,
+            "no progress: no topic was created for {patience:?}, and these voters are well: {well_since:?}"
+        );
+        assert!(
+            now <= majority_since.max(writable_since).max(history.last_batch) + patience,
+            "no progress: no record was acknowledged for {patience:?}, and these voters are well: {well_since:?}"
+        );
+    }
+}
+
+/// Whether each partition has two in-sync replicas that are well, and all other nodes are well or do not run. A node that
+/// runs and is in trouble may hold a partition up for `replica.lag.time.max.ms`, or for as long as it leads.
+fn is_writable(cluster: &Cluster) -> bool {
+    let Some(image) = cluster.image() else { return false };
+    let well = |isr: &[i32]| isr.iter().filter(|id| cluster.machine(**id).is_well()).count();
+    cluster.machines.iter().all(|machine| machine.is_well() || !machine.is_running())
+        && (0..PARTITIONS).all(|index| image.topics.partition(TOPIC, index).is_some_and(|it| well(&it.isr) >= 2))
+}
+
+/// Creates one topic after the other, at brokers that are well.
+async fn probe(cluster: Arc<Cluster>) {
+    let mut client = produce::client(cluster.world.brokers);
+    let mut number = 0;
+    while !cluster.trouble_left().is_zero() {
+        let broker = rand::random_range(1..=cluster.world.brokers);
+        let name = format!("probe-{number}");
+        if cluster.machine(broker).is_well() && topics::exists(topics::create(&mut client, broker, &name, false).await)
+        {
+            cluster.history.lock().last_topic = process::now();
+            number += 1;
+            sleep(PROBE_PAUSE).await;
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}

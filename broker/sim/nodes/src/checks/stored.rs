@@ -1,0 +1,65 @@
+//! No node removes the last copy of a record that was acknowledged with `acks=all`.
+//!
+//! Only a power cut or the operator may take it. This holds beyond `min.insync.replicas`: a record that one disk has kept
+//! through the loss of all power stays.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_protocol::record_batch::{BatchView, batches};
+use milena_storage::disk::{Disk, SimDisk};
+use tokio::time::sleep;
+
+use crate::cluster::Cluster;
+use crate::files::LOG_DIR;
+use crate::history::Batch;
+use crate::produce::{PARTITIONS, TOPIC};
+
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Checks now and then.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    loop {
+        sleep(PAUSE).await;
+        check(&cluster);
+    }
+}
+
+pub(crate) fn check(cluster: &Cluster) {
+    let missing = missing(cluster);
+    if let Some(first) = missing.first() {
+        panic!("the last copy of {} acknowledged batches was removed, the first is {first:?}", missing.len());
+    }
+}
+
+/// Lets `damage` take records from a disk.
+pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
+    check(cluster);
+    damage();
+    let missing = missing(cluster);
+    let mut history = cluster.history.lock();
+    history.batches.retain(|batch| !missing.contains(batch));
+    history.damages += 1;
+}
+
+/// The acknowledged batches that no disk has.
+fn missing(cluster: &Cluster) -> Vec<Batch> {
+    let mut missing = cluster.history.lock().batches.clone();
+    for machine in &cluster.machines {
+        if !missing.is_empty() {
+            let stored: Vec<Batch> = (0..PARTITIONS).flat_map(|partition| log(&machine.disk(), partition)).collect();
+            missing.retain(|batch| stored.binary_search(batch).is_err());
+        }
+    }
+    missing
+}
+
+/// The batches of a replica up to the first damage, in order.
+fn log(disk: &SimDisk, partition: i32) -> Vec<Batch> {
+    let dir = Path::new(LOG_DIR).join(format!("{TOPIC}-{partition}"));
+    // A simulation writes less than one segment.
+    let bytes = disk.read(&dir.join(format!("{:020}.log", 0))).unwrap_or_default();
+    let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
+    whole.map(|batch| Batch { partition, offset: batch.header().base_offset, crc: batch.header().crc }).collect()
+}

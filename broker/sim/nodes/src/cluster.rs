@@ -1,0 +1,105 @@
+//! All machines of a world, and what an observer with a view into each of them knows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena::node::Node;
+use milena_metadata::image::MetadataImage;
+use milena_storage::disk::Crash;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::history::History;
+use crate::node::Machine;
+use crate::world::{Quorum, World};
+use crate::{checks, files, process};
+
+/// Between two looks at the nodes.
+pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// What faults, the operator and the checks share.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    pub(crate) world: Arc<World>,
+    pub(crate) machines: Vec<Arc<Machine>>,
+    pub(crate) history: Mutex<History>,
+    /// `None` while the operator changes them.
+    pub(crate) voters: Mutex<Option<BTreeSet<i32>>>,
+    /// The operator formats the disks. Otherwise the nodes do.
+    pub(crate) is_formatted: bool,
+    /// When all faults end.
+    pub(crate) calm_at: Duration,
+}
+
+impl Cluster {
+    pub(crate) fn new(world: Arc<World>, history: History, calm_at: Duration) -> Arc<Self> {
+        let voters = files::initial_voters(&world);
+        let is_formatted = world.quorum == Quorum::Dynamic || rand::random_ratio(2, 3);
+        let machine = |id| {
+            let machine = Machine::new(id, world.sync_max, files::properties(&world, id, &voters));
+            if is_formatted {
+                files::format(&world, id, files::initial_directory_id(id), &machine.disk());
+            }
+            machine
+        };
+        let machines = (1..=world.nodes).map(machine).collect();
+        Arc::new(Self { world, machines, history: history.into(), voters: Some(voters).into(), is_formatted, calm_at })
+    }
+
+    pub(crate) fn machine(&self, id: i32) -> &Machine {
+        &self.machines[id as usize - 1]
+    }
+
+    /// The time until all faults end.
+    pub(crate) fn trouble_left(&self) -> Duration {
+        self.calm_at.saturating_sub(process::now())
+    }
+
+    /// The nodes that serve.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = Arc<Node>> {
+        self.machines.iter().filter_map(|machine| machine.node())
+    }
+
+    /// The newest metadata that a node acts on.
+    pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
+        self.nodes().map(|node| node.image()).max_by_key(|image| image.offset)
+    }
+
+    /// The active controller of the newest term.
+    pub(crate) fn controller(&self) -> Option<i32> {
+        let quorum = self.nodes().map(|node| node.controller.quorum()).max_by_key(|quorum| quorum.leader_epoch)?;
+        Some(quorum.leader?.id)
+    }
+
+    /// Ends the process of a node and takes what its disk has not synced.
+    pub(crate) fn cut_power(&self, id: i32) {
+        checks::stored::forgiving(self, || self.machine(id).crash(Crash::Power(rand::random())));
+    }
+
+    /// Why a node does not do its whole part: serve, vote if it is a voter, and have its replicas in sync.
+    pub(crate) fn shortcoming(&self, id: i32) -> Option<String> {
+        let Some(node) = self.machine(id).node() else { return Some(format!("node {id} does not serve")) };
+        let recorded: Vec<i32> = node.controller.quorum().voters.iter().map(|voter| voter.node.id).collect();
+        if self.voters.lock().as_ref().is_some_and(|voters| !voters.iter().eq(&recorded)) {
+            return Some(format!("node {id} has the voters {recorded:?}"));
+        }
+
+        let image = node.image();
+        if id <= self.world.brokers && !image.brokers.is_active(id) {
+            return Some(format!("broker {id} is fenced"));
+        }
+        let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        // A partition with one replica is lost with its disk.
+        let (topic, (index, partition)) = partitions
+            .find(|(_, (_, it))| it.replicas.len() > 1 && it.replicas.contains(&id) && !it.isr.contains(&id))?;
+        Some(format!("broker {id} is not in sync in {}-{index}: {partition:?}", topic.name))
+    }
+
+    /// Waits until a node has no [shortcoming](Cluster::shortcoming).
+    pub(crate) async fn until_whole(&self, id: i32) {
+        while self.shortcoming(id).is_some() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+}

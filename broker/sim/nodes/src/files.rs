@@ -1,0 +1,80 @@
+//! What an operator writes: `server.properties`, and the `meta.properties` of `milena storage format`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use milena::config::INITIAL_CONTROLLERS;
+use milena_protocol::kafka_uuid;
+use milena_storage::disk::{Disk, SimDisk};
+use uuid::Uuid;
+
+use crate::network::name;
+use crate::world::{Crashes, Quorum, World};
+
+/// Where clients and other brokers reach a broker.
+pub(crate) const PORT: u16 = 9092;
+pub(crate) const CONTROLLER_PORT: u16 = 9093;
+pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
+pub(crate) const LOG_DIR: &str = "/data";
+pub(crate) const CLUSTER_ID: &str = "c2ltdWxhdGVkLW5vZGVzIQ";
+
+pub(crate) fn initial_voters(world: &World) -> BTreeSet<i32> {
+    (world.nodes - world.voters + 1..=world.nodes).collect()
+}
+
+/// The `directory.id` of a node's first disk.
+pub(crate) fn initial_directory_id(id: i32) -> Uuid {
+    Uuid::from_bytes([id as u8; 16])
+}
+
+/// `server.properties` of a node. It has the controller role if it is among `voters`.
+pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> String {
+    let roles = [
+        (id <= world.brokers).then_some(("broker", "PLAINTEXT", PORT)),
+        voters.contains(&id).then_some(("controller", CONTROLLER_LISTENER, CONTROLLER_PORT)),
+    ];
+    let roles = || roles.iter().flatten();
+    let listeners = |host: &str| list(roles().map(|(_, listener, port)| format!("{listener}://{host}:{port}")));
+    let quorum = match world.quorum {
+        Quorum::Fixed => format!("voters={}", list(voters.iter().map(|id| format!("{id}@{}", controller(*id))))),
+        Quorum::Dynamic => format!("bootstrap.servers={}", list((1..=world.nodes).map(controller))),
+    };
+    let flush = if world.crashes == Crashes::Synced { "log.flush.interval.messages=1" } else { "" };
+    format!(
+        "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
+         controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
+         log.dirs={LOG_DIR}\nlog.cleaner.enable=false\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
+         offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
+        list(roles().map(|(role, ..)| (*role).to_owned())),
+        listeners("0.0.0.0"),
+        listeners(&name(id)),
+    )
+}
+
+/// Formats an empty disk. In a dynamic quorum the first disk of an initial voter gets `--initial-controllers`, and every
+/// other disk `--no-initial-controllers`.
+pub(crate) fn format(world: &World, id: i32, directory_id: Uuid, disk: &SimDisk) {
+    let voters = initial_voters(world);
+    let voter = |id: &i32| format!("{id}@{}:{}", controller(*id), kafka_uuid::encode(initial_directory_id(*id)));
+    let beginning = match world.quorum {
+        Quorum::Fixed => String::new(),
+        Quorum::Dynamic if voters.contains(&id) && directory_id == initial_directory_id(id) => {
+            format!("{INITIAL_CONTROLLERS}={}\n", list(voters.iter().map(voter)))
+        }
+        Quorum::Dynamic => format!("{INITIAL_CONTROLLERS}=\n"),
+    };
+    let directory_id = kafka_uuid::encode(directory_id);
+    let text = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\ndirectory.id={directory_id}\n{beginning}");
+
+    let dir = Path::new(LOG_DIR);
+    disk.create_dir_all(dir).and_then(|()| disk.sync_dir(Path::new("/"))).expect("the disk works");
+    disk.set_bytes(&dir.join("meta.properties"), text.as_bytes());
+}
+
+fn controller(id: i32) -> String {
+    format!("{}:{CONTROLLER_PORT}", name(id))
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(",")
+}

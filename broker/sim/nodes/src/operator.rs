@@ -1,0 +1,214 @@
+//! An operator who replaces disks and changes voters as `docs/cluster.md` says, while other things break.
+//!
+//! The operator finishes one job before the next begins, and never asks for an unclean election.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::add_raft_voter_request::Listener;
+use kafka_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, ApiKey, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+use milena_protocol::kafka_uuid;
+use rand::seq::{IndexedRandom, SliceRandom};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use crate::client::Client;
+use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::faults::OUTAGE;
+use crate::files::{self, CLUSTER_ID, CONTROLLER_LISTENER, CONTROLLER_PORT};
+use crate::trouble::Trouble;
+use crate::world::{Kind, Quorum, up_to};
+use crate::{checks, network, produce};
+
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How long a machine is off for a new disk.
+const REPAIR_MAX: Duration = Duration::from_secs(25);
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+struct Operator {
+    cluster: Arc<Cluster>,
+    client: Client,
+    voters: BTreeSet<i32>,
+    /// Of each node, in order.
+    directory_ids: Vec<Uuid>,
+}
+
+/// Does one job after the other until the trouble is over.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let world = Arc::clone(&cluster.world);
+    let mut operator = Operator {
+        cluster: Arc::clone(&cluster),
+        client: produce::client(world.brokers),
+        voters: files::initial_voters(&world),
+        directory_ids: (1..=world.nodes).map(files::initial_directory_id).collect(),
+    };
+    for id in 1..=world.nodes {
+        cluster.until_whole(id).await;
+    }
+
+    loop {
+        // Disks often fail when all machines go down.
+        let is_outage = timeout(up_to(PAUSE_MAX).min(cluster.trouble_left()), OUTAGE.notified()).await.is_ok();
+        if cluster.trouble_left().is_zero() {
+            return;
+        }
+        let fragile: Vec<i32> = (1..=world.nodes).filter(|id| world.may_crash(*id)).collect();
+        let id = *fragile.choose(&mut rand::rng()).expect("one machine may crash");
+        // The other voters must be a majority.
+        let may_empty = world.has(Kind::EmptyDisk) && (operator.voters.len() > 2 || !operator.voters.contains(&id));
+        if may_empty && (is_outage || rand::random()) {
+            operator.replace_disk(id).await;
+        } else if world.has(Kind::Voters) {
+            operator.change_voters().await;
+        }
+    }
+}
+
+impl Operator {
+    async fn replace_disk(&mut self, id: i32) {
+        let cluster = Arc::clone(&self.cluster);
+        let (world, machine) = (&cluster.world, cluster.machine(id));
+        let is_new = rand::random_ratio(1, 3);
+        tracing::info!("OPERATOR node {id} gets an empty disk, with a new directory.id: {is_new}");
+
+        let off = [Trouble::Down(id).begin(), Trouble::Off(id).begin()];
+        cluster.cut_power(id);
+        checks::stored::forgiving(&cluster, || machine.replace_disk());
+        if is_new {
+            self.directory_ids[id as usize - 1] = std::iter::repeat_with(rand::random)
+                .find_map(kafka_uuid::from_random_bytes)
+                .expect("the search has no end");
+        }
+        // Nodes with fixed voters format themselves, and may have chosen the cluster id.
+        if cluster.is_formatted && (world.quorum == Quorum::Dynamic || !is_new || rand::random()) {
+            files::format(world, id, self.directory_ids[id as usize - 1], &machine.disk());
+        }
+        sleep(up_to(REPAIR_MAX).min(cluster.trouble_left())).await;
+        drop(off);
+
+        if is_new && world.quorum == Quorum::Dynamic && self.voters.contains(&id) {
+            *cluster.voters.lock() = None;
+            self.remove_voter(id).await;
+            self.add_voter(id).await;
+        }
+        self.finish(&[id]).await;
+    }
+
+    /// Makes a broker a controller, or a controller a broker, or both.
+    async fn change_voters(&mut self) {
+        let cluster = Arc::clone(&self.cluster);
+        let mut brokers: Vec<i32> = (1..=cluster.world.brokers).collect();
+        brokers.shuffle(&mut rand::rng());
+        let added = brokers.iter().copied().find(|id| !self.voters.contains(id));
+        let removes = added.is_none() || (self.voters.len() > 2 && rand::random());
+        let removed = brokers.iter().copied().find(|id| removes && self.voters.contains(id));
+        tracing::info!("OPERATOR adds the voter {added:?} and removes the voter {removed:?}");
+
+        *cluster.voters.lock() = None;
+        self.voters.extend(added);
+        self.voters.retain(|id| Some(*id) != removed);
+        let mut all: Vec<i32> = (1..=cluster.world.nodes).collect();
+        if cluster.world.quorum == Quorum::Fixed {
+            // The voter that leaves is the last: the old voters must commit the change.
+            all.shuffle(&mut rand::rng());
+            all.sort_by_key(|id| Some(*id) == removed);
+            for id in &all {
+                if Some(*id) == removed {
+                    while self.recorded(*id).is_none_or(|it| it.is_some()) {
+                        sleep(LOOK_AGAIN).await;
+                    }
+                }
+                self.restart(*id).await;
+            }
+        } else {
+            if let Some(id) = added {
+                self.restart(id).await;
+                self.add_voter(id).await;
+            }
+            if let Some(id) = removed {
+                self.remove_voter(id).await;
+                self.restart(id).await;
+            }
+        }
+        self.finish(&all).await;
+    }
+
+    /// Waits until these nodes do their whole part.
+    async fn finish(&self, nodes: &[i32]) {
+        let is_recorded = |id: i32| self.recorded(id).is_some_and(|it| it.is_some() == self.voters.contains(&id));
+        while !nodes.iter().copied().all(is_recorded) {
+            sleep(LOOK_AGAIN).await;
+        }
+        *self.cluster.voters.lock() = Some(self.voters.clone());
+        for id in nodes {
+            self.cluster.until_whole(*id).await;
+        }
+        tracing::info!("OPERATOR is done");
+    }
+
+    /// Restarts a node with a file for the wanted voters, and waits until it serves.
+    async fn restart(&self, id: i32) {
+        tracing::info!("OPERATOR restarts node {id}");
+        let machine = self.cluster.machine(id);
+        let down = Trouble::Down(id).begin();
+        machine.terminate();
+        while machine.is_running() {
+            sleep(LOOK_AGAIN).await;
+        }
+        machine.set_properties(files::properties(&self.cluster.world, id, &self.voters));
+        drop(down);
+        while machine.node().is_none() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn add_voter(&mut self, id: i32) {
+        let directory_id = self.directory_ids[id as usize - 1];
+        let listener = Listener::default()
+            .with_name(StrBytes::from_static_str(CONTROLLER_LISTENER))
+            .with_host(StrBytes::from_string(network::name(id)))
+            .with_port(CONTROLLER_PORT);
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
+            .with_timeout_ms(30_000)
+            .with_voter_id(id)
+            .with_voter_directory_id(directory_id)
+            .with_listeners(vec![listener]);
+        while self.recorded(id) != Some(Some(directory_id)) {
+            let answer = self.client.ask_any::<AddRaftVoterResponse>(ApiKey::AddRaftVoter, 0, &request).await;
+            tracing::info!("OPERATOR adds voter {id}: {:?}", answer.map(|it| (it.error_code, it.error_message)));
+            sleep(ASK_AGAIN).await;
+        }
+    }
+
+    async fn remove_voter(&mut self, id: i32) {
+        loop {
+            match self.recorded(id) {
+                Some(None) => return,
+                Some(Some(directory_id)) => {
+                    let request = RemoveRaftVoterRequest::default()
+                        .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
+                        .with_voter_id(id)
+                        .with_voter_directory_id(directory_id);
+                    let answer = self.client.ask_any::<RemoveRaftVoterResponse>(ApiKey::RemoveRaftVoter, 0, &request);
+                    let answer = answer.await.map(|it| (it.error_code, it.error_message));
+                    tracing::info!("OPERATOR removes voter {id}: {answer:?}");
+                }
+                None => {}
+            }
+            sleep(ASK_AGAIN).await;
+        }
+    }
+
+    /// The disk with which a node votes, as the active controller says. `None` without one, or during a change.
+    #[expect(clippy::option_option, reason = "an answer may be missing, and may name no voter")]
+    fn recorded(&self, id: i32) -> Option<Option<Uuid>> {
+        let node = self.cluster.machine(self.cluster.controller()?).node()?;
+        let voters = node.controller.has_settled_voters().then(|| node.controller.quorum().voters)?;
+        Some(voters.iter().find(|voter| voter.node.id == id).map(|voter| voter.node.directory_id))
+    }
+}

@@ -1,0 +1,69 @@
+//! What is broken now. Faults begin a trouble; the network, the disks and the checks look here.
+
+use parking_lot::Mutex;
+
+static PRESENT: Mutex<Vec<Trouble>> = Mutex::new(Vec::new());
+
+/// Something that is wrong with the nodes that it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    /// No new process is started.
+    Down(i32),
+    /// The machine has no power: it neither answers nor refuses.
+    Off(i32),
+    /// Messages from the first node to the second wait, however long it takes.
+    Held(i32, i32),
+    /// Messages from the first node to the second are lost. TCP sends them again, and gives up after a while.
+    Lost(i32, i32),
+    /// Messages from and to the node are late by chance.
+    Jitter(i32),
+    /// This port of the node refuses connections, as a proxy that is down.
+    Refusing(i32, u16),
+    /// The disk finishes no job.
+    Hanging(i32),
+    /// The node cannot look up names.
+    Nameless(i32),
+}
+
+/// Ends its trouble when it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Lasting(Trouble);
+
+impl Trouble {
+    pub(crate) fn begin(self) -> Lasting {
+        tracing::info!("FAULT {self:?}");
+        PRESENT.lock().push(self);
+        Lasting(self)
+    }
+
+    pub(crate) fn is_present(self) -> bool {
+        PRESENT.lock().contains(&self)
+    }
+
+    fn names(self, id: i32) -> bool {
+        match self {
+            Self::Held(from, to) | Self::Lost(from, to) => from == id || to == id,
+            Self::Down(node)
+            | Self::Off(node)
+            | Self::Jitter(node)
+            | Self::Refusing(node, _)
+            | Self::Hanging(node)
+            | Self::Nameless(node) => node == id,
+        }
+    }
+}
+
+impl Drop for Lasting {
+    fn drop(&mut self) {
+        tracing::info!("REPAIR {:?}", self.0);
+        let mut present = PRESENT.lock();
+        let index = present.iter().position(|trouble| *trouble == self.0).expect("it has begun");
+        present.remove(index);
+    }
+}
+
+/// The present troubles of a node.
+pub(crate) fn of(id: i32) -> Vec<Trouble> {
+    PRESENT.lock().iter().copied().filter(|trouble| trouble.names(id)).collect()
+}

@@ -1,0 +1,226 @@
+//! The world of a seed: the cluster, the speed of its network and disks, and the kinds of trouble in it.
+//!
+//! Each seed has only some kinds, so that each of them is frequent there. The world depends on the seed alone: it stays the
+//! same when the broker changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+const ROUND_TRIP_MS_MAX: u64 = 400;
+const SYNC_MS_MAX: u64 = 500;
+const LOOK_UP_MS_MAX: u64 = 1_500;
+
+/// A kind of trouble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Kind {
+    /// All round trips are long.
+    SlowNetwork,
+    /// Some connections are much slower than others between the same nodes.
+    UnevenNetwork,
+    /// Syncs take long.
+    SlowSyncs,
+    /// Looking up a name takes long.
+    SlowNames,
+    /// A process is killed.
+    Kill,
+    /// A machine loses its power.
+    PowerCut,
+    /// All machines may lose their power although records are not synced.
+    UnsyncedPowerCuts,
+    /// A process is stopped in order.
+    Stop,
+    /// Nodes do not hear each other.
+    Cut,
+    /// The messages of a node are late by chance.
+    Jitter,
+    /// A wall clock jumps.
+    Clock,
+    /// A disk finishes no sync.
+    HangingDisk,
+    /// One port of a running node refuses connections.
+    RefusingPort,
+    /// A node cannot look up names.
+    FailingNames,
+    /// All nodes go down at once, and return one by one.
+    Outage,
+    /// An operator empties a disk.
+    EmptyDisk,
+    /// An operator changes the voters and `process.roles`.
+    Voters,
+    /// An administrator moves partitions.
+    Reassignments,
+}
+
+/// Overrides the kinds of trouble that a seed draws.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct Choice {
+    /// Gives each seed exactly these kinds of trouble.
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) only: Vec<Kind>,
+    /// Leaves these kinds of trouble out.
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) without: Vec<Kind>,
+}
+
+/// How machines may end without an order to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Crashes {
+    /// Every record is synced before it is acknowledged: all machines may lose their power.
+    Synced,
+    /// Only processes are killed: what they wrote stays.
+    Killed,
+    /// One machine may lose its power, and no process of another one is killed.
+    OneMachine(i32),
+    /// All machines may lose their power and their newest records. Only here may acknowledged records be lost.
+    Unsynced,
+}
+
+/// Where the voters are named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Quorum {
+    /// In `controller.quorum.voters`.
+    Fixed,
+    /// In the metadata log, after a format with `--initial-controllers`.
+    Dynamic,
+}
+
+/// Everything that stays the same throughout a simulation.
+#[derive(Clone, Debug)]
+pub(crate) struct World {
+    /// Nodes are numbered from 1.
+    pub(crate) nodes: i32,
+    /// So many of the first nodes are brokers.
+    pub(crate) brokers: i32,
+    /// So many of the last nodes are voters at the beginning.
+    pub(crate) voters: i32,
+    pub(crate) quorum: Quorum,
+    pub(crate) crashes: Crashes,
+    pub(crate) round_trip_max: Duration,
+    pub(crate) sync_max: Duration,
+    pub(crate) look_up_max: Duration,
+    /// Between two faults.
+    pub(crate) pause_max: Duration,
+    /// So many faults may last at once. An outage counts for each node.
+    pub(crate) faults_max: usize,
+    /// Clients pause so many times longer than at their busiest. A simulation costs what its clients do.
+    idleness: u32,
+    kinds: BTreeSet<Kind>,
+}
+
+impl Kind {
+    /// Share of the seeds that have it. `breadth` thins the faults out.
+    fn share(self, breadth: f64) -> f64 {
+        match self {
+            Self::SlowNetwork | Self::SlowSyncs | Self::SlowNames | Self::UnsyncedPowerCuts => 0.2,
+            Self::Voters => 0.3,
+            Self::UnevenNetwork | Self::Stop | Self::RefusingPort | Self::EmptyDisk | Self::Reassignments => 0.5,
+            Self::Kill | Self::PowerCut | Self::Cut => 0.7 * breadth,
+            _ => 0.5 * breadth,
+        }
+    }
+}
+
+impl Choice {
+    /// As they are written on the command line.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let named = |option, kinds: &[Kind]| {
+            let names = kinds.iter().filter_map(Kind::to_possible_value).map(|value| value.get_name().to_owned());
+            (!kinds.is_empty()).then(|| format!("--{option}={}", names.collect::<Vec<_>>().join(",")))
+        };
+        named("only", &self.only).into_iter().chain(named("without", &self.without)).collect()
+    }
+}
+
+impl World {
+    pub(crate) fn draw(seed: u64, choice: &Choice) -> Self {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let breadth = if random.random() { 1.0 } else { 0.3 };
+        let kinds = Kind::value_variants().iter().copied();
+        let drawn = kinds.filter(|kind| random.random_bool(kind.share(breadth))).collect();
+        let mut kinds: BTreeSet<Kind> =
+            if choice.only.is_empty() { drawn } else { choice.only.iter().copied().collect() };
+        kinds.retain(|kind| !choice.without.contains(kind));
+
+        let (nodes, brokers, voters) = match random.random_range(0..8) {
+            0 => (5, 5, 5),
+            1 => (5, 4, 3),
+            2 => (4, 4, 3),
+            _ => (3, 3, 3),
+        };
+        let quorum = if random.random() { Quorum::Fixed } else { Quorum::Dynamic };
+        let promised = [Crashes::Synced, Crashes::Killed, Crashes::OneMachine(random.random_range(1..=nodes))];
+        let promised = promised[random.random_range(0..promised.len())];
+        let crashes = if kinds.contains(&Kind::UnsyncedPowerCuts) { Crashes::Unsynced } else { promised };
+
+        // Drawn in any case: leaving one kind out changes nothing else.
+        let mut time = |kind, milliseconds_max: u64| {
+            let time = Duration::from_millis(random.random_range(milliseconds_max / 5..=milliseconds_max));
+            kinds.contains(&kind).then_some(time)
+        };
+        let uneven = time(Kind::UnevenNetwork, ROUND_TRIP_MS_MAX / 2);
+        let round_trip_max = time(Kind::SlowNetwork, ROUND_TRIP_MS_MAX).or(uneven).unwrap_or(Duration::from_millis(4));
+        let sync_max = time(Kind::SlowSyncs, SYNC_MS_MAX).unwrap_or(Duration::from_millis(3));
+        let look_up_max = time(Kind::SlowNames, LOOK_UP_MS_MAX).unwrap_or_default();
+        let pause_max = Duration::from_secs([2, 5, 5, 12][random.random_range(0..4)]);
+        let faults_max = [1, 1, 2, 3][random.random_range(0..4)];
+        let idleness = [1, 4, 10, 10][random.random_range(0..4)];
+        Self {
+            nodes,
+            brokers,
+            voters,
+            quorum,
+            crashes,
+            round_trip_max,
+            sync_max,
+            look_up_max,
+            pause_max,
+            faults_max,
+            idleness,
+            kinds,
+        }
+    }
+
+    pub(crate) fn has(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    /// Whether this node may end without closing its logs.
+    pub(crate) fn may_crash(&self, id: i32) -> bool {
+        !matches!(self.crashes, Crashes::OneMachine(one) if one != id)
+    }
+
+    /// Whether this node may lose what it has not synced.
+    pub(crate) fn may_lose_power(&self, id: i32) -> bool {
+        self.crashes != Crashes::Killed && self.may_crash(id)
+    }
+
+    /// The one-way delay of a new connection.
+    pub(crate) fn draw_delay(&self) -> Duration {
+        let is_quick = self.has(Kind::UnevenNetwork) && rand::random_ratio(2, 3);
+        nearly(self.round_trip_max / if is_quick { 100 } else { 2 })
+    }
+
+    /// How long a client waits before its next request.
+    pub(crate) fn client_pause(&self, busiest_ms_max: u64) -> Duration {
+        up_to(Duration::from_millis(busiest_ms_max)) * self.idleness
+    }
+
+    /// How long the nodes may take to get over a fault: a session, some elections, and the requests that follow.
+    pub(crate) fn patience(&self) -> Duration {
+        Duration::from_secs(20) + (self.round_trip_max + self.sync_max) * 15 + self.look_up_max * 5
+    }
+}
+
+/// A random time between two thirds of `max` and `max`.
+pub(crate) fn nearly(max: Duration) -> Duration {
+    max.saturating_sub(up_to(max / 3))
+}
+
+/// A random time up to `max`.
+pub(crate) fn up_to(max: Duration) -> Duration {
+    Duration::from_micros(rand::random_range(0..=max.as_micros() as u64))
+}
