@@ -22,7 +22,6 @@ use openraft::{
     raft::{ReadPolicy, TransferLeaderRequest},
     type_config::alias::WatchReceiverOf,
 };
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::Mutex;
 
 use crate::{
@@ -59,19 +58,6 @@ pub(crate) struct MetadataBatch(pub(crate) Bytes);
 impl fmt::Display for MetadataBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes of metadata records", self.0.len())
-    }
-}
-
-// openraft asks for these; our own formats are what reaches the disk.
-impl Serialize for MetadataBatch {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for MetadataBatch {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::<u8>::deserialize(deserializer).map(|bytes| Self(bytes.into()))
     }
 }
 
