@@ -1,4 +1,4 @@
-//! `compat guides`: runs the commands of the pages in `docs/guides` and of `docs/security.md`, exactly as they stand there.
+//! `compat guides`: runs the commands of the pages in `docs/guides`, of `docs/security.md` and of `docs/cluster.md`, exactly as they stand there.
 //!
 //! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
 //! it. The guides that need a container engine are not run here.
@@ -15,7 +15,8 @@ use std::{
 use crate::{Outcome, cluster::Tools, logged_errors::LoggedErrors, print_line, side_by_side};
 use page::Page;
 
-const GUIDES: [&str; 4] = ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security"];
+const GUIDES: [&str; 5] =
+    ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security", "../cluster"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] = &[];
 const TIMEOUT_SECONDS: &str = "300";
