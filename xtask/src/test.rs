@@ -30,8 +30,6 @@ const GATE_SEEDS: u64 = 1_000;
 
 /// Seeds of the simulator of whole nodes in the gate, where it is not optimised.
 const GATE_NODE_SEEDS: &str = "10";
-/// The kinds of trouble that these seeds leave out. `cargo xtask simulate-nodes` has them.
-const NOT_IN_GATE_NODE_SEEDS: &str = "empty-disk,unsynced-power-cuts,refusing-port";
 /// So many seeds may search for one planted bug. The first few usually find it.
 const GATE_NODE_SEEDS_PER_BUG: &str = "60";
 
@@ -107,7 +105,7 @@ pub(crate) fn test() -> Outcome<bool> {
 
     unit_tests(&mut gate, &built, Ignored::Included)?;
     let mut nodes = Command::new(built.program("simulate-nodes")?);
-    nodes.args(["--seeds", GATE_NODE_SEEDS, "--without", NOT_IN_GATE_NODE_SEEDS]);
+    nodes.args(["--seeds", GATE_NODE_SEEDS]);
     let mut planted = Command::new(workspace().join("target/debug/examples/simulate_nodes_with_planted_bugs"));
     planted.args(["--planted", "--seeds", GATE_NODE_SEEDS_PER_BUG]);
     let mut java_lints = Command::new(std::env::current_exe()?);
