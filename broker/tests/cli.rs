@@ -346,7 +346,10 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
         [(Signal::TERM, "SIGTERM", 143), (Signal::INT, "SIGINT", 130), (Signal::HUP, "SIGHUP", 129)]
     {
         let node = Node::with_voters();
-        let (ended, lines) = Running::start(&node).stop(signal);
+        // A shell starts its background jobs with SIGINT ignored, and the broker would inherit that.
+        let mut command = Command::new("/usr/bin/env");
+        command.args(["--default-signal", env!("CARGO_BIN_EXE_milena")]);
+        let (ended, lines) = Running::start_as(command, &node).stop(signal);
         assert_eq!(ended, Some(code), "{name}: {lines:#?}");
         in_order(
             &lines,
