@@ -7,19 +7,21 @@ use crate::env::has_one_thread;
 /// Threads at most.
 const THREADS: usize = 16;
 
-/// Does the work for every item and returns when all is done. Blocks; a single item is worked on right here, and so is a
+/// Does the work for every item and returns when all is done. Blocks; the first share is worked on right here, and so is a
 /// share for which the system refuses a thread.
 pub(super) fn in_parallel<T: Sync>(items: &[T], work: impl Fn(&T) + Sync) {
-    if items.len() == 1 || has_one_thread() {
+    if items.len() <= 1 || has_one_thread() {
         return items.iter().for_each(work);
     }
+    let (first, others) = items.split_at(items.len().div_ceil(THREADS));
     thread::scope(|scope| {
-        for share in items.chunks(items.len().div_ceil(THREADS).max(1)) {
+        for share in others.chunks(first.len()) {
             let work = &work;
             if thread::Builder::new().spawn_scoped(scope, move || share.iter().for_each(work)).is_err() {
                 share.iter().for_each(work);
             }
         }
+        first.iter().for_each(&work);
     });
 }
 

@@ -193,9 +193,10 @@ fn write_error(bench: &mut Bench<'_>) -> Outcome {
 
 fn sync_error(bench: &mut Bench<'_>) -> Outcome {
     let mut two = TwoDirs::start(bench, &[], &[("flush.messages", "1")])?;
-    let one = two.logs_of(0)?.into_iter().take(1).collect::<Vec<_>>();
+    // strace counts the calls of each thread. The one that lasts syncs a log in every round, but not always the same.
+    let logs = two.logs_of(0)?;
     let from = bench.random.random_range(1..10);
-    two.loses_its_first_dir(&format!("fdatasync:error=EIO:when={from}"), &one)
+    two.loses_its_first_dir(&format!("fdatasync:error=EIO:when={from}"), &logs)
 }
 
 fn no_room(bench: &mut Bench<'_>) -> Outcome {
