@@ -9,17 +9,27 @@ pub(crate) struct Tally {
     failed: u64,
     skipped: u64,
     failures: Vec<String>,
+    /// How many more indented lines may explain the last failure.
+    reason_lines_left: usize,
 }
+
+/// The end of a run repeats so many lines of each failure: a CI system may keep only the end.
+const REASON_LINES_MAX: usize = 8;
 
 impl Tally {
     /// Reads one line of a test program's output: libtest's `test result:` lines count, all others do not.
     pub(crate) fn read(&mut self, line: &str) {
+        let reason_lines_left = std::mem::take(&mut self.reason_lines_left);
         if let Some(summary) = line.trim_start().strip_prefix("test result:") {
             self.passed += number_before(summary, "passed");
             self.failed += number_before(summary, "failed");
             self.skipped += number_before(summary, "ignored");
         } else if line.starts_with("test ") && line.trim_end().ends_with("FAILED") {
             self.failures.push(line.trim_end().to_owned());
+            self.reason_lines_left = REASON_LINES_MAX;
+        } else if line.starts_with(' ') && reason_lines_left > 0 {
+            self.failures.push(line.trim_end().to_owned());
+            self.reason_lines_left = reason_lines_left - 1;
         }
     }
 
@@ -84,10 +94,12 @@ mod tests {
     }
 
     #[test]
-    fn names_a_failed_test() {
+    fn names_a_failed_test_and_its_reason() {
         let mut tally = Tally::default();
-        tally.read("test log::tests::keeps_order ... FAILED");
-        assert_eq!(tally.failures, ["test log::tests::keeps_order ... FAILED"]);
+        for line in ["test keeps_order ... FAILED", "    2 came before 1", "test other ... ok", "    a remark"] {
+            tally.read(line);
+        }
+        assert_eq!(tally.failures, ["test keeps_order ... FAILED", "    2 came before 1"]);
     }
 
     #[test]
