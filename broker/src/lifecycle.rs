@@ -15,12 +15,13 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
 use milena_metadata::decide::{Operation, Response};
+use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::logging::lifecycle;
 use crate::node::{Node, code_of};
-use wish::{Fullness, Lag, Wish, others_have_all};
+use wish::{Fullness, Lag, Wish};
 
 /// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(5);
@@ -74,7 +75,7 @@ async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
                 // A large change takes long to act on. With a log dir that hangs it may take for ever.
                 let image = if node.replicas.host().any_hangs() { node.image() } else { node.controller.image() };
                 let is_cut_off = lag.look(image.offset, now) > session;
-                let gives_way = (is_full || is_cut_off) && others_have_all(&node.image(), node.id);
+                let gives_way = (is_full || is_cut_off) && node.image().topics.go_on_without(node.id);
                 if !wants_fence.swap(gives_way, Ordering::Relaxed) && gives_way && is_cut_off {
                     tracing::warn!(
                         target: "kafka.server.BrokerLifecycleManager",
@@ -166,12 +167,15 @@ pub(crate) async fn leave(node: &Node) {
 }
 
 async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
-    let request = BrokerHeartbeatRequest::default()
+    let mut request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
         .with_want_fence(wish == Wish::Fenced)
         .with_want_shut_down(wish == Wish::Leave);
+    if planted::is(Bug::LeadWithoutMetadata) {
+        (request.current_metadata_offset, request.want_fence) = (i64::MAX, false);
+    }
     // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
     let operation = Operation::BrokerHeartbeat { version: 1, request };
     let submitted = node.controller.ask(operation, Instant::now() + patience).await.map_err(|error| code_of(&error))?;
@@ -183,7 +187,7 @@ async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer
     }
 
     // A broker that leaves gives up each partition when it can name the next leader.
-    if wish != Wish::Leave {
+    if wish != Wish::Leave && !planted::is(Bug::LeadWithoutMetadata) {
         node.replicas.on_heartbeat_answer(response.is_fenced.then_some(submitted.offset));
     }
     Ok(Answer { offset: submitted.offset, should_shut_down: response.should_shut_down })

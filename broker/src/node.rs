@@ -15,6 +15,7 @@ use milena_protocol::Timestamp;
 use milena_storage::LogConfig;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::authorizer_log::AuthorizerLog;
@@ -74,6 +75,8 @@ pub struct Node {
     pub(crate) client_metrics: ArcSwap<ClientMetrics>,
     /// Conversions for consumers that know no batches.
     pub fetch_conversions: Conversions,
+    /// A permit for each byte that requests of very short rows take when they are decoded.
+    pub(crate) dense_requests: Semaphore,
     /// What log compaction tells about itself.
     pub log_cleaner_metrics: LogCleanerMetrics,
     /// The clocks.

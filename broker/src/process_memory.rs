@@ -1,4 +1,4 @@
-//! How much memory this process may use: limits that nobody configured are parts of it.
+//! How much memory this process may use, and the return of what it no longer uses. Default limits are parts of that memory.
 
 use std::fs;
 use std::path::Path;
@@ -13,6 +13,20 @@ pub(crate) fn memory_of_this_process() -> u64 {
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let of_cgroups = cgroup_files(&cgroups).into_iter().filter_map(|file| limit(&fs::read_to_string(file).ok()?));
     of_cgroups.chain(address_space).fold(total, u64::min)
+}
+
+/// Gives the free pages of the heap back to the system. glibc keeps them in the arena of the thread that allocated them, where
+/// other threads cannot use them: without this, each wave of groups or producers would add to the memory of the process.
+pub(crate) fn release_freed() {
+    #[cfg(target_env = "gnu")]
+    {
+        #[expect(unsafe_code, reason = "the standard library has no such function")]
+        // SAFETY: this is glibc's declaration. The function takes no pointer and may be called from any thread.
+        unsafe extern "C" {
+            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+        }
+        malloc_trim(0);
+    }
 }
 
 /// A cgroup's limit; none is `max`, or in version 1 a number no machine has.

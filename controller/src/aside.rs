@@ -2,16 +2,15 @@
 
 use std::io;
 
-use milena_storage::env::DiskThreads;
+use milena_storage::env::DiskJob;
 use tokio::sync::oneshot;
 
-/// Runs work on a thread of a log dir.
+/// Runs work on the thread that `start` chooses.
 ///
 /// # Errors
 /// The thread died.
 pub(crate) async fn aside<T: Send + 'static>(
-    threads: &dyn DiskThreads,
-    log_dir: usize,
+    start: impl FnOnce(DiskJob),
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let (sender, receiver) = oneshot::channel();
@@ -19,6 +18,6 @@ pub(crate) async fn aside<T: Send + 'static>(
         // A receiver that is gone no longer wants to know.
         let _ = sender.send(work());
     };
-    threads.run(log_dir, Box::new(job));
+    start(Box::new(job));
     receiver.await.map_err(|_| io::Error::other("the thread died"))
 }

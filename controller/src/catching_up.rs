@@ -51,7 +51,9 @@ impl CatchingUp {
         if !self.is_on() || !is_complete {
             return false;
         }
-        if let Err(error) = self.disk.remove_file(&self.file) {
+        // A power cut must not bring the file back: the operator may empty the next disk now.
+        let dir = self.file.parent().unwrap_or(&self.file);
+        if let Err(error) = self.disk.remove_file(&self.file).and_then(|()| self.disk.sync_dir(dir)) {
             tracing::warn!(
                 "{} cannot be removed: this node catches up once more after a restart: {error}",
                 self.file.display()
@@ -64,15 +66,15 @@ impl CatchingUp {
 
 #[cfg(test)]
 mod tests {
-    use milena_storage::disk::SimDisk;
+    use milena_storage::disk::{Crash, SimDisk};
 
     use super::*;
 
     #[test]
     fn a_voter_with_an_empty_log_votes_once_it_has_what_was_committed() {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(0));
-        disk.create_dir_all(Path::new("/log")).unwrap();
-        let open = || CatchingUp::open(Arc::clone(&disk), Path::new("/log"));
+        let disk = SimDisk::new(0);
+        disk.create_dir_all(Path::new("/log")).and_then(|()| disk.sync_dir(Path::new("/"))).unwrap();
+        let open = || CatchingUp::open(Arc::new(disk.clone()), Path::new("/log"));
         assert!(!open().is_on());
         open().begin().unwrap();
         let catching_up = open();
@@ -84,5 +86,10 @@ mod tests {
         assert!(catching_up.heard(3, id(3, 9), Some(9)));
         assert!(!catching_up.is_on() && !open().is_on());
         assert!(!catching_up.heard(3, id(3, 9), Some(9)), "it is over");
+        for seed in 0..20 {
+            let disk = disk.fork();
+            disk.crash(Crash::Power(seed));
+            assert!(!CatchingUp::open(Arc::new(disk), Path::new("/log")).is_on(), "also after a power cut");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Operations that another node decides: sent to the active controller, and sent again if that is lost before it answers.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use tokio::{
     sync::mpsc,
@@ -90,6 +90,10 @@ async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted
         Ok(Answer::Refused(reason)) => {
             // It may be starting or stopping.
             tracing::info!("The active controller, node {}, refuses an operation: {reason}", leader.id);
+            Err(SubmitError::OutcomeUnknown)
+        }
+        Err(LinkError::Broken(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!("The answer of the active controller, node {}, cannot be read", leader.id);
             Err(SubmitError::OutcomeUnknown)
         }
         Ok(_) | Err(LinkError::Broken(_)) => Err(SubmitError::OutcomeUnknown),

@@ -130,6 +130,16 @@ impl RaftNode {
         };
         let copied = self.raft.wait(Some(CATCH_UP)).metrics(has_log, "the newcomer has the log").await;
         copied.map_err(|error| error.to_string())?;
+        // The first entry may have waited long for a majority. The old disk may have made it, and then keeps its vote.
+        let living = self.living_others();
+        if let Some(old) = living.iter().find(|node| node.id == newcomer.id && **node != newcomer) {
+            self.forget_observers(*old).await?;
+            return Err(format!("another node with node.id {} is running", newcomer.id));
+        }
+        if !living.contains(&newcomer) {
+            return Err(format!("node {} does not answer", newcomer.id));
+        }
+
         let others = self.members().0.voters.into_iter().filter(|voter| voter.id != newcomer.id);
         let voters: BTreeSet<NodeId> = others.chain([newcomer]).collect();
         self.raft.change_membership(voters, false).await.map(drop).map_err(|error| error.to_string())

@@ -118,11 +118,13 @@ impl SnapshotStore {
         job: impl FnOnce(&dyn Disk, &Path, &Mutex<Option<LogId>>) -> Result<T, MetadataLogError> + Send + 'static,
     ) -> io::Result<T> {
         let (disk, dir, newest) = (Arc::clone(&self.disk), self.dir.clone(), Arc::clone(&self.newest));
-        self.aside(move || job(disk.as_ref(), &dir, &newest)).await?.map_err(io::Error::other)
+        aside(|job| self.threads.run(self.log_dir, job), move || job(disk.as_ref(), &dir, &newest))
+            .await?
+            .map_err(io::Error::other)
     }
 
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-        aside(self.threads.as_ref(), self.log_dir, work).await
+        aside(|job| self.threads.compute(self.log_dir, job), work).await
     }
 }
 

@@ -12,6 +12,7 @@ use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc};
 use milena_storage::{
     disk::Disk,
     env::{DiskThreads, Env},
+    planted::{self, Bug},
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -124,7 +125,12 @@ impl Starts {
         }))
     }
 
-    /// The log is open: from now on others hear of this start. `is_new` says that the log is empty, or was and has yet to be filled.
+    /// Whether no controller has heard of a start on this disk. Valid until [`Starts::begin`].
+    pub(crate) fn has_told_none(&self) -> bool {
+        self.state.lock().own.number == 0
+    }
+
+    /// The log is open: from now on others hear of this start. `is_new` says that this disk has given no vote yet.
     pub(crate) fn begin(&self, is_new: bool) {
         let mut state = self.state.lock();
         state.own.number = state.own.number.saturating_add(1);
@@ -152,8 +158,11 @@ impl Starts {
             match state.others.get_mut(&node.directory_id) {
                 Some(known) if start.is_outdated_by(&known.newest) => {
                     let older = OlderCopy { newest: known.newest };
-                    if known.refused.replace(start.id) != Some(start.id) {
-                        tracing::error!("Node {} is refused: {older}", node.id);
+                    match (known.refused.replace(start.id) == Some(start.id), start.number) {
+                        (true, _) => {}
+                        // It hears of its earlier starts, and comes again.
+                        (false, 1) => tracing::info!("Node {} has a new disk with its old directory.id", node.id),
+                        (false, _) => tracing::error!("Node {} is refused: {older}", node.id),
                     }
                     return Err(older);
                 }
@@ -218,7 +227,8 @@ impl Starts {
         {
             let mut state = self.state.lock();
             let Some(known) = state.others.get_mut(&node.directory_id) else { return false };
-            if start != Some(known.newest) || !known.before.as_ref().is_some_and(has_lost) {
+            let proof = known.acknowledged.filter(|_| planted::is(Bug::JudgeLateVote)).or(known.before);
+            if start != Some(known.newest) || !proof.as_ref().is_some_and(has_lost) {
                 return false;
             }
             // As if the disk that it was copied from had been started once more.

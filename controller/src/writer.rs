@@ -399,7 +399,7 @@ impl Writer {
         let decided = if are_small {
             Ok(deciding.run(due))
         } else {
-            aside(self.env.disk_threads.as_ref(), self.log_dir, move || deciding.run(due)).await
+            aside(|job| self.env.disk_threads.compute(self.log_dir, job), move || deciding.run(due)).await
         };
         let batch = match decided {
             Ok((batch, left)) => {

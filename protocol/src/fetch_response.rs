@@ -29,6 +29,9 @@ const TOPIC_BYTES: usize = 24;
 const PARTITION_BYTES: usize = 72;
 const ABORTED_TRANSACTION_BYTES: usize = 17;
 
+/// The tag of [`PartitionResponse::cleaned_everywhere`]; Kafka has no such field.
+pub const CLEANED_EVERYWHERE: i32 = 0x4D4F;
+
 /// An answer to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
 pub struct FetchResponse {
@@ -74,6 +77,8 @@ pub struct PartitionResponse {
     pub current_leader: Option<LeaderIdAndEpoch>,
     /// The snapshot to fetch instead (v12+).
     pub snapshot_id: Option<SnapshotId>,
+    /// For Milena's followers (v12+): every replica has compacted everything below. 0 is left out.
+    pub cleaned_everywhere: Offset,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Where the consumer should read instead (v11+), -1 for here.
@@ -94,6 +99,7 @@ impl PartitionResponse {
             diverging_epoch: None,
             current_leader: None,
             snapshot_id: None,
+            cleaned_everywhere: 0,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -352,6 +358,7 @@ struct PartitionTags {
     diverging_epoch: Option<EpochEndOffset>,
     current_leader: Option<LeaderIdAndEpoch>,
     snapshot_id: Option<SnapshotId>,
+    cleaned_everywhere: Option<Offset>,
 }
 
 impl PartitionTags {
@@ -360,13 +367,15 @@ impl PartitionTags {
             diverging_epoch: partition.diverging_epoch.filter(|tag| (tag.epoch, tag.end_offset) != (-1, -1)),
             current_leader: partition.current_leader.filter(|tag| (tag.leader_id, tag.leader_epoch) != (-1, -1)),
             snapshot_id: partition.snapshot_id.filter(|tag| (tag.end_offset, tag.epoch) != (-1, -1)),
+            cleaned_everywhere: Some(partition.cleaned_everywhere).filter(|offset| *offset > 0),
         }
     }
 
     fn put(&self, head: &mut BytesMut) {
         let count = u8::from(self.diverging_epoch.is_some())
             + u8::from(self.current_leader.is_some())
-            + u8::from(self.snapshot_id.is_some());
+            + u8::from(self.snapshot_id.is_some())
+            + u8::from(self.cleaned_everywhere.is_some());
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
         if let Some(tag) = self.diverging_epoch {
@@ -386,6 +395,11 @@ impl PartitionTags {
             head.put_i64(tag.end_offset);
             head.put_i32(tag.epoch);
             head.put_u8(0);
+        }
+        if let Some(offset) = self.cleaned_everywhere {
+            put_uvarint(head, CLEANED_EVERYWHERE as u32);
+            head.put_u8(8);
+            head.put_i64(offset);
         }
     }
 }

@@ -3,13 +3,12 @@
 //! kafka-protocol's decoder allocates what the wire's counts say before it looks at what follows; a Metadata request of
 //! four bytes asks for 154 GB and ends the process. So the schema's table is walked over every body first, without
 //! allocating: each length and count must fit into the bytes that follow, and the memory that the crate's structs will
-//! take is added up and bounded by [`decoded_limit`]: 8 times the frame, at most 32 MiB. Small frames may always take
-//! 256 KiB.
+//! take is added up and bounded by [`decoded_limit`]: at most 32 MiB.
 //!
-//! The crate's structs are fat: a topic in a Metadata request takes 72 bytes. A request is refused although honest only
-//! if it names more than 227 topics of less than seven letters on average in a version without topic ids. Strings, bytes
-//! and records count nothing, because the decoder slices them out of the frame, provided that it reads from
-//! [`bytes::Bytes`] or `BytesMut`: never hand it a `&[u8]`.
+//! The crate's structs are fat: a topic in a Metadata request takes 72 bytes, and may have two on the wire. The limit lets the
+//! smallest row of every message pass. Most frames stay below [`usual_decoded_bytes`]; the broker serves the others within a
+//! budget. Strings, bytes and records count nothing, because the decoder slices them out of the frame, provided that it reads
+//! from [`bytes::Bytes`] or `BytesMut`: never hand it a `&[u8]`.
 //!
 //! What is refused is what Kafka's own generated readers refuse (`MessageDataGenerator`): missing bytes, null where it
 //! is not allowed, varints of more than five bytes, strings above 32767 bytes, a known tag in a version that does not
@@ -30,7 +29,9 @@ use crate::schema::{self, Message};
 use program::Program;
 
 /// A frame may decode to this many times its size.
-const DECODED_PER_BYTE: usize = 8;
+const DECODED_PER_BYTE: usize = 128;
+/// Only a frame of very short rows decodes to more than this many times its size.
+const USUAL_PER_BYTE: usize = 8;
 /// A small frame may decode to this many bytes, however small it is.
 const DECODED_AT_LEAST: usize = 256 * 1024;
 /// No frame may decode to more than this.
@@ -138,7 +139,15 @@ pub struct Measured {
 
 /// The memory that a body of `body_bytes` may take when decoded, besides strings and bytes, which stay in the frame.
 pub const fn decoded_limit(body_bytes: usize) -> usize {
-    let scaled = body_bytes.saturating_mul(DECODED_PER_BYTE);
+    within_bounds(body_bytes.saturating_mul(DECODED_PER_BYTE))
+}
+
+/// The part of [`decoded_limit`] that the memory for the frame itself vouches for.
+pub const fn usual_decoded_bytes(body_bytes: usize) -> usize {
+    within_bounds(body_bytes.saturating_mul(USUAL_PER_BYTE))
+}
+
+const fn within_bounds(scaled: usize) -> usize {
     if scaled < DECODED_AT_LEAST {
         DECODED_AT_LEAST
     } else if scaled > DECODED_AT_MOST {
@@ -222,9 +231,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_eight_times_the_frame_between_its_floor_and_its_ceiling() {
+    fn the_limit_grows_with_the_frame_between_its_floor_and_its_ceiling() {
         assert_eq!(decoded_limit(0), 256 * 1024);
-        assert_eq!(decoded_limit(100_000), 800_000);
+        assert_eq!((usual_decoded_bytes(100_000), decoded_limit(100_000)), (800_000, 12_800_000));
         assert_eq!(decoded_limit(100 * 1024 * 1024), 32 * 1024 * 1024);
         assert_eq!(decoded_limit(usize::MAX), 32 * 1024 * 1024);
     }

@@ -101,6 +101,8 @@ pub struct Outcome<S: Shard> {
     pub producer: Option<ProducerIdAndEpoch>,
     /// Whether the records may be spread over several batches when one is too small: each must be true by itself.
     pub is_divisible: bool,
+    /// The reply need not wait for the replication of earlier records. Only for outcomes that change nothing.
+    pub is_immediate: bool,
     /// What is decided instead if the log refuses the records for good, since they are too large. Without it who asked hears of an error, and
     /// nothing changes. What comes of it has no such way out itself.
     pub if_refused: Option<S::Request>,
@@ -119,6 +121,7 @@ impl<S: Shard> Default for Outcome<S> {
             records: Vec::new(),
             producer: None,
             is_divisible: false,
+            is_immediate: false,
             if_refused: None,
             soft: Vec::new(),
             replies: Vec::new(),
@@ -131,6 +134,12 @@ impl<S: Shard> Outcome<S> {
     /// An answer, and nothing else.
     pub fn reply(reply: S::Reply) -> Self {
         Self { reply: Some(reply), ..Self::default() }
+    }
+
+    /// The same outcome, whose reply does not wait for the replication of earlier records.
+    #[must_use]
+    pub fn immediate(self) -> Self {
+        Self { is_immediate: true, ..self }
     }
 
     /// Whether nothing is to be done.
@@ -169,6 +178,9 @@ pub trait Shard: Sized + Send + Sync + 'static {
 
     /// A record stands in the partition: a fact, and cannot fail.
     fn apply(&mut self, at: RecordContext, record: Self::Record);
+
+    /// The records below this offset are on all in-sync replicas. Called before each request, and never during the load.
+    fn on_high_watermark(&mut self, _high_watermark: Offset) {}
 
     /// Takes over a change that is not in the log.
     fn apply_soft(&mut self, soft: Self::Soft);

@@ -29,6 +29,8 @@ pub struct FollowerFetch {
     pub last_fetched_epoch: LeaderEpoch,
     /// Its first offset.
     pub log_start_offset: Offset,
+    /// It has compacted everything below.
+    pub cleaned: Offset,
 }
 
 /// What the leader answered.
@@ -170,6 +172,7 @@ mod tests {
         fetch_offset: 30,
         last_fetched_epoch: 4,
         log_start_offset: 0,
+        cleaned: 0,
     };
 
     fn answered(answer: FetchAnswer, own: Option<EpochEndOffset>) -> FollowerAction {

@@ -167,6 +167,11 @@ impl Leader {
         InSyncReplica { broker_id, broker_epoch }
     }
 
+    /// The offset below which this replica and all followers have compacted. Those that are away or new count, too.
+    pub(crate) fn cleaned_everywhere(&self, cleaned: Offset) -> Offset {
+        self.followers.values().map(|follower| follower.cleaned).fold(cleaned, Offset::min)
+    }
+
     /// The lowest log start among this replica and its followers on active brokers (DeleteRecords answers it).
     pub(crate) fn low_watermark(&self, log_start_offset: Offset, context: &Context<'_>) -> Offset {
         let is_alive = |id: &i32| context.brokers.get(*id).is_some_and(|broker| !broker.fenced);

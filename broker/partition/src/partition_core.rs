@@ -48,6 +48,8 @@ pub struct PartitionCore {
     partition_epoch: i32,
     log: LogPosition,
     high_watermark: Offset,
+    /// It outlasts leaders and replicas: a new replica can copy old values only from one that has them.
+    cleaned_everywhere: Offset,
     /// The leadership has ended, though the metadata that says so has not been acted on.
     has_resigned: bool,
     planted: Planted,
@@ -65,6 +67,7 @@ impl PartitionCore {
             partition_epoch: -1,
             log,
             high_watermark: high_watermark.clamp(log.log_start_offset, log.log_end_offset),
+            cleaned_everywhere: 0,
             has_resigned: false,
             planted: Planted::none(),
         }
@@ -79,7 +82,7 @@ impl PartitionCore {
     /// The copy for readers and waiting requests.
     pub fn published(&self) -> Published {
         let standing = match &self.role {
-            Role::Led(_) if self.has_resigned => Standing::Followed { leader: -1 },
+            Role::Led(_) if self.has_resigned || self.epoch_ahead().is_some() => Standing::Followed { leader: -1 },
             Role::Led(_) => Standing::Led,
             Role::Followed(follower) => Standing::Followed { leader: follower.leader },
             Role::Failed => Standing::Failed,
@@ -94,8 +97,16 @@ impl PartitionCore {
             epoch_start_offset: leader.map_or(-1, |leader| leader.epoch_start_offset),
             high_watermark: self.high_watermark,
             flushed: self.log.flushed,
+            cleaned_everywhere: self.cleaned_everywhere,
             has_enough_in_sync: leader.is_some_and(|leader| leader.has_enough_in_sync(&self.settings)),
         }
+    }
+
+    /// The newest leader epoch of the log, if this broker is to lead in an older one: the log comes from another cluster, or the
+    /// metadata from a backup. Replicas could not tell new records from old ones, so it serves only when the controller has raised
+    /// the partition's epoch.
+    pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
+        (matches!(self.role, Role::Led(_)) && self.log.last_epoch > self.leader_epoch).then_some(self.log.last_epoch)
     }
 
     /// The partition epoch on which this state is based.
@@ -190,6 +201,7 @@ impl PartitionCore {
             leader.on_append(end_before, context);
         }
         self.log = log;
+        self.cleaned_everywhere = self.cleaned_everywhere.min(log.log_end_offset);
         let mut effects = Effects { sync: self.is_sync_due(), ..Effects::default() };
         self.set_high_watermark(self.high_watermark.clamp(log.log_start_offset, log.log_end_offset), &mut effects);
         self.advance(context, &mut effects);
@@ -204,6 +216,9 @@ impl PartitionCore {
     /// Moves the high watermark forward as far as it may go.
     fn advance(&mut self, context: &Context<'_>, effects: &mut Effects) {
         let log_end_offset = self.log.log_end_offset;
+        if let Role::Led(leader) = &self.role {
+            self.cleaned_everywhere = self.cleaned_everywhere.max(leader.cleaned_everywhere(self.log.cleaned));
+        }
         match &self.role {
             Role::Led(leader) if leader.has_enough_in_sync(&self.settings) => {
                 let own_end_offset = match self.settings.counts_flushed() {
@@ -421,8 +436,20 @@ impl PartitionCore {
             fetch_offset: self.log.log_end_offset,
             last_fetched_epoch: self.log.last_epoch,
             log_start_offset: self.log.log_start_offset,
+            cleaned: self.log.cleaned,
         };
         Some((leader, fetch))
+    }
+
+    /// Whether the leader has committed records that this follower lacks, or has not answered yet.
+    pub fn lags(&self) -> bool {
+        let Role::Followed(follower) = &self.role else { return false };
+        !(0..=self.log.log_end_offset).contains(&follower.leader_high_watermark)
+    }
+
+    /// The leader says that every replica has compacted everything below `offset`.
+    pub fn on_cleaned_everywhere(&mut self, offset: Offset) {
+        self.cleaned_everywhere = self.cleaned_everywhere.max(offset.min(self.log.log_end_offset));
     }
 
     /// The leader has answered `fetch`. `epoch_end` is the log's own `end_offset_for_epoch`. An answer to a fetch of another

@@ -70,6 +70,8 @@ pub struct Published {
     pub high_watermark: Offset,
     /// Everything below is on stable storage.
     pub flushed: Offset,
+    /// Every replica has compacted everything below, so tombstones and markers there may go.
+    pub cleaned_everywhere: Offset,
     /// Whether as many replicas are in sync as `min.insync.replicas` asks for.
     pub has_enough_in_sync: bool,
 }
@@ -194,6 +196,7 @@ mod tests {
             epoch_start_offset: 10,
             high_watermark,
             flushed: 0,
+            cleaned_everywhere: 0,
             has_enough_in_sync: true,
         }
     }

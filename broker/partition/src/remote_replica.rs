@@ -16,6 +16,8 @@ pub(crate) struct RemoteReplica {
     pub(crate) log_start_offset: Offset,
     /// It has everything below; -1 before the first fetch.
     pub(crate) log_end_offset: Offset,
+    /// It has compacted everything below.
+    pub(crate) cleaned: Offset,
     pub(crate) last_caught_up_ms: Timestamp,
     last_fetch_ms: Timestamp,
     /// The leader's log end at that fetch.
@@ -29,6 +31,7 @@ impl RemoteReplica {
             broker_epoch: -1,
             log_start_offset: -1,
             log_end_offset: -1,
+            cleaned: 0,
             last_caught_up_ms: if is_in_sync { now } else { Timestamp::MIN },
             last_fetch_ms: Timestamp::MIN,
             leader_end_offset: -1,
@@ -44,6 +47,7 @@ impl RemoteReplica {
         self.broker_epoch = fetch.broker_epoch;
         self.log_start_offset = fetch.log_start_offset;
         self.log_end_offset = fetch.fetch_offset;
+        self.cleaned = fetch.cleaned;
         self.leader_end_offset = leader_end_offset;
         self.last_fetch_ms = now;
     }
@@ -74,6 +78,7 @@ mod tests {
             fetch_offset,
             last_fetched_epoch: -1,
             log_start_offset: 0,
+            cleaned: 0,
         }
     }
 

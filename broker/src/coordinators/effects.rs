@@ -16,11 +16,10 @@ use milena_coordinator::transaction::request::{Partitions, TransactionEffect, Tr
 use milena_protocol::control_record::EndTransactionMarker;
 use tokio::sync::{mpsc, watch};
 
-use super::elsewhere::each;
+use super::elsewhere::{Elsewhere, each};
 use super::producer_ids::ProducerIds;
 use super::runtime::Runtime;
 use super::{Marker, Markers};
-use crate::brokers::Brokers;
 
 /// Between two attempts: doubled up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
@@ -39,7 +38,7 @@ pub(super) struct Effects {
     pub(super) transactions: Arc<Runtime<TransactionShard>>,
     pub(super) markers: Arc<Markers>,
     pub(super) producer_ids: Arc<ProducerIds>,
-    pub(super) brokers: Arc<Brokers>,
+    pub(super) brokers: Arc<Elsewhere>,
 }
 
 impl Effects {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use kafka_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::write_txn_markers_response::WritableTxnMarkerTopicResult;
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey, TopicName, WriteTxnMarkersResponse,
 };
@@ -18,6 +20,7 @@ use milena_coordinator::transaction::request::Partitions;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::messages::write_txn_markers::{self, TxnMarker};
 
+use super::batches::{Batches, Sender};
 use crate::brokers::Brokers;
 
 const ADD_PARTITIONS_VERSION: i16 = 5;
@@ -28,7 +31,20 @@ const MARKERS_ANSWER_VERSION: i16 = 1;
 /// Errors by partition.
 pub(super) type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 
-impl Brokers {
+/// The way to the partitions and coordinators of other brokers.
+pub(super) struct Elsewhere {
+    /// `node.id` of this broker.
+    pub(super) id: i32,
+    markers: Arc<Batches<MarkerSender>>,
+    additions: Arc<Batches<AdditionSender>>,
+}
+
+impl Elsewhere {
+    pub(super) fn new(brokers: Arc<Brokers>) -> Arc<Self> {
+        let (id, markers) = (brokers.id, Batches::new(MarkerSender(Arc::clone(&brokers))));
+        Arc::new(Self { id, markers, additions: Batches::new(AdditionSender(brokers)) })
+    }
+
     /// Has another broker write markers into partitions that it leads. Answers an error for each that was not written.
     pub(super) async fn write_markers(
         &self,
@@ -47,25 +63,14 @@ impl Brokers {
             .with_transaction_result(end.result == TransactionResult::Commit)
             .with_coordinator_epoch(end.coordinator_epoch)
             .with_topics(partitions.iter().map(topic).collect());
-        let mut body = BytesMut::new();
-        let markers = [TxnMarker { marker, transaction_version: transaction_version as i8 }];
-        write_txn_markers::encode_request(&mut body, &markers, MARKERS_VERSION);
-        let answer = self.ask(broker, ApiKey::WriteTxnMarkers as i16, MARKERS_VERSION, &body).await;
-        let answer = answer.and_then(|mut answer| {
-            WriteTxnMarkersResponse::decode(&mut answer, MARKERS_ANSWER_VERSION).map_err(io::Error::other)
-        });
-        let response = match answer {
-            Ok(response) => response,
-            Err(error) => {
-                tracing::debug!(target: "kafka.coordinator.transaction", "broker {broker} has written no markers: {error}");
-                return all(partitions, ResponseError::NetworkException);
-            }
+        let marker = TxnMarker { marker, transaction_version: transaction_version as i8 };
+        let Some(topics) = self.markers.ask(broker, marker).await.flatten() else {
+            return all(partitions, ResponseError::NetworkException);
         };
-        let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-        let written = topics.flat_map(|topic| topic.partitions.iter().map(move |row| (&topic.name, row)));
+
         // A partition without a row was not written.
         let mut errors = all(partitions, ResponseError::UnknownServerError);
-        for (name, row) in written {
+        for (name, row) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |row| (&topic.name, row))) {
             let partition = (Arc::from(&***name), row.partition_index);
             match ResponseError::try_from_code(row.error_code) {
                 None => _ = errors.remove(&partition),
@@ -93,31 +98,83 @@ impl Brokers {
             .with_producer_epoch(producer.producer_epoch)
             .with_verify_only(verify_only)
             .with_topics(partitions.iter().map(topic).collect());
-        let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-        let mut body = BytesMut::new();
-        let asked = async {
-            request.encode(&mut body, ADD_PARTITIONS_VERSION).map_err(io::Error::other)?;
-            let key = ApiKey::AddPartitionsToTxn as i16;
-            let mut answer = self.ask(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
-            AddPartitionsToTxnResponse::decode(&mut answer, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
+        let answer = self.additions.ask(coordinator, transaction).await;
+        let topics = match answer.unwrap_or(Err(ResponseError::CoordinatorNotAvailable)) {
+            Ok(topics) => topics,
+            Err(error) => return all(partitions, error),
         };
-        let response = match asked.await {
-            Ok(response) => response,
-            Err(error) => {
-                tracing::debug!(target: "kafka.coordinator.transaction", "the coordinator, broker {coordinator}, did not answer: {error}");
-                return all(partitions, ResponseError::CoordinatorNotAvailable);
-            }
-        };
-        if let Some(error) = ResponseError::try_from_code(response.error_code) {
-            return all(partitions, error);
-        }
-        let topics = response.results_by_transaction.iter().flat_map(|transaction| &transaction.topic_results);
-        let rows = topics.flat_map(|topic| topic.results_by_partition.iter().map(move |row| (&topic.name, row)));
-        rows.filter_map(|(name, row)| {
+
+        let rows = topics.iter().flat_map(|topic| topic.results_by_partition.iter().map(move |row| (&topic.name, row)));
+        let mut errors = Errors::new();
+        errors.extend(rows.filter_map(|(name, row)| {
             let error = ResponseError::try_from_code(row.partition_error_code)?;
             Some(((Arc::from(&***name), row.partition_index), error))
-        })
-        .collect()
+        }));
+        errors
+    }
+}
+
+struct MarkerSender(Arc<Brokers>);
+
+impl Sender for MarkerSender {
+    type Question = TxnMarker;
+    type Answer = Option<Vec<WritableTxnMarkerTopicResult>>;
+
+    fn key(question: &TxnMarker) -> i64 {
+        question.marker.producer_id.0
+    }
+
+    async fn send(&self, broker: i32, markers: Vec<TxnMarker>) -> Vec<Self::Answer> {
+        let mut body = BytesMut::new();
+        write_txn_markers::encode_request(&mut body, &markers, MARKERS_VERSION);
+        let answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, MARKERS_VERSION, &body).await;
+        let answer = answer.and_then(|mut answer| {
+            WriteTxnMarkersResponse::decode(&mut answer, MARKERS_ANSWER_VERSION).map_err(io::Error::other)
+        });
+        let mut response = answer.unwrap_or_else(|error| {
+            tracing::debug!(target: "kafka.coordinator.transaction", "broker {broker} has written no markers: {error}");
+            WriteTxnMarkersResponse::default()
+        });
+
+        let result_of = |TxnMarker { marker, .. }: &TxnMarker| {
+            let result = response.markers.iter_mut().find(|result| result.producer_id == marker.producer_id)?;
+            Some(std::mem::take(&mut result.topics))
+        };
+        markers.iter().map(result_of).collect()
+    }
+}
+
+struct AdditionSender(Arc<Brokers>);
+
+impl Sender for AdditionSender {
+    type Question = AddPartitionsToTxnTransaction;
+    type Answer = Result<Vec<AddPartitionsToTxnTopicResult>, ResponseError>;
+
+    fn key(question: &Self::Question) -> i64 {
+        i64::from(crc32c::crc32c(question.transactional_id.as_bytes()))
+    }
+
+    async fn send(&self, coordinator: i32, transactions: Vec<Self::Question>) -> Vec<Self::Answer> {
+        let request = AddPartitionsToTxnRequest::default().with_transactions(transactions);
+        let asked = async {
+            let mut body = BytesMut::new();
+            request.encode(&mut body, ADD_PARTITIONS_VERSION).map_err(io::Error::other)?;
+            let key = ApiKey::AddPartitionsToTxn as i16;
+            let mut answer = self.0.ask(coordinator, key, ADD_PARTITIONS_VERSION, &body).await?;
+            AddPartitionsToTxnResponse::decode(&mut answer, ADD_PARTITIONS_VERSION).map_err(io::Error::other)
+        };
+        let mut response = asked.await.unwrap_or_else(|error| {
+            tracing::debug!(target: "kafka.coordinator.transaction", "the coordinator, broker {coordinator}, did not answer: {error}");
+            AddPartitionsToTxnResponse::default()
+        });
+
+        let error = ResponseError::try_from_code(response.error_code).unwrap_or(ResponseError::CoordinatorNotAvailable);
+        let result_of = |transaction: &Self::Question| {
+            let mut results = response.results_by_transaction.iter_mut();
+            let result = results.find(|result| result.transactional_id == transaction.transactional_id);
+            result.map(|result| std::mem::take(&mut result.topic_results)).ok_or(error)
+        };
+        request.transactions.iter().map(result_of).collect()
     }
 }
 

@@ -83,6 +83,8 @@ struct Active<S: Shard> {
     seeds: StdRng,
     /// Everything that the shard stands on lies below.
     end: Offset,
+    /// What it has loaded lies below. An earlier leader may have acknowledged any of it.
+    loaded_end: Offset,
     memory: Share,
 }
 
@@ -194,7 +196,7 @@ impl<S: Shard> Led<S> {
         let seeds = StdRng::seed_from_u64(self.around.seed(&self.partition.topic_partition, self.leader_epoch));
         let mut memory = Share::new(&self.around.memory);
         memory.set(shard.weight());
-        Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, memory })
+        Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory })
     }
 
     /// Until the deadline, or until somebody wakes us. A late timer lets the input that is there go first.
@@ -266,6 +268,7 @@ impl<S: Shard> Led<S> {
             Status::Ended => return Answer::Now(Err(ResponseError::NotCoordinator)),
         };
         active.tickets += 1;
+        active.shard.on_high_watermark(self.partition.high_watermark());
         let ticket = Ticket { id: active.tickets, seed: active.seeds.next_u64() };
         let outcome = self.around.moment(|at| active.shard.decide(at, ticket, request));
         let (reply, wait) = match self.settle(active, ticket, outcome, origin).await {
@@ -343,7 +346,7 @@ impl<S: Shard> Led<S> {
         outcome: Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<Option<AckWait>, ResponseError> {
-        let Outcome { records, producer, is_divisible, soft, replies, effects, .. } = outcome;
+        let Outcome { records, producer, is_divisible, is_immediate, soft, replies, effects, .. } = outcome;
         if !records.is_empty() {
             self.append(active, records, producer, is_divisible, origin).await?;
         }
@@ -351,7 +354,8 @@ impl<S: Shard> Led<S> {
             active.shard.apply_soft(change);
         }
         active.memory.set(active.shard.weight());
-        let wait = self.partition.until_committed(self.leader_epoch, active.end);
+        let end = if is_immediate { active.loaded_end } else { active.end };
+        let wait = self.partition.until_committed(self.leader_epoch, end);
         if replies.is_empty() && effects.is_empty() {
             return Ok(wait);
         }

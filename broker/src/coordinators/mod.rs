@@ -12,6 +12,7 @@
 //! COORDINATOR_LOAD_IN_PROGRESS meanwhile. Source: `CoordinatorRuntime`, `TransactionMarkerChannelManager`.
 
 mod answer;
+mod batches;
 mod effects;
 mod elsewhere;
 mod led;
@@ -37,6 +38,7 @@ use crate::brokers::Brokers;
 use crate::config::LiveConfig;
 use crate::replica::Replicas;
 use effects::Effects;
+use elsewhere::Elsewhere;
 
 pub use answer::Answer;
 pub use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -58,7 +60,7 @@ pub struct Coordinators {
     /// Ids for producers.
     pub producer_ids: Arc<ProducerIds>,
     /// Coordinators and partitions elsewhere.
-    brokers: Arc<Brokers>,
+    brokers: Arc<Elsewhere>,
     /// What transactions want done, until [`Coordinators::run`] takes it up.
     wanted: Mutex<Option<mpsc::UnboundedReceiver<TransactionEffect>>>,
 }
@@ -102,7 +104,7 @@ impl Coordinators {
             },
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
-        let producer_ids = Arc::new(producer_ids);
+        let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers));
         Self { groups, transactions, markers, producer_ids, brokers, wanted: Mutex::new(Some(wanted)) }
     }
 

@@ -1,7 +1,10 @@
-//! Producer ids that nobody has: they come in blocks from the controller, and none is given twice, not even after a crash.
+//! Hands out producer ids. They come in blocks from the controller, and none is given twice, not even after a crash.
 //!
+//! The next block is fetched before the present one ends, so a short absence of the quorum refuses no producer.
 //! Source: `RPCProducerIdManager`.
 
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -9,17 +12,46 @@ use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerId};
 use milena_controller::Controller;
 use milena_metadata::decide::{Operation, Response};
 use milena_protocol::ProducerId;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 /// How long the controller may take for a block.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Producers wait for a block during this time after it was first asked for. Later ones are refused at once.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The next block is fetched when so few ids are left.
+const RESERVE: i64 = 100;
 
-/// The block in use: a half-open range.
+/// The ids that this broker has. Pure.
 #[derive(Debug, Default)]
-struct Block {
-    next: ProducerId,
-    end: ProducerId,
+struct Blocks {
+    present: Range<ProducerId>,
+    next: Option<Range<ProducerId>>,
+    is_fetching: bool,
+    /// When the next block was first asked for.
+    wanted_since: Option<Instant>,
+}
+
+impl Blocks {
+    /// The next id, or until when to wait for one; and whether to fetch a block now.
+    fn take(&mut self, now: Instant) -> (Result<ProducerId, Instant>, bool) {
+        if self.present.is_empty() {
+            self.present = self.next.take().unwrap_or_default();
+        }
+        let id = self.present.next();
+        let is_short = self.next.is_none() && self.present.end - self.present.start < RESERVE;
+        let wanted_since = if is_short { *self.wanted_since.get_or_insert(now) } else { now };
+        let fetches = is_short && !std::mem::replace(&mut self.is_fetching, true);
+        (id.ok_or(wanted_since + PATIENCE), fetches)
+    }
+
+    fn on_answer(&mut self, block: Option<Range<ProducerId>>) {
+        self.is_fetching = false;
+        if block.is_some() {
+            (self.next, self.wanted_since) = (block, None);
+        }
+    }
 }
 
 /// Gives producer ids.
@@ -27,36 +59,78 @@ pub struct ProducerIds {
     controller: Controller,
     broker_id: i32,
     broker_epoch: i64,
-    block: Mutex<Block>,
+    blocks: Mutex<Blocks>,
+    has_block: Notify,
 }
 
 impl ProducerIds {
     /// For the broker of this registration.
     pub fn new(controller: Controller, broker_id: i32, broker_epoch: i64) -> Self {
-        Self { controller, broker_id, broker_epoch, block: Mutex::default() }
+        Self { controller, broker_id, broker_epoch, blocks: Mutex::default(), has_block: Notify::new() }
     }
 
-    /// The next id.
+    /// The next id. Cancel-safe.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS while the controller gives no block.
-    pub async fn next(&self) -> Result<ProducerId, ResponseError> {
-        let mut block = self.block.lock().await;
-        if block.next == block.end {
-            let request = AllocateProducerIdsRequest::default()
-                .with_broker_id(BrokerId(self.broker_id))
-                .with_broker_epoch(self.broker_epoch);
-            let operation = Operation::AllocateProducerIds { version: 0, request };
-            let submitted = self.controller.submit(operation, Instant::now() + TIMEOUT).await;
-            match submitted.map(|submitted| submitted.response) {
-                Ok(Response::AllocateProducerIds(given)) if given.error_code == 0 => {
-                    let start = given.producer_id_start.0;
-                    *block = Block { next: start, end: start + i64::from(given.producer_id_len) };
-                }
-                _ => return Err(ResponseError::CoordinatorLoadInProgress),
+    pub async fn next(self: &Arc<Self>) -> Result<ProducerId, ResponseError> {
+        loop {
+            // Before the look, so that no block is missed.
+            let has_block = self.has_block.notified();
+            let (id, fetches) = self.blocks.lock().take(Instant::now());
+            if fetches {
+                tokio::spawn(Arc::clone(self).fetch());
+            }
+            match id {
+                Ok(id) => return Ok(id),
+                Err(until) => timeout_at(until, has_block).await.or(Err(ResponseError::CoordinatorLoadInProgress))?,
             }
         }
-        block.next += 1;
-        Ok(block.next - 1)
+    }
+
+    /// Ends by its timeout, or with the controller.
+    async fn fetch(self: Arc<Self>) {
+        let request = AllocateProducerIdsRequest::default()
+            .with_broker_id(BrokerId(self.broker_id))
+            .with_broker_epoch(self.broker_epoch);
+        let operation = Operation::AllocateProducerIds { version: 0, request };
+        let submitted = self.controller.submit(operation, Instant::now() + TIMEOUT).await;
+        let block = match submitted.map(|submitted| submitted.response) {
+            Ok(Response::AllocateProducerIds(given)) if given.error_code == 0 => {
+                Some(given.producer_id_start.0..given.producer_id_start.0 + i64::from(given.producer_id_len))
+            }
+            _ => None,
+        };
+
+        let has_block = block.is_some();
+        self.blocks.lock().on_answer(block);
+        if has_block {
+            self.has_block.notify_waiters();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without a quorum, three producers were refused after 30, 60 and 90 seconds.
+    #[test]
+    fn all_producers_share_one_wait_for_a_block() {
+        let (mut blocks, start) = (Blocks::default(), Instant::now());
+        assert_eq!(blocks.take(start), (Err(start + PATIENCE), true));
+        assert_eq!(blocks.take(start + PATIENCE), (Err(start + PATIENCE), false));
+        blocks.on_answer(None);
+        assert_eq!(blocks.take(start + TIMEOUT), (Err(start + PATIENCE), true));
+    }
+
+    #[test]
+    fn the_next_block_is_fetched_before_the_present_one_ends() {
+        let (mut blocks, now) = (Blocks::default(), Instant::now());
+        blocks.on_answer(Some(0..1000));
+        let fetched_at: Vec<_> = (0..950).filter(|id| blocks.take(now) != (Ok(*id), false)).collect();
+        assert_eq!(fetched_at, [900]);
+        blocks.on_answer(Some(3000..4000));
+        assert!((950..1000).chain(3000..3100).all(|id| blocks.take(now) == (Ok(id), false)));
     }
 }

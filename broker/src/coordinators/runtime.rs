@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_controller::Changes;
 use milena_coordinator::{Millis, Moment, ProducerIdAndEpoch, Shard};
@@ -152,11 +153,11 @@ impl<S: Shard> Runtime<S> {
     /// Asks every shard of this broker.
     pub async fn ask_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
         let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
-        let mut replies = Vec::with_capacity(led.len());
-        for led in led {
-            replies.push(led.ask(request(), AppendOrigin::Coordinator).await.settled().await);
-        }
-        replies
+        let requests: Vec<_> = led.into_iter().map(|led| (led, request())).collect();
+        let ask = |(led, request): (Arc<Led<S>>, _)| async move {
+            led.ask(request, AppendOrigin::Coordinator).await.settled().await
+        };
+        join_all(requests.into_iter().map(ask)).await
     }
 
     /// Writes a marker into a partition of the topic itself, so that its shard knows.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_partition::FollowerFetch;
 use milena_protocol::Offset;
@@ -33,8 +34,16 @@ pub const SERVES_CONSUMERS: i32 = 0x4D4D;
 /// The tag with the incarnation id of the follower, which only nodes know.
 pub const PROOF: i32 = 0x4D4E;
 
+/// The tag of a partition with the offset below which the follower has compacted it.
+pub const CLEANED: i32 = 0x4D4F;
+
 /// How long replicas wait that the limit of replication holds back, before they are looked at again.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
+
+/// The offset in a tagged field; 0 without one.
+pub fn tagged_offset(fields: &BTreeMap<i32, Bytes>, tag: i32) -> Offset {
+    fields.get(&tag).and_then(|bytes| bytes.first_chunk()).map_or(0, |bytes| Offset::from_be_bytes(*bytes))
+}
 
 /// What a follower waits for.
 #[derive(Debug, Clone)]
@@ -274,8 +283,8 @@ impl WaitingFollowers {
         });
     }
 
-    /// The high watermark has moved.
-    pub fn on_high_watermark(&self, partition: &Partition) {
+    /// The high watermark has moved, or the offset below which all replicas have compacted.
+    pub fn on_offsets_moved(&self, partition: &Partition) {
         for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
             session.committed_more(key_of(partition));
         }

@@ -100,7 +100,7 @@ pub struct ReplicationQuota {
     bytes: Mutex<SimpleRate>,
 }
 
-/// Tells of other limits: see [`ReplicationQuota::relief`].
+/// Tells of other limits.
 #[derive(Debug)]
 pub struct LimitChanges(watch::Receiver<Limits>);
 
@@ -123,6 +123,11 @@ impl ReplicationQuota {
         });
     }
 
+    /// Whether the replica has a limit.
+    pub fn is_throttled(&self, partition: &TopicPartition) -> bool {
+        self.limits.borrow().of(partition).is_some()
+    }
+
     /// Whether a replica that is not in sync has to wait.
     pub fn is_exceeded(&self, partition: &TopicPartition, now: Duration) -> bool {
         let limit = self.limits.borrow().of(partition);
@@ -141,16 +146,25 @@ impl ReplicationQuota {
         LimitChanges(self.limits.subscribe())
     }
 
-    /// Waits until the limit is no longer exceeded, or is another one than when this was last called. Cancel-safe.
-    pub async fn relief(&self, changes: &mut LimitChanges, clock: &dyn Clock) {
-        let now = clock.monotonic();
-        let rate = self.limits.borrow().rate;
-        let wait = rate.map_or(Duration::ZERO, |rate| self.bytes.lock().until_below(rate as f64, now));
-        tokio::select! {
-            // The sender is this quota's own.
-            _ = changes.0.changed() => {}
-            () = tokio::time::sleep(wait) => {}
+    /// Waits until the limit is not exceeded. Cancel-safe.
+    pub async fn relief(&self, clock: &dyn Clock) {
+        loop {
+            let (rate, now) = (self.limits.borrow().rate, clock.monotonic());
+            let wait = rate.and_then(|rate| {
+                let mut bytes = self.bytes.lock();
+                (bytes.measure(now) > rate as f64).then(|| bytes.until_below(rate as f64, now))
+            });
+            let Some(wait) = wait else { return };
+            tokio::time::sleep(wait.max(Duration::from_millis(1))).await;
         }
+    }
+}
+
+impl LimitChanges {
+    /// Waits until the limits are other ones than at the last call. Cancel-safe.
+    pub async fn next(&mut self) {
+        // The sender is the quota's own.
+        _ = self.0.changed().await;
     }
 }
 

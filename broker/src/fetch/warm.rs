@@ -16,7 +16,7 @@ use milena_protocol::legacy::message_set::MessageView;
 use milena_protocol::record_batch::{BatchError, size_at_start};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::planted::{self, Bug};
-use milena_storage::{RangeCheck, disk};
+use milena_storage::{RangeCheck, ReadError, disk};
 
 use crate::replica::partition::{Partition, PartitionError};
 
@@ -71,6 +71,7 @@ pub async fn ready(range: FileRange, just_written: bool, check: RangeCheck) -> R
     let checked = crate::env::spawn_blocking(move || {
         let mut reading = Reading { range: &range, check, buffer: Vec::new() };
         let verified = reading.read_and_check()?;
+        reading.check_end(verified)?;
         reading.check.verified_up_to(verified);
         Ok(range)
     });
@@ -132,6 +133,17 @@ impl Reading<'_> {
         Ok(position)
     }
 
+    fn check_end(&self, position: u64) -> Result<(), ColdReadError> {
+        match self.check.ends_in_place() {
+            Ok(false) if !planted::is(Bug::SkipCrcOfColdReads) => {
+                Err(self.corrupt(position, "the batch before this one has offsets that do not belong there"))
+            }
+            Err(ReadError::Disk(error)) => Err(error.into()),
+            // The next batch is reported by the fetch that reads it.
+            _ => Ok(()),
+        }
+    }
+
     /// Reads `len` bytes; nothing is allocated for a length that the file cannot hold.
     fn fill(&mut self, position: u64, len: usize) -> Result<(), ColdReadError> {
         let last = position + (len as u64).saturating_sub(1);
@@ -153,7 +165,7 @@ impl Reading<'_> {
         let bytes = self.buffer.get(from..from + size).unwrap_or_default();
         let (crc_is_valid, is_in_place) = match bytes.get(MAGIC_OFFSET) {
             Some(0 | 1) => match MessageView::parse(bytes) {
-                Ok(message) => (message.crc_is_valid(), self.check.follows_message(message.offset())),
+                Ok(message) => (message.crc_is_valid(), self.check.follows_message(message.offset(), size)),
                 Err(_) => (false, true),
             },
             _ => match BatchView::parse(bytes) {
@@ -263,6 +275,35 @@ mod tests {
             let len = range.len;
             let chunk = ready(range, false, check).await;
             assert!(chunk.is_ok(), "{len} bytes: {chunk:?}");
+        }
+    }
+
+    /// A follower had copied the gaps of a topic that was no longer compacted. After a restart it called them damage.
+    #[tokio::test]
+    async fn a_gap_is_served_and_a_changed_offset_is_not() {
+        let batch = |offset| {
+            let mut batch = BatchBuilder::new().leader_epoch(0).append(0, None, Some(b"value"), []).build().unwrap();
+            set_base_offset(&mut batch, offset);
+            batch
+        };
+        let (disk, size) = (SimDisk::new(1), batch(0).len());
+        let mut log = open(&disk);
+        log.append_as_follower(&[3, 4, 9, 10, 20].map(batch).concat(), 0).unwrap();
+        log.close(0).unwrap();
+        let is_served = async |log: &Log, start, batches| {
+            let plan = log.reader().read(start, batches * size, Offset::MAX, true).unwrap();
+            ready(plan.range.unwrap(), false, plan.check.unwrap()).await.is_ok()
+        };
+        for (start, batches) in [(0, 1), (0, 3), (0, 5), (5, 1), (11, 1)] {
+            assert!(is_served(&open(&disk), start, batches).await, "{batches} from {start}");
+        }
+
+        for (start, batches) in [(0, 3), (0, 5), (5, 1)] {
+            let disk = disk.fork();
+            let log = open(&disk);
+            let path = PathBuf::from("/data/topic-0/00000000000000000000.log");
+            disk.set_bytes(&path, &[3, 4, 13, 10, 20].map(batch).concat());
+            assert!(!is_served(&log, start, batches).await, "{batches} from {start}");
         }
     }
 }

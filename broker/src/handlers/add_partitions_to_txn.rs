@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
@@ -41,12 +42,13 @@ pub(super) async fn handle(
         if let Err(error) = cluster_action.check(context) {
             return Answer::Now(response.with_error_code(error.code()));
         }
-        let mut results = Vec::with_capacity(request.transactions.len());
-        for transaction in request.transactions {
+        // Side by side: each may wait for the replicas of its coordinator's partition.
+        let results = join_all(request.transactions.into_iter().map(|transaction| async move {
             let topics = add(context, &transaction, |_| Ok(())).await;
             let result = AddPartitionsToTxnResult::default().with_transactional_id(transaction.transactional_id);
-            results.push(result.with_topic_results(topics));
-        }
+            result.with_topic_results(topics)
+        }));
+        let results = results.await;
         return Answer::Now(response.with_results_by_transaction(results));
     }
     let transaction = AddPartitionsToTxnTransaction::default()

@@ -19,7 +19,7 @@ pub(super) async fn handle(
     request: DeleteGroupsRequest,
     delete: OnGroup,
 ) -> Answer<DeleteGroupsResponse> {
-    let mut results = Vec::with_capacity(request.groups_names.len());
+    let mut asked_for = Vec::with_capacity(request.groups_names.len());
     let mut seen = BTreeSet::new();
     for group in request.groups_names {
         if !seen.insert(group.clone()) {
@@ -31,10 +31,16 @@ pub(super) async fn handle(
             _ => None,
         };
         let deleted = match delete.check(context, &group) {
-            Ok(()) => ask_group(context, &group, asked, answer, Err).await.settled().await,
-            denied => denied,
+            Ok(()) => ask_group(context, &group, asked, answer, Err).await,
+            denied => Answer::Now(denied),
         };
-        let error_code = deleted.map_or_else(|error| error.code(), |()| 0);
+        asked_for.push((group, deleted));
+    }
+
+    // All deletions are replicated meanwhile.
+    let mut results = Vec::with_capacity(asked_for.len());
+    for (group, deleted) in asked_for {
+        let error_code = deleted.settled().await.map_or_else(|error| error.code(), |()| 0);
         results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(error_code));
     }
     Answer::Now(DeleteGroupsResponse::default().with_results(results))

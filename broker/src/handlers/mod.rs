@@ -278,9 +278,16 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         Ok(head) => head,
         Err(error) => return Reply::Close(format!("invalid header of {} v{version}: {error}", api.name)),
     };
-    if let Err(error) = guard::check(key, version, &frame) {
-        return Reply::Close(format!("invalid body of {} v{version}: {error}", api.name));
-    }
+    let decoded_bytes = match guard::measure(key, version, &frame) {
+        Ok(measured) => measured.decoded_bytes,
+        Err(error) => return Reply::Close(format!("invalid body of {} v{version}: {error}", api.name)),
+    };
+    let _memory = if decoded_bytes > guard::usual_decoded_bytes(frame.len()) {
+        Box::pin(node.dense_requests.acquire_many(decoded_bytes as u32)).await.ok()
+    } else {
+        None
+    };
+
     let context = Context { node, connection, key, version, correlation_id, client_id: &head.client_id };
     let handler = pin!(route(&context, key, frame));
     if node.quotas.limits_requests() {

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use milena_metadata::image::MetadataImage;
 use tokio::time::Instant;
 
 /// How long a disk counts as full after an append has found no room.
@@ -55,12 +54,6 @@ impl Lag {
         self.awaited = self.awaited.filter(|(awaited, _)| offset < *awaited);
         self.awaited.map_or(Duration::ZERO, |(_, since)| now - since)
     }
-}
-
-/// Whether each partition goes on without this broker.
-pub(super) fn others_have_all(image: &MetadataImage, id: i32) -> bool {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-    partitions.all(|partition| partition.isr.iter().any(|other| *other != id) || !partition.isr.contains(&id))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ pub(crate) mod metrics;
 mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::planted::{self, Bug};
 use milena_storage::{ReadError, Replacement, StorageError};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
@@ -67,6 +69,7 @@ pub(super) async fn run(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
         let threads = Threads::start(&node, &logs, config);
         let is_stopped = loop {
             tokio::select! {
+                never = threads.shared.run_without_thread(), if env::has_one_thread() && config.threads > 0 => match never {},
                 _ = stop.wait_for(|stop| *stop) => break true,
                 changed = changes.changed() => match changed {
                     Ok(()) if CleanerConfig::of(&node.settings()) == config => {}
@@ -116,7 +119,7 @@ impl Threads {
             let started = std::thread::Builder::new().name(name).spawn(move || shared.run(id));
             started.inspect_err(|error| tracing::error!(target: TARGET, "cannot start a cleaner thread: {error}")).ok()
         };
-        let running = (0..config.threads).filter_map(start).collect();
+        let running = (0..config.threads).filter(|_| !env::has_one_thread()).filter_map(start).collect();
         Self { shared, running }
     }
 
@@ -178,19 +181,36 @@ impl Shared {
     fn run(&self, id: usize) {
         env::enter_background();
         let _alive = self.node.log_cleaner_metrics.thread_guard();
-        let secret = [rand::random(), rand::random()];
-        let mut cleaner = Cleaner::new(self.config.key_map, self.config.read_bytes, secret);
+        let mut cleaner = self.cleaner();
         while !self.is_stopping() {
-            let has_cleaned = self.clean_filthiest(id, &mut cleaner);
-            self.retain_compacted();
-            self.write_checkpoints();
-            if !has_cleaned {
+            if !self.step(id, &mut cleaner) {
                 let mut sleeping = self.sleeping.lock();
                 if !self.is_stopping() {
                     self.wake.wait_for(&mut sleeping, self.config.backoff);
                 }
             }
         }
+    }
+
+    /// The same for a simulated node, whose runtime has one thread.
+    async fn run_without_thread(&self) -> Infallible {
+        let mut cleaner = self.cleaner();
+        loop {
+            tokio::time::sleep(self.config.backoff).await;
+            while self.step(0, &mut cleaner) {}
+        }
+    }
+
+    fn cleaner(&self) -> Cleaner {
+        Cleaner::new(self.config.key_map, self.config.read_bytes, [rand::random(), rand::random()])
+    }
+
+    /// Returns whether a log was cleaned.
+    fn step(&self, id: usize, cleaner: &mut Cleaner) -> bool {
+        let has_cleaned = self.clean_filthiest(id, cleaner);
+        self.retain_compacted();
+        self.write_checkpoints();
+        has_cleaned
     }
 
     fn is_stopping(&self) -> bool {
@@ -217,7 +237,15 @@ impl Shared {
                     partition.topic_partition, dirtiness.first_dirty_offset, dirtiness.first_uncleanable_offset,
                     elapsed.as_secs_f64(), stats.bytes_read, stats.records_read, stats.bytes_written, stats.records_written
                 );
-                true
+                if stats.held_batches > 0 {
+                    tracing::info!(
+                        target: TARGET,
+                        "{} keeps {} batches of tombstones and markers beyond delete.retention.ms: a replica has compacted only the offsets below {}",
+                        partition.topic_partition, stats.held_batches, partition.published().cleaned_everywhere
+                    );
+                }
+                // Without progress the same log would be chosen again at once.
+                partition.reader().first_dirty_offset() > Some(dirtiness.first_dirty_offset)
             }
             Ok(Outcome::Aborted) => false,
             Err(error) => {
@@ -240,7 +268,10 @@ impl Shared {
                 continue;
             }
             let Some(taken) = self.logs.take(&partition) else { continue };
-            let log = partition.with_log_in_background(|log| log.cleanable());
+            let mut log = partition.with_log_in_background(|log| log.cleanable());
+            if self.node.image().features.replicas_report_compaction() && !planted::is(Bug::ForgetAbsentReplicas) {
+                log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
+            }
             if !log.config().cleanup_policy.compact {
                 continue;
             }
@@ -311,6 +342,7 @@ impl Shared {
             }
         }
         partition.with_log_in_background(|log| log.cleaned_up_to(round.end_offset()));
+        partition.tell_of_cleaning();
         self.write_checkpoints();
         Ok(Outcome::Cleaned(round.stats()))
     }

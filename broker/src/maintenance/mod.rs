@@ -21,6 +21,10 @@ use crate::node::Node;
 use crate::replica::partition::Partition;
 
 const STEP: Duration = Duration::from_secs(1);
+/// How far a producer's clock may be ahead without a warning.
+const CLOCK_ERROR_MS_MAX: i64 = 60_000;
+/// How often freed memory is given back to the system.
+const RELEASE_MEMORY_MS: i64 = 30_000;
 
 /// A duty that comes again: pure, so that its times can be tested.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +59,7 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
     let mut log_starts = every(i64::from(settings.log_flush_start_offset_checkpoint_interval_ms));
     let mut high_watermarks = every(settings.replica_high_watermark_checkpoint_interval_ms);
     let mut producers = every(i64::from(settings.producer_id_expiration_check_interval_ms));
+    let mut memory = every(RELEASE_MEMORY_MS);
     let mut makes_room = false;
     let mut steps: Vec<Steps> = node.replicas.directories().iter().map(|_| Steps::default()).collect();
     let cleaner = tokio::spawn(cleaner::run(Arc::clone(&node), stop.clone()));
@@ -74,6 +79,10 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
             high_watermarks: high_watermarks.take(now_ms),
             producers: producers.take(now_ms),
         };
+        if memory.take(now_ms) {
+            // Only a panic makes it fail.
+            let _ = crate::env::spawn_blocking(crate::process_memory::release_freed).await;
+        }
         let partitions: Arc<[_]> = node.replicas.all().into();
         for (log_dir, steps) in steps.iter_mut().enumerate() {
             let (node, disk, partitions) = (Arc::clone(&node), Arc::clone(&disk), Arc::clone(&partitions));
@@ -136,6 +145,7 @@ impl Due {
         {
             partition.sync_if_older_than_flush_ms(now);
             if self.retention {
+                read_ages(partition, now);
                 retain(node, partition, now);
             }
             if self.producers {
@@ -169,6 +179,23 @@ impl Due {
     }
 }
 
+/// Reads without the append lock what retention needs of a log's files.
+fn read_ages(partition: &Partition, now: Timestamp) {
+    let config = partition.config();
+    if !config.cleanup_policy.delete || config.retention_ms < 0 {
+        return;
+    }
+    // Retention meets an error again, and reports it.
+    let kept = partition.reader().first_unexpired_timestamp(now.saturating_sub(config.retention_ms));
+    if kept.is_ok_and(|kept| kept > Some(now.saturating_add(CLOCK_ERROR_MS_MAX))) {
+        tracing::warn!(
+            target: "kafka.log.UnifiedLog",
+            "[UnifiedLog partition={}] The oldest segment that retention keeps has a timestamp in the future, so neither it nor a later one expires",
+            partition.topic_partition
+        );
+    }
+}
+
 fn retain(node: &Node, partition: &Partition, now: Timestamp) {
     let high_watermark = partition.high_watermark();
     match partition.with_log_blocking(|log| log.run_retention(now, high_watermark)) {
@@ -178,7 +205,7 @@ fn retain(node: &Node, partition: &Partition, now: Timestamp) {
                 "[UnifiedLog partition={}] Deleting segments below offset {} due to log retention",
                 partition.topic_partition, partition.reader().log_start_offset()
             );
-            partition.fetch_waiters.wake_all();
+            partition.tell_of_log_start();
             node.replicas.schedule_deletion(partition.log_dir(), deletion);
         }
         // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.

@@ -1,5 +1,5 @@
 //! Reports to the controller about this broker's log dirs: which partitions they hold, which have failed (KIP-858), which take
-//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election; and about
+//! no new partitions (KIP-1066); about logs that failed alone; about leaders that have recovered from an unclean election or need a later epoch; and about
 //! the logs of partitions without a leader.
 //!
 //! A failed log dir takes the partitions in it offline at once; the heartbeat that names it lets the controller give their
@@ -12,17 +12,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::alter_partition_request::{self, BrokerState};
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerId};
-use milena_metadata::decide::{Operation, Response};
-use milena_metadata::image::PartitionRegistration;
+use milena_metadata::decide::{LOG_EPOCH, Operation, Response};
 use milena_metadata::record::LEADER_RECOVERED;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::node::Node;
+use crate::replica::placement::NewLeader;
+use crate::replica::unreported::Scope;
 use logs::LogReporter;
 
 /// How long one report may take, and how long to wait after one that failed.
@@ -43,7 +45,7 @@ pub(crate) async fn report(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 /// the controller could elect a replica that has lost its records.
 pub(crate) async fn told_at_start(node: &Node) -> bool {
     let deadline = Instant::now() + node.config.quorum.registration_timeout;
-    while !(told_where_all_lie(node).await && LogReporter::default().told(node).await) {
+    while !(told_where_all_lie(node, &Scope::ALL).await && LogReporter::default().told(node, &Scope::ALL).await) {
         if Instant::now() >= deadline {
             return false;
         }
@@ -56,21 +58,25 @@ async fn keep_reporting(node: &Node) {
     let replicas = &node.replicas;
     let mut failures = replicas.directories().failures();
     let (mut reported, mut logs) = (Vec::new(), LogReporter::default());
+    let (unreported, mut needs_all) = (&replicas.host().unreported, true);
     loop {
         let failed = replicas.fail_what_lies_offline();
-        let mut told = told_where_all_lie(node).await && told_of_cordoned(node).await && {
+        let scope = Some(unreported.take()).filter(|_| !needs_all && failed.is_empty()).unwrap_or(Scope::ALL);
+        let mut told = told_where_all_lie(node, &scope).await && told_of_cordoned(node).await && {
             let is_news = failed.iter().any(|id| !reported.contains(id));
             !is_news || told_of_failures(node, failed.clone()).await
         };
         if told {
             reported = failed;
         }
-        told &= told_of_recovered(node).await;
-        told &= logs.told(node).await;
+        told &= told_of_new_leaders(node, &scope).await;
+        told &= logs.told(node, &scope).await;
+
+        needs_all = !told || logs.has_reports();
         tokio::select! {
             () = failures.next() => {}
-            () = replicas.placed().notified() => {}
-            () = tokio::time::sleep(BACKOFF), if !told || logs.has_reports() => {}
+            () = unreported.added() => {}
+            () = tokio::time::sleep(BACKOFF), if needs_all => {}
         }
     }
 }
@@ -97,8 +103,8 @@ pub(crate) async fn told_of_cordoned(node: &Node) -> bool {
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.
-async fn told_where_all_lie(node: &Node) -> bool {
-    let mut misplaced = node.replicas.misplaced();
+async fn told_where_all_lie(node: &Node, scope: &Scope) -> bool {
+    let mut misplaced = node.replicas.misplaced(scope);
     while !misplaced.is_empty() {
         let later = misplaced.split_off(misplaced.len().min(PARTITIONS_MAX));
         let request = AssignReplicasToDirsRequest::default()
@@ -113,42 +119,40 @@ async fn told_where_all_lie(node: &Node) -> bool {
     true
 }
 
-/// Whether the controller knows by now which leaders have recovered from an unclean election: those with an open log. Until
-/// then it accepts no other replica into their ISR.
-async fn told_of_recovered(node: &Node) -> bool {
-    let mut recovered = node.replicas.recovered();
-    while !recovered.is_empty() {
-        let later = recovered.split_off(recovered.len().min(PARTITIONS_MAX));
+/// Whether the controller knows by now which leaders have recovered from an unclean election, and which need a later epoch. Until
+/// then it accepts no other replica into the ISR of the first, and the second serve nobody.
+pub(crate) async fn told_of_new_leaders(node: &Node, scope: &Scope) -> bool {
+    for part in node.replicas.new_leaders(scope).chunks(PARTITIONS_MAX) {
         let request = AlterPartitionRequest::default()
             .with_broker_id(BrokerId(node.id))
             .with_broker_epoch(node.broker_epoch)
-            .with_topics(by_topic(&recovered));
-        match node.submit(Operation::AlterPartition { version: 3, request }, TIMEOUT).await {
-            Ok(Response::AlterPartition(response)) if response.error_code == 0 => {
-                let mut rows = response.topics.iter().flat_map(|topic| &topic.partitions);
-                if rows.any(|row| row.error_code != 0) {
-                    return false;
-                }
-            }
-            _ => return false,
+            .with_topics(by_topic(part));
+        let answered = node.submit(Operation::AlterPartition { version: 3, request }, TIMEOUT).await;
+        let Ok(Response::AlterPartition(response)) = answered else { return false };
+        let mut rows = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if response.error_code != 0 || rows.any(|row| row.error_code != 0) {
+            return false;
         }
-        recovered = later;
     }
-    true
+    // A controller of an earlier release raises no epoch.
+    node.replicas.new_leaders(scope).is_empty()
 }
 
 /// The request's rows, which leave the ISR as it is.
-fn by_topic(recovered: &[(Uuid, i32, Arc<PartitionRegistration>)]) -> Vec<alter_partition_request::TopicData> {
+fn by_topic(leaders: &[NewLeader]) -> Vec<alter_partition_request::TopicData> {
     let in_sync = |replica: &i32| BrokerState::default().with_broker_id(BrokerId(*replica)).with_broker_epoch(-1);
     let mut topics: BTreeMap<Uuid, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();
-    for (topic, index, registration) in recovered {
-        let row = alter_partition_request::PartitionData::default()
+    for NewLeader { topic_id, index, registration, epoch_ahead } in leaders {
+        let mut row = alter_partition_request::PartitionData::default()
             .with_partition_index(*index)
             .with_leader_epoch(registration.leader_epoch)
             .with_partition_epoch(registration.partition_epoch)
             .with_new_isr_with_epochs(registration.isr.iter().map(in_sync).collect())
             .with_leader_recovery_state(LEADER_RECOVERED);
-        topics.entry(*topic).or_default().push(row);
+        if let Some(epoch) = epoch_ahead {
+            row.unknown_tagged_fields.insert(LOG_EPOCH, Bytes::copy_from_slice(&epoch.to_be_bytes()));
+        }
+        topics.entry(*topic_id).or_default().push(row);
     }
     let topic = |(id, rows)| alter_partition_request::TopicData::default().with_topic_id(id).with_partitions(rows);
     topics.into_iter().map(topic).collect()

@@ -33,7 +33,7 @@ impl Replicas {
             tokio::spawn(async move {
                 while tasks.join_next().await.is_some() {
                     host.following.wake();
-                    host.placed.notify_one();
+                    host.unreported.add_all();
                     host.caught_up.send_replace(());
                 }
             });

@@ -93,6 +93,8 @@ impl Following {
 struct OfLeader {
     all: BTreeMap<Key, Weak<Partition>>,
     due: BTreeSet<Key>,
+    /// Left since the fetcher has last looked. The leader may never answer for them.
+    forgotten: BTreeSet<Key>,
 }
 
 /// The partitions that this broker follows and one other leads.
@@ -113,6 +115,12 @@ impl Followed {
         let mut partitions = self.partitions.lock();
         partitions.all.remove(key);
         partitions.due.remove(key);
+        partitions.forgotten.insert(*key);
+    }
+
+    /// The partitions that have left since the last call. Call it before [`Followed::take_due`]: they may be back.
+    pub fn take_forgotten(&self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.partitions.lock().forgotten)
     }
 
     fn wake(&self) {

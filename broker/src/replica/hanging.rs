@@ -147,7 +147,7 @@ pub(crate) async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop:
                 tracing::info!(target: "kafka.log.LogManager", "log dir {path} answers again");
             }
             host.hanging_changed.notify_one();
-            host.placed.notify_one();
+            host.unreported.add_all();
         }
     }
 }

@@ -16,6 +16,7 @@ use super::directories::Directory;
 use super::following::Following;
 use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
+use super::unreported::Unreported;
 
 pub use mandate::Mandate;
 use workers::Workers;
@@ -39,8 +40,8 @@ pub struct Host {
     pub in_sync_changes: InSyncChanges,
     /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
     pub brokers_changed: Notify,
-    /// Replicas have come to lie somewhere, or have failed.
-    pub placed: Notify,
+    /// What the controller may have to hear about.
+    pub unreported: Unreported,
     /// A log dir has begun to hang, or answers again.
     pub hanging_changed: Notify,
     /// A partition has acted on the metadata later than the others.
@@ -70,7 +71,7 @@ impl Host {
             is_leaving: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
-            placed: Notify::new(),
+            unreported: Unreported::default(),
             hanging_changed: Notify::new(),
             caught_up: watch::Sender::new(()),
             workers: Workers::new(),

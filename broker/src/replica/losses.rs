@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::Replicas;
 use super::missing::Others;
+use super::unreported::Scope;
 
 /// The replicas whose logs were missing or too short, until they are in sync again. By topic id and index.
 ///
@@ -56,10 +57,10 @@ impl Replicas {
     }
 
     /// The reports about partitions without a leader, and about eligible replicas that have lost records.
-    pub(crate) fn log_reports(&self) -> Vec<LogReport> {
+    pub(crate) fn log_reports(&self, scope: &Scope) -> Vec<LogReport> {
         let image = self.image();
         let mut reports = Vec::new();
-        for topic in image.topics.iter() {
+        for topic in scope.topics(&image) {
             let partitions = topic.partitions.iter();
             reports.extend(partitions.filter_map(|(index, partition)| self.log_report(topic.id, *index, partition)));
         }

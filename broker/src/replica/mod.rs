@@ -21,9 +21,10 @@ pub mod moving;
 mod opening;
 mod parallel;
 pub mod partition;
-mod placement;
+pub(crate) mod placement;
 mod removal;
 mod strays;
+pub mod unreported;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -253,7 +254,11 @@ impl Replicas {
         });
         self.applied.send_replace(offset);
         // Where new partitions lie is looked up in the image: only now is it the one that has them.
-        self.host.placed.notify_one();
+        if delta.brokers.is_empty() {
+            self.host.unreported.add(delta.topics.created.keys().chain(delta.topics.changed.keys()).copied());
+        } else {
+            self.host.unreported.add_all();
+        }
     }
 
     /// Applies changed configuration to the topics it concerns: one, or all if the broker's own changed.
@@ -261,17 +266,17 @@ impl Replicas {
         if delta.configs.is_empty() {
             return;
         }
-        let of_broker = |kind: ConfigResourceType| kind == ConfigResourceType::Broker;
-        let everything = delta.configs.iter().any(|resource| of_broker(resource.resource_type));
+        let changed = |kind| delta.configs.iter().filter(move |resource| resource.resource_type == kind);
+        let concerned: Vec<&Arc<TopicImage>> = if changed(ConfigResourceType::Broker).next().is_some() {
+            image.topics.iter().collect()
+        } else {
+            changed(ConfigResourceType::Topic).filter_map(|resource| image.topics.by_name(&resource.name)).collect()
+        };
+
         let producer_id_expiration_ms = self.settings.producer_id_expiration_ms(image);
         let (topics, mut behind) = (self.topics.load_full(), Vec::new());
-        for topic in image.topics.iter() {
-            let concerned = everything
-                || delta
-                    .configs
-                    .iter()
-                    .any(|resource| !of_broker(resource.resource_type) && resource.name == topic.name);
-            let Some(partitions) = topics.get(&topic.id).filter(|_| concerned) else { continue };
+        for topic in concerned {
+            let Some(partitions) = topics.get(&topic.id) else { continue };
             let config = self.settings.log_config(image, &topic.name);
             let replication = self.replication(image, &topic.name, &config);
             for partition in partitions.values() {
@@ -342,7 +347,7 @@ impl Replicas {
             known.iter().map(|(index, known)| (*index, Arc::clone(known))).chain(opened).collect();
         let all = Arc::new(all);
         self.topics.rcu(|topics| topics.update(topic_id, Arc::clone(&all)));
-        self.host.placed.notify_one();
+        self.host.unreported.add([topic_id]);
     }
 
     /// Whether this broker had a replica by the metadata before the change that is being acted on.

@@ -257,7 +257,7 @@ impl Replicas {
         self.directories.forget(origin);
         self.schedule_deletion(origin, deletion);
         self.moves.forget(finished);
-        self.host.placed.notify_one();
+        self.host.unreported.add_all();
         Ok(true)
     }
 

@@ -129,6 +129,8 @@ pub struct Partition {
     config: ArcSwap<LogConfig>,
     /// The offset of the metadata that the core has last heard; it changes under the lock of the core.
     metadata_offset: AtomicI64,
+    /// The last stable offset that waiting fetches have last heard of; it changes under the lock of the core.
+    told_stable_offset: AtomicI64,
     /// Locked after the core.
     pending: Mutex<Pending>,
     checks: Pace,
@@ -161,6 +163,7 @@ impl Partition {
             this: Weak::clone(this),
             host: Arc::clone(host),
             log_dir: AtomicUsize::new(log_dir),
+            told_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
             config: ArcSwap::new(Arc::clone(log.config())),
             reader: log.reader(),
             log: tokio::sync::Mutex::new(log),
@@ -188,6 +191,11 @@ impl Partition {
     /// The log's published side.
     pub fn reader(&self) -> &LogReader {
         &self.reader
+    }
+
+    /// The configuration of its log.
+    pub fn config(&self) -> Arc<LogConfig> {
+        self.config.load_full()
     }
 
     /// What is known of the partition now. It has failed with its log dir, whoever found that out.
@@ -424,9 +432,14 @@ impl Partition {
                 StorageError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
                 other => PartitionError::Storage(other),
             })?;
+        self.tell_of_log_start();
+        Ok(start)
+    }
+
+    /// Wakes consumers and followers after the log start has moved.
+    pub fn tell_of_log_start(&self) {
         self.fetch_waiters.wake_all();
         self.followers.wake_all(self);
-        Ok(start)
     }
 
     /// This broker stops. The log may now be closed.
@@ -444,7 +457,7 @@ impl Partition {
         let had_failed = self.published.borrow().standing == Standing::Failed;
         self.end(PartitionCore::on_failed);
         if !had_failed {
-            self.host.placed.notify_one();
+            self.host.unreported.add([self.topic_id]);
         }
     }
 
@@ -520,12 +533,23 @@ impl Partition {
             // It may have held back what is on stable storage now.
             self.host.following.ask(self);
         }
+        if now.cleaned_everywhere > before.cleaned_everywhere {
+            self.followers.on_offsets_moved(self);
+        }
+        if is_same_term && now.high_watermark == before.high_watermark {
+            return;
+        }
+
+        let stable = self.reader.last_stable_offset(now.high_watermark);
+        let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
         if !is_same_term || now.high_watermark < before.high_watermark {
             self.fetch_waiters.wake_all();
-        } else if now.high_watermark > before.high_watermark {
-            self.followers.on_high_watermark(self);
+        } else {
+            self.followers.on_offsets_moved(self);
+            // A marker releases the records of its transaction to `read_committed`.
+            let from = if stable > stable_before { stable_before } else { before.high_watermark };
             self.fetch_waiters.arrived(|| {
-                let bytes = self.reader.bytes_between(before.high_watermark, now.high_watermark);
+                let bytes = self.reader.bytes_between(from, now.high_watermark);
                 bytes.unwrap_or(u64::MAX >> 1) as i64
             });
         }

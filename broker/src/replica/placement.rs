@@ -1,22 +1,28 @@
-//! What the controller does not know yet about this broker's replicas: their log dirs, failed log dirs, and leaders that have
-//! recovered from an unclean election.
+//! What the controller does not know yet about this broker's replicas: their log dirs, failed log dirs, leaders that have
+//! recovered from an unclean election, and logs with a later leader epoch than their partition's.
 
 use std::sync::Arc;
 
 use milena_metadata::LOST_DIRECTORY;
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::record::LEADER_RECOVERING;
-use tokio::sync::Notify;
+use milena_protocol::LeaderEpoch;
 use uuid::Uuid;
 
 use super::Replicas;
+use super::unreported::Scope;
+
+/// A partition that this broker is to lead, and of which the controller has to hear first.
+#[derive(Debug)]
+pub(crate) struct NewLeader {
+    pub(crate) topic_id: Uuid,
+    pub(crate) index: i32,
+    pub(crate) registration: Arc<PartitionRegistration>,
+    /// The newest leader epoch of its log, if that is later than the partition's.
+    pub(crate) epoch_ahead: Option<LeaderEpoch>,
+}
 
 impl Replicas {
-    /// Notified whenever replicas have come to lie somewhere, or have failed.
-    pub(crate) fn placed(&self) -> &Notify {
-        &self.host.placed
-    }
-
     /// The partitions of failed log dirs go offline: whoever waits for them is told. Answers the ids of these log dirs.
     pub(crate) fn fail_what_lies_offline(&self) -> Vec<Uuid> {
         let directories = &self.directories;
@@ -33,11 +39,11 @@ impl Replicas {
     /// Log dir, topic and index of the partitions that the metadata has in another log dir, or in none. Those whose log has failed or
     /// could not be opened, while the log dir serves, are in [`LOST_DIRECTORY`]: the controller gives their leadership to others.
     /// So are those of a log dir that hangs, unless no other replica is in sync.
-    pub(crate) fn misplaced(&self) -> Vec<(Uuid, Uuid, i32)> {
+    pub(crate) fn misplaced(&self, scope: &Scope) -> Vec<(Uuid, Uuid, i32)> {
         let (image, hosted) = (self.image(), self.topics.load());
         let Some(broker) = image.brokers.get(self.host.id) else { return Vec::new() };
         let mut misplaced = Vec::new();
-        for topic in image.topics.iter() {
+        for topic in scope.topics(&image) {
             let hosted = hosted.get(&topic.id);
             for (index, registration) in &topic.partitions {
                 let Some(assigned) = registration.directory(self.host.id) else { continue };
@@ -69,16 +75,19 @@ impl Replicas {
         misplaced
     }
 
-    /// Topic id, index and registration of the partitions that this broker leads although the metadata calls them recovering.
-    pub(crate) fn recovered(&self) -> Vec<(Uuid, i32, Arc<PartitionRegistration>)> {
-        let image = self.image();
-        let recovered = self.all().into_iter().filter_map(|partition| {
-            let index = partition.topic_partition.partition;
-            let registration = image.topics.partition_by_id(partition.topic_id, index)?;
+    /// The partitions that this broker leads although the metadata calls them recovering, and those whose epoch must be raised.
+    pub(crate) fn new_leaders(&self, scope: &Scope) -> Vec<NewLeader> {
+        let (image, hosted) = (self.image(), self.topics.load());
+        let topics = scope.topics(&image).into_iter().filter_map(|topic| hosted.get(&topic.id));
+        let new_leaders = topics.flat_map(|partitions| partitions.values()).filter_map(|partition| {
+            let (topic_id, index) = (partition.topic_id, partition.topic_partition.partition);
+            let registration = image.topics.partition_by_id(topic_id, index).filter(|it| it.leader == self.host.id)?;
             let is_recovering = registration.leader_recovery_state == LEADER_RECOVERING;
-            let leads = is_recovering && partition.check_leader(registration.leader_epoch).is_ok();
-            leads.then(|| (partition.topic_id, index, Arc::clone(registration)))
+            let has_recovered = is_recovering && partition.check_leader(registration.leader_epoch).is_ok();
+            let epoch_ahead = partition.epoch_ahead();
+            let registration = (has_recovered || epoch_ahead.is_some()).then(|| Arc::clone(registration))?;
+            Some(NewLeader { topic_id, index, registration, epoch_ahead })
         });
-        recovered.collect()
+        new_leaders.collect()
     }
 }

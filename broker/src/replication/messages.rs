@@ -2,7 +2,8 @@
 //!
 //! Between our brokers an answer says a little more than Kafka's: every row names the leader epoch in which it was asked for,
 //! and a row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high watermark). A request
-//! says which partitions have readers at the follower, and proves that it comes from that broker.
+//! says which partitions have readers at the follower, and proves that it comes from that broker. Both say how far
+//! replicas have compacted.
 
 use std::io;
 
@@ -13,12 +14,13 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest, FetchResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_partition::{FetchAnswer, FollowerFetch};
+use milena_protocol::fetch_response::CLEANED_EVERYWHERE;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
 use crate::brokers;
-use crate::fetch::followers::{HAS_READERS, PROOF, SERVES_CONSUMERS};
+use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
 use crate::replica::following::Key;
 
 const KEY: i16 = ApiKey::Fetch as i16;
@@ -63,9 +65,10 @@ pub(super) fn request(session: Session, limits: Limits, asked: &[Asked]) -> io::
     let topics = asked.chunk_by(|one, next| one.key.0 == next.key.0).map(|topic| {
         let partitions = topic.iter().map(|Asked { key, fetch, high_watermark, has_readers }| {
             let readers = has_readers.then(|| (HAS_READERS, Bytes::new()));
-            FetchPartition::default()
-                .with_unknown_tagged_fields(readers.into_iter().collect())
-                .with_partition(key.1)
+            let cleaned = (fetch.cleaned > 0).then(|| (CLEANED, Bytes::copy_from_slice(&fetch.cleaned.to_be_bytes())));
+            let mut row = FetchPartition::default();
+            row.unknown_tagged_fields.extend(readers.into_iter().chain(cleaned));
+            row.with_partition(key.1)
                 .with_high_watermark(*high_watermark)
                 .with_current_leader_epoch(fetch.leader_epoch)
                 .with_fetch_offset(fetch.fetch_offset)
@@ -102,7 +105,7 @@ pub(super) struct Row {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Answer {
-    Records { records: Bytes, high_watermark: Offset, log_start_offset: Offset },
+    Records { records: Bytes, high_watermark: Offset, log_start_offset: Offset, cleaned_everywhere: Offset },
     Other(FetchAnswer),
     Refused(ResponseError),
 }
@@ -143,6 +146,7 @@ fn answer_of(row: PartitionData) -> Answer {
             records: row.records.unwrap_or_default(),
             high_watermark: row.high_watermark,
             log_start_offset: row.log_start_offset,
+            cleaned_everywhere: tagged_offset(&row.unknown_tagged_fields, CLEANED_EVERYWHERE),
         },
     }
 }
@@ -156,7 +160,8 @@ mod tests {
     #[test]
     fn a_row_is_told_by_its_error_and_its_diverging_epoch() {
         let row = PartitionData::default().with_high_watermark(9).with_log_start_offset(4);
-        let records = Answer::Records { records: Bytes::new(), high_watermark: 9, log_start_offset: 4 };
+        let records =
+            Answer::Records { records: Bytes::new(), high_watermark: 9, log_start_offset: 4, cleaned_everywhere: 0 };
         assert_eq!(answer_of(row.clone()), records);
         let diverging = row.clone().with_diverging_epoch(Diverging::default().with_epoch(2).with_end_offset(6));
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };

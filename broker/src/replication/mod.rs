@@ -11,6 +11,7 @@
 mod fetcher;
 mod in_sync;
 mod messages;
+mod throttled;
 
 use std::sync::Arc;
 

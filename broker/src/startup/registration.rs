@@ -8,6 +8,8 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrat
 use kafka_protocol::protocol::StrBytes;
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{Operation, Response};
+use milena_metadata::image::LOG_REPORTS;
+use milena_storage::planted::{self, Bug};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -17,6 +19,7 @@ use crate::config::{Advertised, ServerConfig};
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
 use crate::node::Node;
+use crate::replica::unreported::Scope;
 use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.
@@ -54,7 +57,7 @@ pub(super) async fn register(
     let feature = |name: &str, min, max| {
         Feature::default().with_name(text(name)).with_min_supported_version(min).with_max_supported_version(max)
     };
-    let request = BrokerRegistrationRequest::default()
+    let mut request = BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(config.node_id))
         .with_cluster_id(text(cluster_id))
         .with_incarnation_id(controller.incarnation_id().unwrap_or_else(random_uuid))
@@ -65,6 +68,7 @@ pub(super) async fn register(
         .with_rack(config.rack.as_deref().map(text))
         .with_log_dirs(directory_ids.to_vec())
         .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
+    request.features.retain(|feature| !planted::is(Bug::LeadWithEmptyDisk) || &*feature.name != LOG_REPORTS);
     let deadline = Instant::now() + config.quorum.registration_timeout;
     let failed = |what: &str| StartError::Registration(what.to_owned());
     let mut is_duplicate = false;
@@ -118,7 +122,11 @@ pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
             }
             // This broker has the metadata that it lacked by now.
             Ok(Response::BrokerHeartbeat(response)) if response.error_code == 0 && !response.is_caught_up => {}
-            Ok(_) => return Ok(()),
+            Ok(_) => {
+                // Before the first client comes. If it fails, it is tried again later.
+                reports::told_of_new_leaders(node, &Scope::ALL).await;
+                return Ok(());
+            }
             // Another controller may lead by now.
             Err(ResponseError::NotController | ResponseError::RequestTimedOut) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(10)).await;

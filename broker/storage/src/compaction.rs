@@ -6,7 +6,8 @@
 //! replace     the new segment takes the place of its group (Log::replace_segments)               under it
 //! ```
 //!
-//! Offsets never change, the newest record of a key never goes, tombstones and markers go after `delete.retention.ms`. A log that was cut, closed or is no longer
+//! Offsets never change, the newest record of a key never goes, tombstones and markers go after `delete.retention.ms`, once every replica
+//! has compacted them. A log that was cut, closed or is no longer
 //! compacted meanwhile is left as it is; a crash leaves each group as it was or as it is to be. What is decided is in `dirtiness`, `groups`, `transactions` and
 //! `filter`, which know no files. Source: `Cleaner`, `LogCleanerManager`. Absent: when and on which thread, which is the broker's; clocks; throttling, which is
 //! the caller's [`Pace`].
@@ -32,7 +33,7 @@ use crate::error::{CorruptFile, DiskError, ReadError};
 use crate::log_config::LogConfig;
 use crate::scan::{BatchScan, ScannedBatch};
 use crate::segment::{LOG, Place, Segment, SegmentSizes};
-use crate::transaction_index;
+use crate::transaction_index::AbortedTransaction;
 
 use ahead::Ahead;
 use dirtiness::{Bounds, SegmentAge, dirtiness};
@@ -87,6 +88,8 @@ pub struct CleaningStats {
     pub records_written: i64,
     /// Records without a key, which a compacted log cannot keep.
     pub invalid_records: i64,
+    /// Batches whose tombstones or marker stay beyond `delete.retention.ms`, because a replica has not compacted them.
+    pub held_batches: i64,
     /// How full the key map became: 0 to 1.
     pub buffer_utilization: f64,
 }
@@ -103,9 +106,17 @@ pub struct Cleanable {
     pub(crate) log_end_offset: Offset,
     pub(crate) recovery_point: Offset,
     pub(crate) truncations: u64,
+    pub(crate) cleaned_everywhere: Offset,
 }
 
 impl Cleanable {
+    /// The same log with other replicas, all of which have compacted it below `offset`. Later tombstones and markers stay: a
+    /// replica may still have the records that they delete or abort.
+    #[must_use]
+    pub fn cleaned_everywhere_below(self, offset: Offset) -> Cleanable {
+        Cleanable { cleaned_everywhere: offset, ..self }
+    }
+
     /// What there is to clean at `now`.
     ///
     /// # Errors
@@ -188,7 +199,7 @@ impl Cleaner {
         let mut keys = KeyMap::new(self.limits, self.secret, start, end);
         self.read_keys(&log, start, end, &mut keys, &mut stats, pace)?;
         stats.buffer_utilization = keys.utilization(self.limits);
-        let end_offset = keys.latest_offset() + 1;
+        let end_offset = (keys.latest_offset() + 1).max(start);
         let segments = log.segments_between(0, end_offset);
         let sizes: Vec<SegmentSizes> = segments.iter().map(|segment| segment.sizes()).collect();
         let mut rest = segments;
@@ -390,6 +401,7 @@ impl Round<'_> {
                 now: self.now,
                 delete_retention_ms: config.delete_retention_ms,
                 retains_old_tombstones: source.last_modified()? > self.clean_until,
+                cleaned_everywhere: self.log.cleaned_everywhere,
                 end_offset: self.end,
             };
             let scratch = &mut self.cleaner.scratch;
@@ -450,16 +462,13 @@ impl Round<'_> {
     }
 }
 
-/// Aborted transactions whose batches or markers may lie in `from..to`.
-fn aborted_transactions(
-    log: &Cleanable,
-    from: Offset,
-    to: Offset,
-) -> Result<Vec<transaction_index::AbortedTransaction>, DiskError> {
+/// Aborted transactions whose batches or markers may lie in `from..to`. One that has ended before is left out: the cleaner would
+/// not meet its marker, and would take the producer's later transactions for aborted.
+fn aborted_transactions(log: &Cleanable, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, DiskError> {
     let first = log.segments.partition_point(|segment| segment.base_offset() <= from).saturating_sub(1);
     let mut found = Vec::new();
     for segment in log.segments.iter().skip(first) {
-        if transaction_index::collect(&segment.transaction_index_bytes()?, log.log_start_offset, to, &mut found) {
+        if segment.collect_aborted(from, to, &mut found)? {
             break;
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Each segment has slots that are empty until somebody reads or writes; a pool empties those that were not used lately (second chance) when it holds more
 //! than its bound. Who still uses a file that left its slot keeps it alive through its own `Arc`, so the bound is on idle files. Index files are
-//! never kept open: they are read whole, or written at roll and stop.
+//! never kept open, and only small ones are cached.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

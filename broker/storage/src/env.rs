@@ -25,6 +25,11 @@ pub trait DiskThreads: Send + Sync + Debug {
     /// Run `job` on a thread of log dir number `log_dir`. Jobs may run in parallel and in any order.
     fn run(&self, log_dir: usize, job: DiskJob);
 
+    /// The same for a job that only computes: a disk that hangs must not hold it up.
+    fn compute(&self, log_dir: usize, job: DiskJob) {
+        self.run(log_dir, job);
+    }
+
     /// Whether the process has threads at all. A simulated one has none, and its controller is a task like all others.
     fn are_there(&self) -> bool {
         true

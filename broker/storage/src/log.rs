@@ -75,6 +75,8 @@ pub struct LogPosition {
     pub last_epoch: LeaderEpoch,
     /// Everything below is on stable storage: the log's recovery point.
     pub flushed: Offset,
+    /// Everything below has been compacted.
+    pub cleaned: Offset,
 }
 
 /// One partition's log.
@@ -92,6 +94,8 @@ pub struct Log {
     log_start_offset: Offset,
     log_end_offset: Offset,
     recovery_point: Offset,
+    /// As the log has last heard it.
+    high_watermark: Offset,
     /// Everything below has been compacted; `None` if the log never was.
     first_dirty_offset: Option<Offset>,
     last_flush_time: Timestamp,
@@ -144,6 +148,7 @@ impl Log {
             log_start_offset: loaded.log_start_offset,
             log_end_offset: loaded.log_end_offset,
             recovery_point,
+            high_watermark: 0,
             first_dirty_offset: open.first_dirty_offset,
             last_flush_time: open.now,
             unsynced: UnsyncedFiles::default(),
@@ -205,21 +210,46 @@ impl Log {
     }
 
     fn roll_active(&mut self, now: Timestamp) -> Result<(), DiskError> {
-        let active = Arc::clone(self.active());
-        if active.size() == 0 && active.base_offset() == self.log_end_offset {
+        if self.active().size() == 0 && self.active().base_offset() == self.log_end_offset {
             return Ok(());
         }
-        // A power cut could take the name of an older segment and leave that of the next one: the log would seem to start there.
-        if self.unsynced.has_names() {
-            self.sync_dir().map_err(|error| self.broken(error))?;
+        self.sync_names()?;
+        // If a power cut took the end of this segment and left the next one, the hole would pass for the work of compaction.
+        if self.reader.is_compacted() && self.recovery_point < self.log_end_offset {
+            let closing = Arc::clone(self.active());
+            // Without a descriptor no sync has failed.
+            closing
+                .sync(false)
+                .map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
         }
-        active.seal()?;
+        self.active().seal()?;
         self.write_snapshot()?;
-        let next = Arc::new(Segment::create(&self.place, self.log_end_offset, now)?);
-        self.unsynced.add_segment(&active);
+        self.begin_segment(self.log_end_offset, now)
+    }
+
+    /// Call it before a new segment is begun. A power cut could otherwise take the name of an older segment and leave that of the
+    /// new one: the log would seem to start there.
+    fn sync_names(&mut self) -> Result<(), DiskError> {
+        if self.unsynced.has_names() { self.sync_dir().map_err(|error| self.broken(error)) } else { Ok(()) }
+    }
+
+    /// Begins the next segment; the log ends at its base offset from now on.
+    fn begin_segment(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), DiskError> {
+        let next = Arc::new(Segment::create(&self.place, base_offset, now)?);
+        let closed = Arc::clone(self.active());
+        self.unsynced.add_segment(&closed);
         self.segments = self.segments.iter().map(Arc::clone).chain([next]).collect();
+        self.log_end_offset = base_offset;
         self.publish();
         Ok(())
+    }
+
+    /// Removes a snapshot at once: no reader uses it, and a later log of the same name may write another.
+    fn remove_snapshot(&mut self, offset: Offset) -> Result<(), DiskError> {
+        let path = self.place.path(offset, SNAPSHOT);
+        self.snapshots.remove(&offset);
+        self.unsynced.forget_path(&path);
+        ScheduledDeletion::at_once(vec![path]).execute(self.place.disk())
     }
 
     /// Producer state at the log end, if it is not on disk already.
@@ -310,6 +340,7 @@ impl Log {
             log_end_offset: self.log_end_offset,
             last_epoch: self.leader_epochs.latest().unwrap_or(-1),
             flushed: self.recovery_point(),
+            cleaned: self.first_dirty_offset.filter(|dirty| *dirty <= self.log_end_offset).unwrap_or(0),
         }
     }
 
@@ -351,6 +382,7 @@ impl Log {
 
     /// The high watermark moved: transactions decided below it are stable.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
+        self.high_watermark = high_watermark;
         let before = self.producers.first_unstable_offset();
         self.producers.on_high_watermark(high_watermark);
         if self.producers.first_unstable_offset() != before {

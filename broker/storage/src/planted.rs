@@ -49,8 +49,16 @@ pub enum Bug {
     ServeBeforeLoad,
     /// An active controller answers from what it knows although no majority hears it.
     AnswerWithoutQuorum,
+    /// A vote that arrives after a later acknowledgement counts as proof of an older disk.
+    JudgeLateVote,
     /// The quorum waits 100 ms for the answer to a heartbeat and 200 ms for a vote.
     ImpatientQuorum,
+    /// A controller whose port is out of reach gets no metadata. Its broker is unfenced all the same, and goes on leading.
+    LeadWithoutMetadata,
+    /// An emptied disk gets empty logs at once, and the last known leader is elected whatever is left of its log.
+    LeadWithEmptyDisk,
+    /// The cleaner removes tombstones and markers that another replica lacks.
+    ForgetAbsentReplicas,
 }
 
 /// Whether this process has this bug.
@@ -91,7 +99,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 19] = [
+const BUGS: [Bug; 23] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -110,5 +118,9 @@ const BUGS: [Bug; 19] = [
     Bug::ForgetLastDecision,
     Bug::ServeBeforeLoad,
     Bug::AnswerWithoutQuorum,
+    Bug::JudgeLateVote,
     Bug::ImpatientQuorum,
+    Bug::LeadWithoutMetadata,
+    Bug::LeadWithEmptyDisk,
+    Bug::ForgetAbsentReplicas,
 ];

@@ -337,6 +337,20 @@ impl ProducerState {
         })
     }
 
+    /// A copy that gives the same [`ProducerState::aborted_by`] for batches of these producers. Its cost does not depend on the others.
+    pub(crate) fn of_only(&self, producer_ids: impl Iterator<Item = ProducerId>) -> ProducerState {
+        let mut copy = ProducerState::default();
+        for producer_id in producer_ids {
+            if let Some(entry) = self.producers.get(&producer_id) {
+                copy.producers.entry(producer_id).or_insert_with(|| entry.clone());
+                copy.ongoing.extend(entry.current_txn_first_offset.map(|first_offset| (first_offset, producer_id)));
+            }
+        }
+        // The oldest transaction of the others holds the last stable offset back.
+        copy.ongoing.extend(self.ongoing.iter().find(|(_, producer_id)| !copy.producers.contains_key(producer_id)));
+        copy
+    }
+
     /// The high watermark moved: transactions decided below it are stable.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         if !self.unreplicated.is_empty() {

@@ -4,10 +4,12 @@
 //! are read whole: every checksum is verified, the log is cut at the first bad batch, indexes, leader epochs and producer state are made anew. Below the
 //! recovery point nothing is ever cut: those bytes were on stable storage, so that a bad batch there is a failing disk and the log is not opened.
 //! Opening changes nothing that opening again would not change in the same way; a crash at any moment of it is harmless.
-//! `leftovers` finishes what was interrupted, `rebuild` verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
+//! `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed,
+//! `rebuild` verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
 
 mod fits;
 mod leftovers;
+mod overflow;
 mod rebuild;
 mod snapshots;
 
@@ -26,7 +28,7 @@ use crate::open_log::{OpenLog, RecoveryReport};
 use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::replay::{apply, replay, walk_headers};
-use crate::segment::{INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX};
+use crate::segment::{INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
 
 use fits::epochs_fit;
@@ -58,7 +60,10 @@ pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, Storage
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
-    let (files, snapshots) = loader.files(&listing)?;
+    let (mut files, snapshots) = loader.files(&listing)?;
+    if loader.rename_overflowing_segments(&files)? {
+        files = loader.files(&loader.list()?)?.0;
+    }
     loader.load(&files, snapshots, &listing)
 }
 
@@ -311,7 +316,7 @@ impl Loader<'_> {
         while let Some(segment) = tail.segments.get(index).map(Arc::clone) {
             // A power cut can take the end of a segment and leave the name of the next one. Compaction leaves such holes on purpose. A segment that
             // begins below the end is no part of this log: an offset would have two values.
-            let is_hole = segment.base_offset() > end && !self.open.may_have_holes();
+            let is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !self.open.may_have_holes();
             if is_hole || segment.base_offset() < end {
                 if end < self.open.recovery_point {
                     let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());

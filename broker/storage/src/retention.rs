@@ -15,33 +15,33 @@ pub struct SegmentSummary {
     pub end_offset: Offset,
     /// Bytes of its .log.
     pub size: u64,
-    /// Largest timestamp of its records; where they have none, the last change of the file.
-    pub largest_timestamp: Timestamp,
 }
 
-/// How many of `segments` (oldest first, the last one is active) are to be deleted.
-pub fn deletable(
+/// How many of `segments` (oldest first, the last one is active) are to be deleted. `largest_timestamp` reads the age of a
+/// segment by its number; it is not called for segments behind the first that stays.
+///
+/// # Errors
+/// Those of `largest_timestamp`.
+pub fn deletable<E>(
     segments: &[SegmentSummary],
     config: &LogConfig,
     now: Timestamp,
     log_start_offset: Offset,
     high_watermark: Offset,
-) -> usize {
-    let below_start =
+    mut largest_timestamp: impl FnMut(usize) -> Result<Timestamp, E>,
+) -> Result<usize, E> {
+    let mut count =
         prefix(segments, high_watermark, |segment, is_active| !is_active && segment.end_offset <= log_start_offset);
     if !config.cleanup_policy.delete {
-        return below_start;
+        return Ok(count);
     }
-    let segments = segments.get(below_start..).unwrap_or_default();
-    let by_size = breached_by_size(segments, config.retention_bytes, high_watermark);
-    let segments = segments.get(by_size..).unwrap_or_default();
-    let by_time = match config.retention_ms {
-        ..0 => 0,
-        retention_ms => {
-            prefix(segments, high_watermark, |segment, _| now.saturating_sub(segment.largest_timestamp) > retention_ms)
-        }
-    };
-    below_start + by_size + by_time
+    count += breached_by_size(segments.get(count..).unwrap_or_default(), config.retention_bytes, high_watermark);
+
+    let committed = if config.retention_ms < 0 { 0 } else { prefix(segments, high_watermark, |_, _| true) };
+    while count < committed && now.saturating_sub(largest_timestamp(count)?) > config.retention_ms {
+        count += 1;
+    }
+    Ok(count)
 }
 
 fn breached_by_size(segments: &[SegmentSummary], retention_bytes: i64, high_watermark: Offset) -> usize {
@@ -75,10 +75,22 @@ mod tests {
     use super::*;
     use crate::log_config::CleanupPolicy;
 
-    fn segments(of: &[(Offset, u64, Timestamp)]) -> Vec<SegmentSummary> {
-        of.iter()
-            .map(|&(end_offset, size, largest_timestamp)| SegmentSummary { end_offset, size, largest_timestamp })
-            .collect()
+    /// Segments are given by their end offset, size and largest timestamp.
+    fn count(
+        of: &[(Offset, u64, Timestamp)],
+        config: &LogConfig,
+        now: Timestamp,
+        start: Offset,
+        high: Offset,
+    ) -> usize {
+        let segments: Vec<_> = of.iter().map(|&(end_offset, size, _)| SegmentSummary { end_offset, size }).collect();
+        let mut read = Vec::new();
+        let count = deletable(&segments, config, now, start, high, |index| {
+            read.push(index);
+            Ok::<_, ()>(of[index].2)
+        });
+        assert!(read.iter().all(|index| Ok(*index) <= count), "the ages of {read:?} were read");
+        count.unwrap()
     }
 
     const NO_LIMIT: LimitsFor = LimitsFor { retention_ms: -1, retention_bytes: -1 };
@@ -94,7 +106,7 @@ mod tests {
             retention_bytes: limits.retention_bytes,
             ..LogConfig::default()
         };
-        assert_eq!(deletable(&segments(of), &config, 1000, start, high), expected);
+        assert_eq!(count(of, &config, 1000, start, high), expected);
     }
 
     #[test]
@@ -126,8 +138,8 @@ mod tests {
     fn segments_below_the_log_start_go_whatever_the_policy() {
         let config =
             LogConfig { cleanup_policy: CleanupPolicy { delete: false, compact: true }, ..LogConfig::default() };
-        let of = segments(&[(10, 5, 1), (20, 5, 1), (30, 5, 1)]);
-        assert_eq!(deletable(&of, &config, 1_000_000_000_000, 15, 30), 1);
-        assert_eq!(deletable(&of, &config, 1_000_000_000_000, 30, 30), 2, "the active segment stays");
+        let of = [(10, 5, 1), (20, 5, 1), (30, 5, 1)];
+        assert_eq!(count(&of, &config, 1_000_000_000_000, 15, 30), 1);
+        assert_eq!(count(&of, &config, 1_000_000_000_000, 30, 30), 2, "the active segment stays");
     }
 }

@@ -5,6 +5,7 @@
 //! at any time; how they find a batch is in `find`. Source: `LogSegment`.
 
 mod find;
+mod index_file;
 mod indexes;
 mod recent;
 mod stage;
@@ -41,6 +42,11 @@ pub(crate) const SNAPSHOT: &str = ".snapshot";
 pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
+pub(crate) const TEMPORARY: &str = ".tmp";
+
+/// The offsets of a segment fit into 31 bits after its base, so a follower cannot begin a segment at its log end if a gap of
+/// this width may follow. Only such a gap lies between two segments of a log that this broker has not compacted.
+pub(crate) const WIDE_GAP: Offset = 1 << 30;
 
 /// How large a segment's files are.
 #[derive(Clone, Copy, Debug)]
@@ -197,6 +203,11 @@ impl Segment {
             let (path, file) = self.reach(LOG, |path| self.place.disk().open(path, Open::Write));
             file.map(|file| (file, 1)).map_err(DiskError::new("open", &path))
         })
+    }
+
+    /// Closes the .log, unless a reader uses it. The disk frees a removed file only then.
+    pub(crate) fn close_file(&self) {
+        self.log.clear();
     }
 
     /// Write `bytes`, whole batches that continue the segment, with one call, and note them in the indexes.
@@ -369,17 +380,12 @@ impl Segment {
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
         let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);
-        let offsets = self.offset_index_bytes()?;
-        let (entries, _) = offsets.as_chunks::<{ offset_index::ENTRY_BYTES }>();
-        let offset_entries = (0..entries.len())
-            .take_while(|&index| {
-                offset_index::entry(&offsets, index).is_some_and(|entry| entry.relative_offset < relative)
-            })
-            .count();
-        let times = self.time_index_bytes()?;
-        let time_entries = (0..times.len() / time_index::ENTRY_BYTES)
-            .take_while(|&index| time_index::entry(&times, index).is_some_and(|entry| entry.relative_offset < relative))
-            .count();
+        let (first, offsets) = self.offset_index_around(&|entry| entry.relative_offset < relative)?;
+        let entries = (0..).map_while(|index| offset_index::entry(&offsets, index));
+        let offset_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
+        let (first, times) = self.time_index_around(&|entry| entry.relative_offset < relative)?;
+        let entries = (0..).map_while(|index| time_index::entry(&times, index));
+        let time_entries = first + entries.take_while(|entry| entry.relative_offset < relative).count();
         // Indexes first: an index that is too short is only slow, one that is too long points at nothing.
         self.cut(INDEX, (offset_entries * offset_index::ENTRY_BYTES) as u64)?;
         self.cut(TIME_INDEX, (time_entries * time_index::ENTRY_BYTES) as u64)?;

@@ -12,7 +12,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::compaction::{Cleaner, KeyMapLimits};
 use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, Replacement, SimDisk};
-use support::compaction::{clean, entries};
+use support::compaction::{clean, clean_source, clean_with, committed_entries, entries};
 use support::*;
 
 fn config() -> LogConfig {
@@ -266,4 +266,59 @@ fn a_large_batch_is_cleaned_in_small_reads_and_writes() {
     );
     assert!(disk.operations() - operations > PIECES, "{} writes", disk.operations() - operations);
     check(&log, &[(0, "key", Some(&value))]);
+}
+
+/// The second round took the abort for one that was still to come. The tombstone then replaced nothing, and expired.
+#[test]
+fn a_round_that_begins_behind_an_abort_counts_the_producers_next_transaction() {
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    append_batch(&mut log, keyed(&[("deleted", Some("old"))])).unwrap();
+    transactional(&mut log, 7, 0, &[("other", Some("aborted"))]);
+    marker(&mut log, 7, TransactionResult::Abort);
+    for key in 0..12 {
+        append_batch(&mut log, keyed(&[(&key.to_string(), Some("1"))])).unwrap();
+    }
+    transactional(&mut log, 7, 1, &[("deleted", None)]);
+    marker(&mut log, 7, TransactionResult::Commit);
+    log.on_high_watermark(log.log_end_offset());
+
+    let ten_keys = KeyMapLimits { bytes: 240, load_factor: 1.0 };
+    for round in 0..4 {
+        log.roll(NOW).unwrap();
+        log.flush(NOW).unwrap();
+        clean_with(&mut log, &disk, NOW + round * 2000, ten_keys).unwrap();
+        append_batch(&mut log, keyed(&[("filler", Some("1"))])).unwrap();
+    }
+    assert!(committed_entries(&log, 1 << 20).iter().all(|(_, key, _)| key != "deleted"));
+}
+
+#[test]
+fn tombstones_and_markers_stay_where_a_replica_has_not_compacted() {
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    append_batch(&mut log, keyed(&[("a", Some("1")), ("b", Some("1"))])).unwrap();
+    append_batch(&mut log, keyed(&[("a", None)])).unwrap();
+    transactional(&mut log, 7, 0, &[("c", Some("aborted"))]);
+    marker(&mut log, 7, TransactionResult::Abort);
+    append_batch(&mut log, keyed(&[("b", None)])).unwrap();
+    log.on_high_watermark(6);
+    log.expire_producers(Timestamp::MAX);
+
+    // The rounds are further apart than `delete.retention.ms`.
+    let rounds: [(Offset, &[Offset], i64); 5] =
+        [(0, &[2, 4, 5], 0), (0, &[2, 4, 5], 2), (4, &[4, 5], 2), (5, &[5], 1), (6, &[], 0)];
+    for (round, (cleaned_everywhere, kept, held)) in (0..).zip(rounds) {
+        append_batch(&mut log, keyed(&[("filler", Some("1"))])).unwrap();
+        log.roll(NOW).unwrap();
+        log.flush(NOW).unwrap();
+        let source = log.cleanable().cleaned_everywhere_below(cleaned_everywhere);
+        let limits = KeyMapLimits { bytes: 1 << 16, load_factor: 0.9 };
+        let stats = clean_source(&mut log, source, &disk, NOW + round * 2000, limits).unwrap();
+
+        let batches = headers(&read_bytes(&log.reader(), 0));
+        let old = batches.iter().filter(|batch| batch.records_count > 0 && batch.base_offset < 6);
+        assert_eq!(old.map(|batch| batch.base_offset).collect::<Vec<_>>(), kept, "round {round}");
+        assert_eq!(stats.held_batches, held, "round {round}");
+    }
 }

@@ -96,6 +96,8 @@ pub(crate) fn keep(peers: &Peers, node: NodeId, link: Link) {
 }
 
 async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError> {
+    // Of the opening that this call has begun. It outlasts the news of other connections.
+    let mut failure = None;
     loop {
         // Before the look, so that none is missed.
         let changed = peers.lasting.changed.notified();
@@ -108,16 +110,15 @@ async fn next_ready(peers: &Arc<Peers>, node: NodeId) -> Result<Link, LinkError>
             }
             std::mem::replace(&mut spare.is_opening, true)
         };
-        if is_opening {
-            changed.await;
-            continue;
+        if !is_opening {
+            let (caller, receiver) = oneshot::channel();
+            failure = Some(receiver);
+            tokio::spawn(open_spare(Arc::clone(peers), node, caller));
         }
-        let (caller, failure) = oneshot::channel();
-        tokio::spawn(open_spare(Arc::clone(peers), node, caller));
-        tokio::select! {
-            biased;
-            Ok(error) = failure => return Err(error),
-            () = changed => {}
+
+        changed.await;
+        if let Some(error) = failure.as_mut().and_then(|failure| failure.try_recv().ok()) {
+            return Err(error);
         }
     }
 }

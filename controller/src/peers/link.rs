@@ -3,6 +3,7 @@
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use milena_net::PeerStream;
+use milena_storage::planted::{self, Bug};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -47,6 +48,9 @@ impl Link {
         if peers.addresses_of(to.id).is_empty() {
             let reversed = timeout(peers.connector.setup.timeout, peers.reversed.take(peers, to)).await;
             return reversed.map_err(|_| LinkError::NotSent(format!("node {} is not connected to this one", to.id)));
+        }
+        if planted::is(Bug::LeadWithoutMetadata) {
+            return Self::open(peers, to).await;
         }
         or_else(Self::open(peers, to), async { peers.reversed.newest(peers, to) }).await
     }

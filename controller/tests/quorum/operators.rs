@@ -186,3 +186,48 @@ async fn a_leader_that_no_broker_reaches_lets_another_one_lead() {
     let leader = leader_of(&controllers);
     wait_for(|| controllers[leader].quorum().leader.is_some_and(|now| now.id != leader as i32 + 1)).await;
 }
+
+/// The leader gave the vote to the empty disk when the old one was back, and node 1 never heard from it again.
+#[tokio::test]
+async fn a_disk_that_comes_back_keeps_its_vote_against_the_empty_one_that_stood_in_for_it() {
+    let nodes = Nodes::new(3);
+    let mut controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    let index = leader_of(&controllers);
+    let (leader, id) = (controllers.remove(index), (index as i32 + 1) % 3 + 1);
+    end_all(controllers).await;
+
+    let empty =
+        start_on(&empty_disk(), id, ControllerConfig { directory_id: directory(id, 1), ..nodes.config(id) }).await;
+    wait_for(|| leader.quorum().observers.iter().any(|observer| observer.log_end_offset > 0)).await;
+    end(empty).await;
+
+    let back = nodes.start(id).await;
+    for name in ["one", "two", "three"] {
+        create_topic(&back, name).await;
+    }
+    assert!(leader.quorum().voters.iter().all(|voter| voter.node.directory_id != directory(id, 1)));
+}
+
+/// The others remembered the starts of its old disk, and called the new one an older copy.
+#[tokio::test]
+async fn a_former_voter_whose_disk_was_emptied_while_it_was_a_broker_votes_again() {
+    let nodes = Nodes::new(2);
+    let controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2]).await;
+    end_all(controllers).await;
+    let mut controllers = nodes.start_each(&[1, 2], &[1]).await;
+    wait_for_voters(&controllers, &[1]).await;
+    end(controllers.remove(1)).await;
+
+    let (emptied, mut as_broker) = (empty_disk(), nodes.config(2));
+    as_broker.voters.truncate(1);
+    (as_broker.is_controller, as_broker.listeners) = (false, Vec::new());
+    controllers.push(start_on(&emptied, 2, as_broker).await);
+    create_topic(&controllers[0], "copied").await;
+    wait_for_topics(&controllers[1], &["copied"]).await;
+    end_all(controllers).await;
+
+    let controllers = [nodes.start(1).await, start_on(&emptied, 2, nodes.config(2)).await];
+    wait_for_voters(&controllers, &[1, 2]).await;
+}

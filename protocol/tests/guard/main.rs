@@ -120,6 +120,23 @@ fn dense_bodies_stay_within_their_bound_or_are_refused() {
     }
 }
 
+/// The answer to CreateAcls with 5,000 entries was refused by the node that had forwarded the request.
+#[test]
+fn the_smallest_rows_of_every_message_pass() {
+    for codec in codecs::all() {
+        for version in codec.versions() {
+            for (count, inner) in [(10_000, 0), (1, 10_000)] {
+                let body = sample::dense(codec.message(), version, count, inner).bytes;
+                // Nested arrays multiply, and a body ends at the ceiling.
+                let is_small = guard::decoded_limit(body.len()) < guard::decoded_limit(usize::MAX);
+                if let (Err(error), true) = (check(&codec, version, &body), is_small) {
+                    panic!("{} v{version}, {count} times {inner}: {error}", codec.message().name);
+                }
+            }
+        }
+    }
+}
+
 #[test]
 fn thousands_of_unknown_tags_take_no_more_than_announced() {
     let codecs = codecs::all();

@@ -28,7 +28,7 @@ use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use milena_metadata::image::MetadataDelta;
 use milena_protocol::control_record::TransactionResult;
-use milena_protocol::types::NO_TIMESTAMP;
+use milena_protocol::types::{NO_TIMESTAMP, Offset};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use classic::ClassicGroup;
@@ -242,11 +242,11 @@ impl Shard for GroupShard {
             GroupRequest::OffsetFetch { require_stable, group, .. } => offsets::fetch(self, at, require_stable, &group),
             GroupRequest::OffsetDelete { request } => offsets::delete(self, &request),
             GroupRequest::DeleteGroup { group } => self.delete_group(&group),
-            GroupRequest::DescribeGroup { client, group } => classic::describe(self, &client, &group),
-            GroupRequest::DescribeConsumerGroup { group } => consumer::describe(self, at, &group),
+            GroupRequest::DescribeGroup { client, group } => classic::describe(self, &client, &group).immediate(),
+            GroupRequest::DescribeConsumerGroup { group } => consumer::describe(self, at, &group).immediate(),
             GroupRequest::AssignmentRefused { group } => classic::refuse_assignment(self, at, &group),
             GroupRequest::FenceOne { group, member } => consumer::fence_one(self, at, &group, &member),
-            GroupRequest::ListGroups { states, types, .. } => self.list_groups(&states, &types),
+            GroupRequest::ListGroups { states, types, .. } => self.list_groups(&states, &types).immediate(),
         }
     }
 
@@ -263,6 +263,10 @@ impl Shard for GroupShard {
             GroupRecord::GroupMetadata { group, value } => classic::apply(self, group, value),
             record => consumer::apply(self, record),
         }
+    }
+
+    fn on_high_watermark(&mut self, high_watermark: Offset) {
+        self.offsets.on_high_watermark(high_watermark);
     }
 
     fn apply_soft(&mut self, soft: GroupSoft) {

@@ -110,6 +110,7 @@ mod tests {
                 fetch_offset,
                 last_fetched_epoch: -1,
                 log_start_offset,
+                cleaned: 0,
             };
             leader.on_fetch(&fetch, 10, &context);
         }

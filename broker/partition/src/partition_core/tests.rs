@@ -58,7 +58,8 @@ fn registration(leader: i32, leader_epoch: i32, partition_epoch: i32, isr: &[i32
 }
 
 fn log(log_end_offset: Offset, flushed: Offset) -> LogPosition {
-    LogPosition { log_start_offset: 0, log_end_offset, last_epoch: if log_end_offset > 0 { 1 } else { -1 }, flushed }
+    let last_epoch = if log_end_offset > 0 { 1 } else { -1 };
+    LogPosition { log_start_offset: 0, log_end_offset, last_epoch, flushed, cleaned: 0 }
 }
 
 impl Test {
@@ -92,6 +93,7 @@ impl Test {
             fetch_offset,
             last_fetched_epoch: -1,
             log_start_offset: 0,
+            cleaned: 0,
         };
         self.run(|core, context| core.on_follower_fetch(&fetch, None, context)).map(|(_, effects)| effects)
     }
@@ -107,6 +109,7 @@ impl Test {
             fetch_offset,
             last_fetched_epoch,
             log_start_offset,
+            cleaned: 0,
         };
         self.run(|core, context| core.on_follower_fetch(&fetch, None, context)).expect("it may fetch").1
     }
@@ -387,4 +390,46 @@ fn delete_records_answers_the_lowest_start_of_the_living() {
     _ = test.fetch(2, 12, 10).unwrap();
     test.image = brokers(&[3], [11, 12, 13]);
     assert_eq!(test.run(|core, context| core.low_watermark(context)), Ok(0));
+}
+
+/// A replica that was away for longer than `delete.retention.ms` kept a value whose tombstone the others had removed.
+#[test]
+fn tombstones_wait_until_every_replica_has_compacted_them() {
+    let mut test = Test::leading(&[1, 2]);
+    let report = |test: &mut Test, replica_id, cleaned| {
+        let fetch = FollowerFetch {
+            replica_id,
+            broker_epoch: 10 + i64::from(replica_id),
+            leader_epoch: 3,
+            fetch_offset: 10,
+            last_fetched_epoch: -1,
+            log_start_offset: 0,
+            cleaned,
+        };
+        _ = test.run(|core, context| core.on_follower_fetch(&fetch, None, context)).unwrap();
+        test.core.published().cleaned_everywhere
+    };
+    _ = test.run(|core, context| core.on_log(LogPosition { cleaned: 8, ..log(10, 10) }, context));
+    assert_eq!(report(&mut test, 2, 9), 0, "broker 3 is out of sync, and counts");
+    assert_eq!(report(&mut test, 3, 4), 4);
+    assert_eq!(report(&mut test, 3, 10), 8, "the leader's own log counts");
+    assert_eq!(report(&mut test, 3, 0), 8, "an emptied replica can copy no older value");
+
+    _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
+    test.core.on_cleaned_everywhere(9);
+    assert_eq!(test.core.published().cleaned_everywhere, 9);
+    _ = test.run(|core, context| core.on_log(log(6, 6), context));
+    assert_eq!(test.core.published().cleaned_everywhere, 6, "other records take the place of truncated ones");
+}
+
+/// A log that was copied from Kafka had epoch 12. Its new records had epoch 0, and no follower truncated them.
+#[test]
+fn a_log_with_a_later_epoch_is_led_only_in_a_still_later_one() {
+    let mut test = Test::new(i64::MAX);
+    _ = test.run(|core, context| core.on_log(LogPosition { last_epoch: 12, ..log(10, 10) }, context));
+    _ = test.metadata(&registration(1, 3, 7, &[1, 2]));
+    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (Some(12), Err(Refusal::NotLeader)));
+
+    assert_eq!(test.metadata(&registration(1, 13, 8, &[1, 2])).start_leader_epoch, Some(13));
+    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (None, Ok(13)));
 }

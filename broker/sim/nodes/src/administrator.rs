@@ -6,14 +6,22 @@ use std::time::Duration;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, ElectLeadersRequest,
-    ElectLeadersResponse,
+    ElectLeadersResponse, TopicName,
 };
-use rand::seq::SliceRandom;
+use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::produce::{self, PARTITIONS};
+use crate::{produce, transactions};
 
+/// With their numbers of partitions.
+const TOPICS: [(&str, i32); 4] = [
+    (produce::TOPIC, produce::PARTITIONS),
+    (transactions::ID, transactions::PARTITIONS),
+    (OFFSETS_TOPIC, 3),
+    (TRANSACTIONS_TOPIC, 3),
+];
 const PAUSE_MS_MAX: u64 = 4_000;
 /// Until a replica that was taken away comes back.
 const ABSENCE_MS_MAX: u64 = 300;
@@ -30,7 +38,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             tracing::info!("preferred replicas lead: {}", answer.is_ok());
             continue;
         }
-        let partition = rand::random_range(0..PARTITIONS);
+        let (topic, partitions) = *TOPICS.choose(&mut rand::rng()).expect("there are topics");
+        let partition = (topic, rand::random_range(0..partitions));
         let mut replicas: Vec<BrokerId> = (1..=brokers).map(BrokerId).collect();
         replicas.shuffle(&mut rand::rng());
         // `min.insync.replicas` is 2.
@@ -45,9 +54,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn assign(client: &mut Client, partition: i32, replicas: &[BrokerId]) {
+async fn assign(client: &mut Client, (name, partition): (&'static str, i32), replicas: &[BrokerId]) {
     let row = ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas.to_vec()));
-    let topic = ReassignableTopic::default().with_name(client.topic_name()).with_partitions(vec![row]);
+    let topic = ReassignableTopic::default().with_name(TopicName(name.into())).with_partitions(vec![row]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let answer: std::io::Result<AlterPartitionReassignmentsResponse> =
         client.ask_any(ApiKey::AlterPartitionReassignments, 0, &request).await;
@@ -55,5 +64,5 @@ async fn assign(client: &mut Client, partition: i32, replicas: &[BrokerId]) {
         let rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
         rows.map(|row| row.error_code).find(|code| *code != 0).unwrap_or(answer.error_code)
     });
-    tracing::info!("partition {partition} moves to {replicas:?}: {code:?}");
+    tracing::info!("{name}-{partition} moves to {replicas:?}: {code:?}");
 }

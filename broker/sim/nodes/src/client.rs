@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -206,8 +206,12 @@ impl Client {
     }
 
     /// Creates the topic, or finds that it is there.
-    pub(crate) async fn create_topic(&mut self, partitions: i32) {
+    pub(crate) async fn create_topic(&mut self, partitions: i32, configs: &[(&'static str, &'static str)]) {
+        let config = |&(key, value): &(&'static str, &'static str)| {
+            CreatableTopicConfig::default().with_name(key.into()).with_value(Some(value.into()))
+        };
         let topic = CreatableTopic::default()
+            .with_configs(configs.iter().map(config).collect())
             .with_name(self.topic_name())
             .with_num_partitions(partitions)
             .with_replication_factor(3);

@@ -25,6 +25,23 @@ pub(crate) enum Isolation {
     ReadCommitted,
 }
 
+/// Which records a consumer reads, and where.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Source {
+    pub(crate) partition: i32,
+    /// `None` for the leader.
+    pub(crate) replica: Option<i32>,
+    pub(crate) isolation: Isolation,
+}
+
+/// A record that was read.
+#[derive(Clone, Debug)]
+pub(crate) struct Found {
+    pub(crate) offset: i64,
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
+}
+
 /// Follows all partitions until the producers have ended. Now and then, and at the end, it reads them from their beginning.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (brokers, history) = (cluster.world.brokers, &cluster.history);
@@ -37,8 +54,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let is_whole = |end, _: &PartitionData| end >= history.lock().end(partition);
             let position = &mut positions[partition as usize];
             let from = if is_last || rand::random_ratio(1, 20) { 0 } else { *position };
-            let records = read(&mut client, partition, from, Isolation::ReadUncommitted, is_whole).await;
-            let records: Vec<(i64, Value)> = records.iter().map(|(offset, text)| (*offset, value(text))).collect();
+            let source = Source { partition, replica: None, isolation: Isolation::ReadUncommitted };
+            let records = read(&mut client, source, from, is_whole).await;
+            let records: Vec<(i64, Value)> =
+                records.iter().map(|found| (found.offset, value(found.value.as_deref().unwrap_or_default()))).collect();
             let mut history = history.lock();
             for (offset, value) in &records {
                 history.read(partition, *offset, *value);
@@ -63,21 +82,22 @@ fn value(text: &str) -> Value {
 /// Reads from an offset until there is nothing more, and `is_whole` agrees.
 pub(crate) async fn read(
     client: &mut Client,
-    partition: i32,
+    source: Source,
     from: i64,
-    isolation: Isolation,
     is_whole: impl Fn(i64, &PartitionData) -> bool,
-) -> Vec<(i64, String)> {
-    let (mut found, mut offset, mut aborted) = (Vec::new(), from, BTreeSet::new());
+) -> Vec<Found> {
+    let (mut found, mut offset, partition) = (Vec::new(), from, source.partition);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     loop {
-        let row = fetch(client, partition, isolation, offset).await;
-        let before = offset;
+        let row = fetch(client, source, offset).await;
+        let (before, mut aborted) = (offset, BTreeSet::new());
+        let mut ahead = row.aborted_transactions.clone().unwrap_or_default();
         for batch in batches(row.records.as_deref().unwrap_or_default()) {
             let batch = batch.expect("a whole batch");
             assert!(batch.crc_is_valid(), "a damaged batch at {partition}@{offset}");
             let header = batch.header();
-            let begun = row.aborted_transactions.iter().flatten();
-            aborted.extend(begun.filter(|it| it.first_offset == header.base_offset).map(|it| it.producer_id.0));
+            let begun = ahead.extract_if(.., |it| it.first_offset <= header.last_offset());
+            aborted.extend(begun.map(|it| it.producer_id.0));
             offset = offset.max(header.next_offset());
             if header.attributes.is_control() {
                 let marker = records(batch.record_bytes(), header.records_count).next();
@@ -94,7 +114,11 @@ pub(crate) async fn read(
                 let record = record.expect("a record");
                 let at = header.base_offset + i64::from(record.offset_delta);
                 if at >= before {
-                    found.push((at, String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned()));
+                    found.push(Found {
+                        offset: at,
+                        key: text(record.key.unwrap_or_default()),
+                        value: record.value.map(text),
+                    });
                 }
             }
         }
@@ -104,7 +128,7 @@ pub(crate) async fn read(
     }
 }
 
-async fn fetch(client: &mut Client, partition: i32, isolation: Isolation, offset: i64) -> PartitionData {
+async fn fetch(client: &mut Client, Source { partition, replica, isolation }: Source, offset: i64) -> PartitionData {
     loop {
         let row = FetchPartition::default()
             .with_partition(partition)
@@ -117,7 +141,10 @@ async fn fetch(client: &mut Client, partition: i32, isolation: Isolation, offset
             .with_min_bytes(1)
             .with_max_bytes(1024 * 1024)
             .with_topics(vec![topic]);
-        let answer: Option<FetchResponse> = client.ask_leader(partition, ApiKey::Fetch, 11, &request).await;
+        let answer: Option<FetchResponse> = match replica {
+            Some(broker) => client.ask(broker, ApiKey::Fetch, 11, &request).await.ok(),
+            None => client.ask_leader(partition, ApiKey::Fetch, 11, &request).await,
+        };
         let Some(answer) = answer else { continue };
         let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let row = row.expect("an answer names the partition");

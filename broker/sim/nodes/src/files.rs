@@ -9,7 +9,7 @@ use milena_storage::disk::{Disk, SimDisk};
 use uuid::Uuid;
 
 use crate::network::name;
-use crate::world::{Crashes, Quorum, World};
+use crate::world::{Crashes, Kind, Quorum, World};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -17,6 +17,11 @@ pub(crate) const CONTROLLER_PORT: u16 = 9093;
 pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
 pub(crate) const LOG_DIR: &str = "/data";
 pub(crate) const CLUSTER_ID: &str = "c2ltdWxhdGVkLW5vZGVzIQ";
+
+/// Days pass in seconds, and the cleaner's map holds some forty keys.
+const AGING: &str = "log.roll.ms=3000\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=3000\n\
+    log.initial.task.delay.ms=0\nlog.cleaner.backoff.ms=1000\nlog.cleaner.delete.retention.ms=1000\n\
+    log.cleaner.min.cleanable.ratio=0.01\nlog.cleaner.dedupe.buffer.size=2000000\nlog.cleaner.io.buffer.load.factor=0.0005\n";
 
 pub(crate) fn initial_voters(world: &World) -> BTreeSet<i32> {
     (world.nodes - world.voters + 1..=world.nodes).collect()
@@ -40,10 +45,11 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
         Quorum::Dynamic => format!("bootstrap.servers={}", list((1..=world.nodes).map(controller))),
     };
     let flush = if world.crashes == Crashes::Synced { "log.flush.interval.messages=1" } else { "" };
+    let aging = if world.has(Kind::Compaction) { AGING } else { "" };
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={LOG_DIR}\nlog.cleaner.enable=false\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={LOG_DIR}\n{aging}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

@@ -1,6 +1,6 @@
 //! What clients were told: whatever contradicts it later is a violation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_protocol::record_batch::BatchHeader;
@@ -27,6 +27,8 @@ pub(crate) struct History {
     pub(crate) batches: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
+    /// The numbers of the committed transactions, once their producer has ended.
+    pub(crate) committed: Option<BTreeSet<u32>>,
     /// When the last batch with `acks=all` was acknowledged.
     pub(crate) last_batch: Duration,
     /// When the last topic that probes the quorum was created.

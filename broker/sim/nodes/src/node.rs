@@ -30,6 +30,7 @@ pub(crate) struct Machine {
     disk: Mutex<SimDisk>,
     /// The disk was replaced, and no process has served from it yet.
     is_empty: AtomicBool,
+    has_served: AtomicBool,
     /// `server.properties`
     properties: Mutex<String>,
     /// How far its wall clock is off.
@@ -47,6 +48,7 @@ impl Machine {
             sync_max,
             disk: Mutex::new(SimDisk::new(rand::random())),
             is_empty: AtomicBool::new(false),
+            has_served: AtomicBool::new(false),
             properties: Mutex::new(properties),
             clock_error_ms: AtomicI64::new(0),
             stop: watch::Sender::new(false),
@@ -100,6 +102,11 @@ impl Machine {
         self.is_up() && !self.is_empty.load(Ordering::Relaxed) && trouble::of(self.id).is_empty()
     }
 
+    /// Whether any of its processes has served.
+    pub(crate) fn has_served(&self) -> bool {
+        self.has_served.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn disk(&self) -> SimDisk {
         self.disk.lock().clone()
     }
@@ -145,6 +152,7 @@ impl Machine {
         };
         *self.node.lock() = Arc::downgrade(broker.node());
         self.is_empty.store(false, Ordering::Relaxed);
+        self.has_served.store(true, Ordering::Relaxed);
 
         tokio::select! {
             reason = broker.failed() => panic!("healthy node {} is refused or fails: {reason}", self.id),
@@ -183,6 +191,14 @@ impl DiskThreads for Parts {
             while Trouble::Hanging(id).is_present() {
                 sleep(LOOK_AGAIN).await;
             }
+            job();
+        });
+    }
+
+    fn compute(&self, _log_dir: usize, job: DiskJob) {
+        let time = nearly(self.0.sync_max);
+        tokio::spawn(async move {
+            sleep(time).await;
             job();
         });
     }

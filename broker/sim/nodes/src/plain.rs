@@ -18,7 +18,7 @@ const PAUSE_MS_MAX: u64 = 200;
 /// Writes with `acks=1` until the trouble is over, and notes which broker acknowledges.
 pub(crate) async fn to_leader(cluster: Arc<Cluster>, partition: i32) {
     let mut client = Client::new(cluster.world.brokers, TOPIC);
-    client.create_topic(PARTITIONS).await;
+    client.create_topic(PARTITIONS, &[("retention.ms", "10000")]).await;
     while !cluster.trouble_left().is_zero() {
         let sent = process::now();
         produce::append(&mut client, partition, Acks::Leader, None, batch()).await.expect("a valid batch");
@@ -31,7 +31,7 @@ pub(crate) async fn to_leader(cluster: Arc<Cluster>, partition: i32) {
 /// Writes with `acks=all` until the trouble is over, and once more. It does not mind if acknowledged records are lost.
 pub(crate) async fn to_all(cluster: Arc<Cluster>, partition: i32) {
     let mut client = produce::client(cluster.world.brokers);
-    client.create_topic(PARTITIONS).await;
+    client.create_topic(PARTITIONS, &[]).await;
     loop {
         let (is_last, batch) = (cluster.trouble_left().is_zero(), batch());
         let damages = cluster.history.lock().damages;

@@ -19,10 +19,19 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 3] = [
+const BUGS: [Planted; 7] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 3, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 4, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 3, words: "no progress" },
+    Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 3, words: "still acknowledges" },
+    Planted {
+        bug: "LeadWithEmptyDisk",
+        kinds: &[Kind::Outage, Kind::EmptyDisk, Kind::UnsyncedPowerCuts],
+        seed: 9,
+        words: "the last copy",
+    },
+    Planted { bug: "ForgetAbsentReplicas", kinds: &[Kind::Compaction, Kind::Stop], seed: 0, words: "the replica of" },
 ];
 
 /// Whether each bug is found within so many seeds.

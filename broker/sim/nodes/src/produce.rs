@@ -39,7 +39,7 @@ pub(crate) fn client(brokers: i32) -> Client {
 pub(crate) async fn run(id: u32, cluster: Arc<Cluster>) {
     let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = client(brokers);
-    client.create_topic(PARTITIONS).await;
+    client.create_topic(PARTITIONS, &[]).await;
     let (producer_id, producer_epoch) = loop {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         match client.ask_any::<InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request).await {

@@ -98,6 +98,7 @@ async fn outside(cluster: Arc<Cluster>) {
         cluster.until_whole(id).await;
     }
     checks::stored::check(&cluster);
+    checks::equal::check(&cluster).await;
 }
 
 #[derive(Default)]

@@ -1,4 +1,4 @@
-//! Transactions over two partitions: all of one is read, or nothing.
+//! Transactions over two partitions of a compacted topic: all of one is read, or nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use milena_protocol::records::BatchBuilder;
 
 use crate::client::{Client, Coordinator};
 use crate::cluster::Cluster;
-use crate::consume::{Isolation, read};
+use crate::consume::{Isolation, Source, read};
 use crate::process;
 use crate::produce::{self, Acks};
 
-const ID: &str = "transactions";
-const PARTITIONS: i32 = 2;
+/// The transactional id, and the name of the topic.
+pub(crate) const ID: &str = "transactions";
+pub(crate) const PARTITIONS: i32 = 2;
 const CALM_TRANSACTIONS: u32 = 3;
 const PAUSE_MS_MAX: u64 = 200;
 /// Shorter than the longest outage, so that some are ended by their coordinator.
@@ -46,7 +47,7 @@ struct Producer {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = Client::new(brokers, ID);
-    client.create_topic(PARTITIONS).await;
+    client.create_topic(PARTITIONS, &[("cleanup.policy", "compact")]).await;
     let mut producer = Producer { client, id: -1, epoch: -1, sequences: [0; 2] };
     producer.begin().await;
     let (mut ends, mut left) = (BTreeMap::new(), CALM_TRANSACTIONS);
@@ -66,8 +67,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let is_whole = |end, row: &kafka_protocol::messages::fetch_response::PartitionData| {
             end == row.high_watermark && end == row.last_stable_offset
         };
-        let records = read(&mut producer.client, partition, 0, Isolation::ReadCommitted, is_whole).await;
-        let numbers: Vec<u32> = records.iter().filter_map(|(_, text)| text.parse().ok()).collect();
+        let source = Source { partition, replica: None, isolation: Isolation::ReadCommitted };
+        let records = read(&mut producer.client, source, 0, is_whole).await;
+        let numbers: Vec<u32> = records.iter().filter_map(|found| found.key.parse().ok()).collect();
         assert!(numbers.is_sorted_by(|one, next| one < next), "a duplicate, or another order: {numbers:?}");
         found.push(numbers.into_iter().collect::<BTreeSet<_>>());
     }
@@ -79,6 +81,18 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             "transaction {number}: {end:?}, {is_found}"
         );
     }
+    history.lock().committed = found.pop();
+}
+
+/// The keys and values of a transaction: its number, which stays; a row, which a later one deletes; and a key that all write.
+pub(crate) fn records_of(number: u32) -> [(String, Option<String>); 4] {
+    let (value, deleted) = (Some(number.to_string()), i64::from(number) - 3);
+    [
+        (number.to_string(), value.clone()),
+        (format!("row {number}"), value.clone()),
+        (format!("row {deleted}"), None),
+        ("last".to_owned(), value),
+    ]
 }
 
 impl Producer {
@@ -135,8 +149,10 @@ impl Producer {
         for partition in 0..PARTITIONS {
             let sequence = &mut self.sequences[partition as usize];
             let mut batch = BatchBuilder::new().producer(self.id, self.epoch, *sequence).transactional(true);
-            batch.append(process::wall_clock_ms(), None, Some(number.to_string().as_bytes()), []);
-            *sequence += 1;
+            for (key, value) in records_of(number) {
+                batch.append(process::wall_clock_ms(), Some(key.as_bytes()), value.as_deref().map(str::as_bytes), []);
+                *sequence += 1;
+            }
             let batch = batch.build().expect("nothing is compressed").freeze();
             produce::append(&mut self.client, partition, Acks::All, Some(ID), batch).await?;
         }

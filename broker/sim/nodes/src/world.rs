@@ -53,6 +53,8 @@ pub(crate) enum Kind {
     Voters,
     /// An administrator moves partitions.
     Reassignments,
+    /// Segments are short-lived: logs are compacted, tombstones and markers expire, and retention deletes.
+    Compaction,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -117,6 +119,7 @@ impl Kind {
         match self {
             Self::SlowNetwork | Self::SlowSyncs | Self::SlowNames | Self::UnsyncedPowerCuts => 0.2,
             Self::Voters => 0.3,
+            Self::Compaction => 0.4,
             Self::UnevenNetwork | Self::Stop | Self::RefusingPort | Self::EmptyDisk | Self::Reassignments => 0.5,
             Self::Kill | Self::PowerCut | Self::Cut => 0.7 * breadth,
             _ => 0.5 * breadth,

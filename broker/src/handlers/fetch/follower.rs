@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
 use super::{Reply, empty_response, respond};
-use crate::fetch::followers::{FollowerSession, HAS_READERS, PROOF, SERVES_CONSUMERS, Waiting};
+use crate::fetch::followers::{CLEANED, FollowerSession, HAS_READERS, PROOF, SERVES_CONSUMERS, Waiting, tagged_offset};
 use crate::fetch::session::INITIAL_EPOCH;
 use crate::fetch::warm;
 use crate::node::Node;
@@ -96,6 +96,7 @@ pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Repl
                 fetch_offset: asked.fetch_offset,
                 last_fetched_epoch: asked.last_fetched_epoch,
                 log_start_offset: asked.log_start_offset,
+                cleaned: tagged_offset(&asked.unknown_tagged_fields, CLEANED),
             };
             rows.extend(ask(node, &session, topic.topic_id, asked, fetch).await);
         }
@@ -196,6 +197,10 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     row.response.high_watermark = fetched.high_watermark;
     row.response.last_stable_offset = fetched.last_stable_offset;
     row.response.log_start_offset = fetched.log_start_offset;
+    let cleaned_everywhere = partition.published().cleaned_everywhere;
+    if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
+        row.response.cleaned_everywhere = cleaned_everywhere;
+    }
     if let (Some(range), Some(check)) = (fetched.range, fetched.check) {
         match warm::ready(range, fetched.just_written, check).await {
             Ok(chunk) => {

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::{PARTITIONS_MAX, TIMEOUT};
 use crate::node::Node;
+use crate::replica::unreported::Scope;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -31,14 +32,14 @@ pub(super) struct LogReporter {
 }
 
 impl LogReporter {
-    /// Whether [`LogReporter::told`] must be called again even if nothing changes.
+    /// Whether [`LogReporter::told`] must be called again, for all topics, even if nothing changes.
     pub(super) fn has_reports(&self) -> bool {
         self.repeat_at.is_some()
     }
 
     /// Sends the reports that are new or due again. Returns whether the controller has received all.
-    pub(super) async fn told(&mut self, node: &Node) -> bool {
-        let (mut reports, now) = (node.replicas.log_reports(), Instant::now());
+    pub(super) async fn told(&mut self, node: &Node, scope: &Scope) -> bool {
+        let (mut reports, now) = (node.replicas.log_reports(scope), Instant::now());
         if reports.is_empty() {
             *self = Self::default();
             return true;

@@ -17,6 +17,8 @@ pub enum LeadersAnswer<'a> {
         high_watermark: Offset,
         /// The leader's first offset.
         log_start_offset: Offset,
+        /// Every replica has compacted everything below.
+        cleaned_everywhere: Offset,
     },
     /// The logs differ, or the leader has nothing here.
     Other(FetchAnswer),
@@ -32,7 +34,18 @@ impl Partition {
         self.host.with_context(|context| self.core.lock().next_fetch(context))
     }
 
-    /// The leader has answered `fetch`. `write_recovery_point` is that of [`Partition::truncate_to`].
+    /// Whether the leader has committed records that this follower lacks, or has not answered yet.
+    pub fn lags(&self) -> bool {
+        self.core.lock().lags()
+    }
+
+    /// Lets a follower tell its leader how far it has compacted.
+    pub fn tell_of_cleaning(&self) {
+        self.host.following.ask(self);
+    }
+
+    /// The leader has answered `fetch`. `write_recovery_point` is that of [`Partition::truncate_to`]. Returns false if the answer
+    /// was of no use, so that the same fetch would get it again.
     ///
     /// # Errors
     /// Nothing was appended: the records are damaged, or the disk refuses them.
@@ -42,11 +55,14 @@ impl Partition {
         answer: LeadersAnswer<'_>,
         now: Timestamp,
         write_recovery_point: impl Fn() -> Result<(), StorageError>,
-    ) -> Result<(), AppendFailure> {
+    ) -> Result<bool, AppendFailure> {
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
         let (answer, batches) = match answer {
             LeadersAnswer::Other(answer) => (answer, None),
-            LeadersAnswer::Records { records, high_watermark, log_start_offset } => {
+            LeadersAnswer::Records { records, high_watermark, log_start_offset, cleaned_everywhere } => {
+                if cleaned_everywhere > 0 {
+                    self.core.lock().on_cleaned_everywhere(cleaned_everywhere);
+                }
                 let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;
                 let batches = replicated.first_offset().zip(replicated.newest_epoch());
                 let batches = batches.map(|(first_offset, newest_epoch)| FetchedBatches { first_offset, newest_epoch });
@@ -65,8 +81,8 @@ impl Partition {
             effects
         });
         let changed = match action {
-            FollowerAction::None => return Ok(()),
-            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await,
+            FollowerAction::None => return Ok(matches!(answer, FetchAnswer::Records { batches: None, .. })),
+            FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset) => {
                 let end = self.reader.log_end_offset();
                 if offset < end {
@@ -88,7 +104,7 @@ impl Partition {
         if let FollowerAction::StartAtAndAppend(_) = action {
             self.append_checked(&mut log, batches.as_ref(), now).await?;
         }
-        Ok(())
+        Ok(true)
     }
 
     async fn append_checked(

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_partition::{AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition};
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::leader_epochs::EpochEndOffset;
 
 use super::reading::{Fetched, JUST_WRITTEN_MS};
 use super::{Partition, PartitionError, Refusal};
@@ -25,8 +26,7 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let epoch = fetch.last_fetched_epoch;
-        let epoch_end = if epoch < 0 { None } else { self.reader.end_offset_for_epoch(epoch) };
+        let epoch_end = self.certain_end_of_epoch(fetch.last_fetched_epoch)?;
         let mut position = Err(Refusal::NotLeader);
         self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
@@ -40,6 +40,22 @@ impl Partition {
         });
         self.follower_heard.notify_waiters();
         Ok(position?)
+    }
+
+    /// Where an epoch ends at the earliest. If a gap lies before the next one, that may have begun anywhere in the gap: a follower
+    /// must not keep what it has there.
+    fn certain_end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<EpochEndOffset>, PartitionError> {
+        let Some(end) = self.reader.end_offset_for_epoch(epoch) else { return Ok(None) };
+        if end.end_offset >= self.published.borrow().epoch_start_offset {
+            return Ok(Some(end));
+        }
+        let end_offset = self.read(|reader| reader.end_of_batches_below(end.end_offset))?;
+        Ok(Some(EpochEndOffset { end_offset, ..end }))
+    }
+
+    /// The newest leader epoch of the log, while it keeps this broker from leading.
+    pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
+        self.core.lock().epoch_ahead()
     }
 
     /// Waits until no replica on a living broker has records below `offset`. Answers the lowest offset that one has. Cancel-safe.

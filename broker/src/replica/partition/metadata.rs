@@ -130,8 +130,8 @@ impl Partition {
         }
         if (now.standing, now.leader_epoch) != (before.standing, before.leader_epoch) || leader.is_none() {
             self.host.following.set_leader(self, leader);
-        } else if !registration.isr.contains(&self.host.id) {
-            // The leader may wait for it before it counts this replica again.
+        } else {
+            // The leader may wait for a fetch before it counts this replica again. One that is in sync again is throttled no more.
             self.host.following.ask(self);
         }
         begun

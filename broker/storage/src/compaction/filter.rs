@@ -73,6 +73,8 @@ pub(super) struct Filter<'a> {
     pub(super) delete_retention_ms: i64,
     /// Whether tombstones of formats 0 and 1 stay: they have no delete horizon, the age of their segment decides.
     pub(super) retains_old_tombstones: bool,
+    /// Tombstones and markers from this offset on stay, however old they are.
+    pub(super) cleaned_everywhere: Offset,
     /// Where the round ends, exclusive.
     pub(super) end_offset: Offset,
 }
@@ -135,6 +137,7 @@ impl Filter<'_> {
     ) -> Result<(), Undecodable> {
         let header = batch.header();
         let verdict = self.judge(header, || control_kind(batch), transactions);
+        stats.held_batches += i64::from(self.is_past_horizon(header) && !self.is_cleaned_everywhere(header));
         if verdict.discards_records {
             stats.records_read += i64::from(header.records_count);
             if verdict.keeps_header {
@@ -211,7 +214,8 @@ impl Filter<'_> {
             let stays = match key {
                 _ if !is_last => true,
                 Some(key) => {
-                    self.is_newest(self.keys.hash(key), offset) && (value.is_some() || self.retains_old_tombstones)
+                    let is_kept_tombstone = self.retains_old_tombstones || !self.is_cleaned_everywhere(&header);
+                    self.is_newest(self.keys.hash(key), offset) && (value.is_some() || is_kept_tombstone)
                 }
                 None => {
                     stats.invalid_records += 1;
@@ -250,8 +254,7 @@ impl Filter<'_> {
         let is_control = header.attributes.is_control();
         let is_settled =
             if is_control { transactions.on_control(header, kind()) } else { transactions.on_data(header) };
-        let discards_records =
-            is_settled && (!is_control || header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now));
+        let discards_records = is_settled && (!is_control || self.has_expired(header));
         let last_record = if header.has_producer_id() { self.last_records.get(&header.producer_id) } else { None };
         let is_last_of_producer = last_record.is_some_and(|last| match last.last_data_offset {
             Some(last_data_offset) => header.last_offset() == last_data_offset,
@@ -280,8 +283,20 @@ impl Filter<'_> {
             stats.invalid_records += 1;
             return false;
         };
-        let is_kept_tombstone = || header.delete_horizon_ms().is_none_or(|horizon| self.now < horizon);
-        (has_value || is_kept_tombstone()) && self.is_newest(ahead.hash(self.keys, offset, key), offset)
+        (has_value || !self.has_expired(header)) && self.is_newest(ahead.hash(self.keys, offset, key), offset)
+    }
+
+    /// Whether the tombstones or the marker of this batch may go.
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        self.is_past_horizon(header) && self.is_cleaned_everywhere(header)
+    }
+
+    fn is_past_horizon(&self, header: &BatchHeader) -> bool {
+        header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now)
+    }
+
+    fn is_cleaned_everywhere(&self, header: &BatchHeader) -> bool {
+        header.last_offset() < self.cleaned_everywhere
     }
 
     fn is_newest(&self, hash: KeyHash, offset: Offset) -> bool {

@@ -66,6 +66,7 @@ struct State {
     /// Reads of file bytes so far, and which of them fails with EIO.
     reads: u64,
     failing_read: Option<u64>,
+    bytes_read: u64,
     stopped: bool,
     random: SmallRng,
 }
@@ -94,6 +95,7 @@ impl SimDisk {
             faults: Vec::new(),
             reads: 0,
             failing_read: None,
+            bytes_read: 0,
             stopped: false,
             random: SmallRng::seed_from_u64(seed),
         };
@@ -132,6 +134,11 @@ impl SimDisk {
     /// How many times bytes of a file were read.
     pub fn reads(&self) -> u64 {
         self.state.lock().reads
+    }
+
+    /// How many bytes of files were read.
+    pub fn bytes_read(&self) -> u64 {
+        self.state.lock().bytes_read
     }
 
     /// The read number `reads() + after` fails with EIO, once.
@@ -573,6 +580,7 @@ impl DiskFile for SimFile {
             let start = usize::try_from(position).map_err(io::Error::other)?.min(bytes.len());
             let read = buffer.len().min(bytes.len() - start);
             buffer[..read].copy_from_slice(&bytes[start..start + read]);
+            state.bytes_read += read as u64;
             Ok(read)
         })
     }

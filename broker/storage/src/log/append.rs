@@ -17,6 +17,7 @@ use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, Unexpe
 use crate::log_config::LogConfig;
 use crate::producer_state::{BATCHES_RETAINED, BatchMetadata, Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
+use crate::segment::WIDE_GAP;
 use crate::transaction_index::AbortedTransaction;
 use crate::validate::{self, ValidateConfig, Validated, ValidationError};
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard};
@@ -41,12 +42,18 @@ pub struct Replicated<'a> {
 }
 
 impl<'a> Replicated<'a> {
-    /// Check batches as their leader stored them; a trailing partial batch is left out.
+    /// Check batches as their leader stored them. A trailing partial batch is left out, and so are batches that might not fit into
+    /// one segment with the first: the follower fetches them again.
     ///
     /// # Errors
     /// A checksum or the order of the offsets is wrong.
     pub fn new(records: &'a [u8]) -> Result<Self, ValidationError> {
-        let (headers, whole_bytes) = validate::check_replicated(records)?;
+        let (mut headers, mut whole_bytes) = validate::check_replicated(records)?;
+        let first_offset = headers.first().map_or(0, |header| header.base_offset);
+        let near = headers.partition_point(|header| header.last_offset().saturating_sub(first_offset) < WIDE_GAP);
+        for header in headers.drain(near.max(1).min(headers.len())..) {
+            whole_bytes -= header.size_in_bytes();
+        }
         Ok(Self { records: records.get(..whole_bytes).unwrap_or_default(), headers })
     }
 
@@ -215,7 +222,11 @@ impl Log {
             return Err(UnexpectedAppendOffset { first_offset, log_end_offset }.into());
         }
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
-        let segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
+        let mut segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
+        if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err() {
+            self.jump_to(first.base_offset, now)?;
+            segment_rolled = true;
+        }
         self.write(records)?;
         for header in headers {
             self.note_appended(header.leader_epoch, header.base_offset, header.next_offset());
@@ -229,6 +240,14 @@ impl Log {
             segment_rolled,
             ..self.nothing_appended()
         })
+    }
+
+    /// Begins a segment behind a gap that is too wide for one (KAFKA-4451). Recovery accepts such a gap, so the records before it
+    /// must be on stable storage: a power cut that took them would not be noticed.
+    fn jump_to(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), AppendError> {
+        let synced = self.sync_handle().sync().map_err(|error| self.broken(error))?;
+        self.on_synced(&synced, now);
+        self.begin_segment(base_offset, now).and_then(|()| self.write_snapshot()).map_err(|error| self.refused(error))
     }
 
     fn nothing_appended(&self) -> AppendInfo {
@@ -359,7 +378,7 @@ impl Log {
             return marker.and_then(|marker| self.producers.aborted_by(only.header(), &marker)).into_iter().collect();
         }
         // A marker may abort a transaction that an earlier one of these batches began.
-        let mut producers = self.producers.clone();
+        let mut producers = self.producers.of_only(batches(records).flatten().map(|it| it.header().producer_id));
         let apply = |batch: BatchView<'_>| replay::apply(&mut producers, batch.header(), end_txn_of(&batch));
         batches(records).flatten().filter_map(apply).collect()
     }

@@ -16,7 +16,7 @@ use super::Log;
 use super::cut::ScheduledDeletion;
 use crate::compaction::{Cleanable, CleanedSegment, LastRecord};
 use crate::error::{DiskError, StorageError};
-use crate::segment::{SNAPSHOT, Segment, Stage};
+use crate::segment::{Segment, Stage};
 
 /// What became of a cleaned segment.
 #[derive(Debug)]
@@ -39,6 +39,7 @@ impl Log {
             log_end_offset: self.log_end_offset,
             recovery_point: self.recovery_point,
             truncations: self.truncations,
+            cleaned_everywhere: Offset::MAX,
         }
     }
 
@@ -90,6 +91,18 @@ impl Log {
             self.unsynced.forget_segment(old);
         }
         self.publish();
+
+        // Snapshots stand where segments begin.
+        let newest = self.snapshots.last().copied();
+        for base_offset in cleaned.replaced.iter().skip(1).map(|old| old.base_offset()) {
+            if Some(base_offset) != newest && self.snapshots.contains(&base_offset) {
+                match self.remove_snapshot(base_offset) {
+                    Err(error) if !error.is_full() => return Err(self.broken(error).into()),
+                    // The next start removes what stays.
+                    _ => {}
+                }
+            }
+        }
         Ok(Replacement::Done(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths }))
     }
 
@@ -118,15 +131,6 @@ impl Log {
             cleaned.segment.advance_to(Stage::Live)?;
         }
         self.sync_dir()?;
-        // Snapshots stand where segments begin.
-        let newest = self.snapshots.last().copied();
-        for base_offset in cleaned.replaced.iter().skip(1).map(|old| old.base_offset()) {
-            if Some(base_offset) != newest && self.snapshots.remove(&base_offset) {
-                let path = self.place.path(base_offset, SNAPSHOT);
-                self.unsynced.forget_path(&path);
-                paths.push(path);
-            }
-        }
         Ok(paths)
     }
 }

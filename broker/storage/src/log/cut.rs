@@ -11,14 +11,14 @@ use milena_protocol::types::{Offset, Timestamp};
 use uuid::Uuid;
 
 use super::Log;
-use crate::checkpoint::PARTITION_METADATA;
-use crate::disk::Disk;
+use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
 use crate::partition_dir::unique_dir_name;
 use crate::producer_state::ProducerState;
 use crate::replay;
 use crate::retention::{self, SegmentSummary};
-use crate::segment::{SNAPSHOT, Segment};
+use crate::segment::{SNAPSHOT, Segment, TEMPORARY};
 use crate::snapshot;
 
 /// Files that were renamed to `.deleted` (or a directory to `-delete`) and are to be removed later.
@@ -102,20 +102,23 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<ScheduledDeletion>, StorageError> {
         self.check_online()?;
-        let uses_time = self.config.cleanup_policy.delete && self.config.retention_ms >= 0;
-        let mut summaries = Vec::with_capacity(self.segments.len());
-        for (index, segment) in self.segments.iter().enumerate() {
-            let end_offset = self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset());
-            let size = segment.size();
-            let largest_timestamp = if uses_time && size > 0 { segment.retention_timestamp()? } else { now };
-            summaries.push(SegmentSummary { end_offset, size, largest_timestamp });
+        let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
+            end_offset: self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset()),
+            size: segment.size(),
+        };
+        let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
+        let age = |index: usize| self.segments.get(index).map_or(Ok(now), |segment| segment.retention_timestamp());
+        let start = self.log_start_offset;
+        let mut count = retention::deletable(&summaries, &self.config, now, start, high_watermark, age)?;
+        if count == self.segments.len() {
+            match self.roll_expired(now) {
+                // The closed segments make room for the next attempt.
+                Err(error) if error.is_full() && count > 1 && !self.is_offline => count -= 1,
+                rolled => rolled.map_err(|error| self.broken_unless_full(error))?,
+            }
         }
-        let count = retention::deletable(&summaries, &self.config, now, self.log_start_offset, high_watermark);
         if count == 0 {
             return Ok(None);
-        }
-        if count == self.segments.len() {
-            self.roll_active(now).map_err(|error| self.broken_unless_full(error))?;
         }
         let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
         let mut paths = Vec::new();
@@ -145,14 +148,20 @@ impl Log {
             }
             self.unsynced.forget_segment(segment);
         }
-        let kept = self.snapshots.split_off(&first_base);
-        for offset in std::mem::replace(&mut self.snapshots, kept) {
-            let path = self.place.path(offset, SNAPSHOT);
-            self.unsynced.forget_path(&path);
-            paths.push(path);
+        while let Some(&offset) = self.snapshots.first().filter(|offset| **offset < first_base) {
+            self.remove_snapshot(offset).map_err(|error| self.broken_unless_full(error))?;
         }
         self.unsynced.add_name();
         Ok(Some(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths }))
+    }
+
+    /// Closes an active segment that is about to be deleted. On a full disk it needs only empty files: the segment does without the
+    /// end of its indexes, and the producers, whose records have all expired, without a snapshot.
+    fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
+        match self.roll_active(now) {
+            Err(error) if error.is_full() && !self.is_offline => self.begin_segment(self.log_end_offset, now),
+            rolled => rolled,
+        }
     }
 
     /// The log is about to be cut at `offset`: the recovery point goes back if it lies behind. Its checkpoint is written before the cut, or a crash in the
@@ -230,6 +239,7 @@ impl Log {
     fn remove_segment(&self, segment: &Segment) -> Result<(), DiskError> {
         let paths = segment.mark_deleted()?;
         ScheduledDeletion::at_once(paths).execute(self.place.disk())?;
+        segment.close_file();
         self.sync_dir()
     }
 
@@ -244,10 +254,9 @@ impl Log {
         self.recovery_point = self.recovery_point.min(end);
         self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
-        for offset in self.snapshots.split_off(&(end + 1)) {
-            let path = self.place.path(offset, SNAPSHOT);
-            self.unsynced.forget_path(&path);
-            ScheduledDeletion::at_once(vec![path]).execute(self.place.disk())?;
+        self.high_watermark = self.high_watermark.min(end);
+        while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
+            self.remove_snapshot(offset)?;
         }
         if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(end) {
             self.write_leader_epochs()?;
@@ -256,7 +265,10 @@ impl Log {
         self.producers = ProducerState::default();
         for &offset in self.snapshots.iter().rev() {
             let path = self.place.path(offset, SNAPSHOT);
-            let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;
+            let bytes = match self.place.disk().read(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                read => read.map_err(DiskError::new("read", &path))?,
+            };
             if let Ok(entries) = snapshot::decode(&bytes) {
                 self.producers = ProducerState::from_snapshot(entries, now, self.producer_id_expiration_ms);
                 from = offset.max(from);
@@ -265,6 +277,8 @@ impl Log {
         }
         let producers = &mut self.producers;
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(producers, header, marker))?;
+        // The replay takes every marker for unreplicated.
+        self.producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));
         self.is_history_complete = self.producers.is_empty();
         self.publish();
         Ok(())
@@ -277,7 +291,7 @@ impl Log {
     /// Those of the disk.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
-        self.check_room_for_cut()?;
+        self.check_room_for_empty_file()?;
         let result = self.restart_at(offset, now);
         if result.is_err() {
             self.is_offline = true;
@@ -285,27 +299,35 @@ impl Log {
         result
     }
 
+    /// A log that starts anew needs only empty files, which most file systems create even when they are full.
+    fn check_room_for_empty_file(&mut self) -> Result<(), DiskError> {
+        let (disk, path) = (self.place.disk(), self.place.path(self.log_end_offset, TEMPORARY));
+        let created = disk.open(&path, Open::Create).and_then(|_| disk.remove_file(&path));
+        created.map_err(DiskError::new("create", &path)).map_err(|error| self.broken_unless_full(error))
+    }
+
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         for segment in self.segments.iter().rev() {
             self.remove_segment(segment)?;
         }
         self.unsynced.clear();
-        for snapshot in std::mem::take(&mut self.snapshots) {
-            let paths = vec![self.place.path(snapshot, SNAPSHOT)];
-            ScheduledDeletion::at_once(paths).execute(self.place.disk())?;
+        while let Some(&snapshot) = self.snapshots.last() {
+            self.remove_snapshot(snapshot)?;
         }
+        // Without this file the log knows no epoch, also if there is no room for the new one.
+        ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)]).execute(self.place.disk())?;
         self.segments = Arc::from([Arc::new(Segment::create(&self.place, offset, now)?)]);
         self.log_start_offset = offset;
         self.log_end_offset = offset;
         self.recovery_point = self.recovery_point.min(offset);
         Arc::make_mut(&mut self.leader_epochs).clear();
-        self.write_leader_epochs()?;
+        self.write_leader_epochs_when_there_is_room()?;
         self.sync_dir()?;
         self.after_cut(now)
     }
 
-    /// Topic deletion: the directory becomes `<topic>-<partition>.<32 hex digits>-delete`, which the caller removes at its time. The log is offline afterwards;
-    /// readers that still hold it go on reading.
+    /// Topic deletion: the directory becomes `<topic>-<partition>.<32 hex digits>-delete`, which the caller removes at its time. The log is offline afterwards,
+    /// and its files are closed. Readers that still hold it go on reading.
     ///
     /// # Errors
     /// Those of the disk.
@@ -314,6 +336,7 @@ impl Log {
         let to = from.with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
         let renamed = self.place.rename_dir(&to);
         self.is_offline = true;
+        self.segments.iter().for_each(|segment| segment.close_file());
         match renamed {
             Ok(()) => {}
             // A longer name may need room. A removal does not, and makes some; who reads has the files open.

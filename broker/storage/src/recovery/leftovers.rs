@@ -14,9 +14,7 @@ use super::{Loader, parse_offset};
 use crate::disk::{DirEntry, Open};
 use crate::error::{DiskError, StorageError};
 use crate::scan::HeaderScan;
-use crate::segment::{CLEANED, DELETED, INDEX, LOG, SWAP, TIME_INDEX, TRANSACTION_INDEX};
-
-const TEMPORARY: &str = ".tmp";
+use crate::segment::{CLEANED, DELETED, INDEX, LOG, SWAP, TEMPORARY, TIME_INDEX, TRANSACTION_INDEX};
 
 impl Loader<'_> {
     /// Deletions go on, half-made files go, a compaction that got as far as `.swap` is finished. Answers the directory's listing.

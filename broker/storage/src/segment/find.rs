@@ -29,7 +29,10 @@ impl Segment {
         let start = match pending {
             Some(position) => u64::from(position),
             None if entries_written == 0 => 0,
-            None => u64::from(offset_index::lookup(&self.offset_index_bytes()?, relative)),
+            None => {
+                let (_, entries) = self.offset_index_around(&|entry| entry.relative_offset <= relative)?;
+                u64::from(offset_index::lookup(&entries, relative))
+            }
         };
         let file = self.log_file()?;
         if start > 0 && start < limit {
@@ -46,13 +49,17 @@ impl Segment {
 
     /// The offset of the first index entry at `position` or behind it. All batches before `position` have lower offsets.
     pub(crate) fn indexed_offset_from(&self, position: u64) -> Result<Option<Offset>, ReadError> {
-        let (pending, entries_written) = {
+        let (pending, may_be_written) = {
             let state = self.state.lock();
             let before = state.pending_offsets.partition_point(|entry| u64::from(entry.position) < position);
-            (state.pending_offsets.get(before).copied(), state.offset_entries_written)
+            (state.pending_offsets.get(before).copied(), before == 0 && state.offset_entries_written > 0)
         };
-        let written =
-            if entries_written == 0 { None } else { offset_index::first_from(&self.offset_index_bytes()?, position) };
+        let written = if may_be_written {
+            let (_, entries) = self.offset_index_around(&|entry| u64::from(entry.position) < position)?;
+            offset_index::first_from(&entries, position)
+        } else {
+            None
+        };
         let Some(entry) = written.or(pending) else { return Ok(None) };
 
         // A damaged index may name too low an offset.
@@ -65,7 +72,7 @@ impl Segment {
     /// # Errors
     /// `Corrupt` if index and .log do not fit together or the .log does not end with a whole batch.
     pub(crate) fn end_offset_from_index(&self) -> Result<Offset, ReadError> {
-        let bytes = self.offset_index_bytes()?;
+        let (_, bytes) = self.offset_index_around(&|_| true)?;
         let last =
             offset_index::valid_entries(&bytes).checked_sub(1).and_then(|last| offset_index::entry(&bytes, last));
         let start = last.map_or(0, |entry| u64::from(entry.position));
@@ -101,12 +108,17 @@ impl Segment {
     /// the segment.
     pub(crate) fn base_offset_of_batch(&self, offset: Offset) -> Result<Option<Offset>, ReadError> {
         let Some(found) = self.find(offset, self.size())? else { return Ok(None) };
-        let file = self.log_file()?;
-        let header = HeaderScan::new(&*file, found.position, self.size()).next();
-        Ok(header.map_err(|error| error.at(&self.path(LOG)))?.map(|(_, header)| {
+        Ok(self.header_at(found.position)?.map(|header| {
             let is_wrapper = header.leader_epoch == NO_LEADER_EPOCH && header.attributes.codec() != Ok(Codec::None);
             if is_wrapper { self.base_offset } else { header.base_offset }
         }))
+    }
+
+    /// The header of the batch at `position`; `None` at the end of the segment.
+    pub(crate) fn header_at(&self, position: u64) -> Result<Option<BatchHeader>, ReadError> {
+        let file = self.log_file()?;
+        let found = HeaderScan::new(&*file, position, self.size()).next();
+        Ok(found.map_err(|error| error.at(&self.path(LOG)))?.map(|(_, header)| header))
     }
 
     /// The batch that holds `target`, from `first` on, behind which the scan stands.

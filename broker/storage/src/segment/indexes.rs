@@ -1,13 +1,9 @@
-//! The index files of a segment: read when first needed, written behind the .log.
+//! Writes the index files of a segment, after the .log.
 //!
 //! Entries wait in memory until many do, the segment is sealed or the log is closed; what a crash takes of them, recovery makes anew. Only `.txnindex` is written
 //! at once, before the marker it tells of. Source: `AbstractIndex`, `LogSegment.append`, `onBecomeInactiveSegment`.
 
-use std::io;
-use std::sync::Arc;
-
 use super::{INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX};
-use crate::descriptors::Slot;
 use crate::disk::Open;
 use crate::error::DiskError;
 use crate::offset_index;
@@ -18,49 +14,6 @@ use crate::transaction_index::{self, AbortedTransaction};
 const PENDING_ENTRIES_MAX: usize = 1024;
 
 impl Segment {
-    pub(super) fn offset_index_bytes(&self) -> Result<Arc<[u8]>, DiskError> {
-        self.index_bytes(&self.offset_index, INDEX, |bytes| {
-            offset_index::valid_entries(bytes) * offset_index::ENTRY_BYTES
-        })
-    }
-
-    pub(super) fn time_index_bytes(&self) -> Result<Arc<[u8]>, DiskError> {
-        self.index_bytes(&self.time_index, TIME_INDEX, |bytes| {
-            time_index::valid_entries(bytes) * time_index::ENTRY_BYTES
-        })
-    }
-
-    /// The bytes of `.txnindex`; none if there is no such file.
-    pub(crate) fn transaction_index_bytes(&self) -> Result<Arc<[u8]>, DiskError> {
-        if !self.state.lock().has_transaction_index {
-            return Ok(Arc::default());
-        }
-        self.index_bytes(&self.transaction_index, TRANSACTION_INDEX, <[u8]>::len)
-    }
-
-    fn index_bytes(
-        &self,
-        slot: &Arc<Slot<Arc<[u8]>>>,
-        suffix: &str,
-        valid: impl Fn(&[u8]) -> usize,
-    ) -> Result<Arc<[u8]>, DiskError> {
-        self.place.bounded.descriptors.indexes().get(slot, || {
-            let (path, bytes) = self.reach(suffix, |path| self.place.disk().read(path));
-            match bytes {
-                Ok(mut bytes) => {
-                    bytes.truncate(valid(&bytes));
-                    let weight = bytes.len();
-                    Ok((Arc::from(bytes), weight))
-                }
-                // Without the others a search is longer; without this one what was aborted would be read as if it were not.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && suffix != TRANSACTION_INDEX => {
-                    Ok((Arc::default(), 0))
-                }
-                Err(error) => Err(DiskError::new("read", &path)(error)),
-            }
-        })
-    }
-
     /// Write the waiting index entries if many wait.
     pub(crate) fn write_indexes_if_many(&self) -> Result<(), DiskError> {
         if self.state.lock().pending_offsets.len() < PENDING_ENTRIES_MAX { Ok(()) } else { self.write_indexes() }

@@ -35,13 +35,13 @@ impl Segment {
         };
         let (mut times, mut entries, mut walk_from) = (NO_TIMES, 0, 0);
         if entries_written > 0 {
-            let bytes = self.time_index_bytes()?;
+            let (first, bytes) = self.time_index_around(&|_| true)?;
             let count = time_index::valid_entries(&bytes);
             if let Some(entry) = count.checked_sub(1).and_then(|last| time_index::entry(&bytes, last))
                 && let Some(position) = self.batch_of(entry)?
             {
                 times = Times { largest: entry, last_entry: entry.timestamp };
-                (entries, walk_from) = (count, position);
+                (entries, walk_from) = (first + count, position);
             }
         }
         self.walk_for_largest(walk_from, size, &mut times.largest)?;
@@ -124,7 +124,10 @@ impl Segment {
     pub(crate) fn position_for_timestamp(&self, timestamp: Timestamp, start: Offset) -> Result<u64, ReadError> {
         self.times()?;
         let entries = self.state.lock().time_entries_written;
-        let written = if entries == 0 { None } else { time_index::lookup(&self.time_index_bytes()?, timestamp) };
+        let written = match entries {
+            0 => None,
+            _ => time_index::lookup(&self.time_index_around(&|entry| entry.timestamp <= timestamp)?.1, timestamp),
+        };
         let written = match written {
             Some(entry) => self.batch_of(entry)?.map(|_| entry),
             None => None,

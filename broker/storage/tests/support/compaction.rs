@@ -7,7 +7,7 @@ use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::records;
 use milena_protocol::types::{Offset, Timestamp};
-use milena_storage::compaction::{Cleaner, CleaningStats, KeyMapLimits};
+use milena_storage::compaction::{Cleanable, Cleaner, CleaningStats, KeyMapLimits};
 use milena_storage::{Disk, Log, Replacement};
 
 use super::read_bytes;
@@ -23,11 +23,20 @@ pub(crate) fn clean_with(
     now: Timestamp,
     limits: KeyMapLimits,
 ) -> Result<CleaningStats, String> {
+    clean_source(log, log.cleanable(), disk, now, limits)
+}
+
+pub(crate) fn clean_source(
+    log: &mut Log,
+    source: Cleanable,
+    disk: &dyn Disk,
+    now: Timestamp,
+    limits: KeyMapLimits,
+) -> Result<CleaningStats, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let mut cleaner = Cleaner::new(limits, 1 << 16, [1, 2]);
     let end = log.log_end_offset();
     let stable = log.reader().last_stable_offset(end);
-    let source = log.cleanable();
     let dirtiness = source.dirtiness(stable, now).map_err(|error| text(&error))?;
     if dirtiness.cleanable_bytes == 0 {
         return Ok(CleaningStats::default());

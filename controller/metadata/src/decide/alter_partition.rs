@@ -1,4 +1,5 @@
-//! AlterPartition (key 56): a leader changes its in-sync replicas, or reports that it has recovered.
+//! AlterPartition (key 56): a leader changes its in-sync replicas, reports that it has recovered, or asks for an epoch
+//! above those of its log.
 //!
 //! Versions 2-3. v3 adds the broker epoch of every in-sync replica (KIP-903): a replica that has restarted since may lack
 //! records and is refused. The checks and their order are those of `ReplicationControlManager.alterPartition`.
@@ -18,6 +19,11 @@ use crate::record::{LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER_CHANGE, Recor
 use super::broker_heartbeat::current_registration;
 use super::leadership::{is_directory_online, may_lead, min_isr, unclean_leader_election_enabled};
 use super::{Context, Decision, Response};
+
+/// The tag of a partition with the newest leader epoch of the leader's log; Kafka has no such field.
+pub const LOG_EPOCH: i32 = 0x4D4D;
+/// A partition whose epoch is raised must have room for further elections.
+const LOG_EPOCH_MAX: i32 = i32::MAX - (1 << 20);
 
 pub(super) fn decide(context: &Context<'_>, version: i16, request: &AlterPartitionRequest) -> Decision {
     let answer = |records, response| Decision { records, response: Response::AlterPartition(response) };
@@ -66,6 +72,17 @@ fn alter(
     let topic = image.topics.by_id(topic_id).ok_or(ResponseError::UnknownTopicId)?;
     let partition = topic.partitions.get(&wanted.partition_index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     check(image, leader, partition, wanted, isr)?;
+    let log_epoch = wanted.unknown_tagged_fields.get(&LOG_EPOCH).and_then(|bytes| bytes.first_chunk());
+    if let Some(log_epoch) = log_epoch.map(|bytes| i32::from_be_bytes(*bytes)) {
+        if !(partition.leader_epoch..=LOG_EPOCH_MAX).contains(&log_epoch) {
+            return Err(ResponseError::InvalidRequest);
+        }
+        // A change record raises an epoch only by one.
+        let (leader_epoch, partition_epoch) = (log_epoch + 1, partition.partition_epoch + 1);
+        let raised = PartitionRegistration { leader_epoch, partition_epoch, ..PartitionRegistration::clone(partition) };
+        records.push(Record::Partition(raised.to_record(topic_id, wanted.partition_index)));
+        return Ok(raised);
+    }
 
     let acceptable = |replica: i32| may_lead(image, partition, replica);
     let (min_isr, elr_enabled) = (min_isr(context, topic), image.features.elr_enabled());

@@ -2,7 +2,8 @@
 //!
 //! `BrokerHeartbeatManager.calculateNextBrokerState`: fenced -> unfenced once it has caught up, unfenced -> controlled shutdown
 //! while it still leads, then fenced for good. A heartbeat that changes nothing makes no record. To have caught up, a broker
-//! needs the record that fenced it; Kafka asks only for its registration.
+//! needs the record that fenced it; Kafka asks only for its registration. The last in-sync replica of a partition is not fenced
+//! at its own wish.
 //!
 //! Absent: session timeouts, which the controller keeps; their end is [`fence`].
 
@@ -96,7 +97,8 @@ fn next_state(
         State::Fenced if stopping => State::ShutdownNow,
         State::Fenced if !request.want_fence && caught_up => State::Unfenced,
         State::Unfenced if request.want_fence && request.want_shut_down => State::ShutdownNow,
-        State::Unfenced if request.want_fence => State::Fenced,
+        // Brokers whose disks fill together each count on the others.
+        State::Unfenced if request.want_fence && image.topics.go_on_without(request.broker_id.0) => State::Fenced,
         State::Unfenced if request.want_shut_down && leads() => State::ControlledShutdown,
         State::Unfenced if request.want_shut_down => State::ShutdownNow,
         State::ControlledShutdown if !leads() => State::ShutdownNow,

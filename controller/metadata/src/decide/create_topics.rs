@@ -24,7 +24,7 @@ use crate::topic_config;
 
 use super::answer::{ApiError, check_record_count, static_number};
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
-use super::topic_name::{collision_key, validate_topic_name};
+use super::topic_name::{colliding_topic, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -91,17 +91,11 @@ fn create_all(
         return Err(ApiError::without_message(ResponseError::RequestTimedOut));
     }
     check_partitions_in_all(context, topics)?;
-    let existing_keys: BTreeMap<String, &str> = if topics.iter().any(|topic| topic.name.contains(['.', '_'])) {
-        let with_collision = context.image.topics.iter().filter(|topic| topic.name.contains(['.', '_']));
-        with_collision.map(|topic| (collision_key(&topic.name), &*topic.name)).collect()
-    } else {
-        BTreeMap::new()
-    };
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();
     let mut results = Vec::new();
     for topic in topics {
-        match create_one(context, topic, &existing_keys, &mut rng, allowance) {
+        match create_one(context, topic, &mut rng, allowance) {
             Ok((topic_records, result)) => {
                 records.extend(topic_records);
                 results.push(result);
@@ -129,7 +123,6 @@ fn check_partitions_in_all(context: &Context<'_>, topics: &[&CreatableTopic]) ->
 fn create_one(
     context: &Context<'_>,
     topic: &CreatableTopic,
-    existing_keys: &BTreeMap<String, &str>,
     rng: &mut impl Rng,
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, CreatableTopicResult), ApiError> {
@@ -139,7 +132,7 @@ fn create_one(
     if context.image.topics.by_name(name).is_some() {
         return Err(ApiError::new(ResponseError::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
-    if let Some(existing) = existing_keys.get(&collision_key(name)) {
+    if let Some(existing) = colliding_topic(&context.image.topics, name) {
         let message = format!("Topic '{name}' collides with existing topic: {existing}");
         return Err(ApiError::new(ResponseError::InvalidTopicException, message));
     }

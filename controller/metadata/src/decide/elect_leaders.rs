@@ -3,10 +3,13 @@
 //! Versions 0-2: v1 adds the type of election (KIP-460). A null list means all partitions, and then those that need no
 //! election get no row, though their topics are listed.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use crate::partition_change::Election;
 use crate::record::Record;
@@ -61,13 +64,19 @@ fn refuse_all(request: &ElectLeadersRequest, error: &ApiError) -> Vec<ReplicaEle
         .collect()
 }
 
+/// The elections of one request, which may name a partition twice.
+struct Elections<'a> {
+    records: &'a mut Vec<Record>,
+    partitions: BTreeSet<(Uuid, i32)>,
+}
+
 fn elect_all(
     context: &Context<'_>,
     request: &ElectLeadersRequest,
     election: Election,
     records: &mut Vec<Record>,
 ) -> Vec<ReplicaElectionResult> {
-    let mut results = Vec::new();
+    let (mut results, mut elections) = (Vec::new(), Elections { records, partitions: BTreeSet::new() });
     let result =
         |topic: TopicName, rows| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows);
     match &request.topic_partitions {
@@ -75,7 +84,7 @@ fn elect_all(
             for topic in topics {
                 let mut rows = Vec::new();
                 for partition_id in &topic.partitions {
-                    let error = elect(context, topic.topic.as_str(), *partition_id, election, records).err();
+                    let error = elect(context, topic.topic.as_str(), *partition_id, election, &mut elections).err();
                     rows.push(row(*partition_id, error.as_ref()));
                 }
                 results.push(result(topic.topic.clone(), rows));
@@ -85,7 +94,7 @@ fn elect_all(
             for topic in context.image.topics.iter() {
                 let mut rows = Vec::new();
                 for partition_id in topic.partitions.keys() {
-                    match elect(context, &topic.name, *partition_id, election, records) {
+                    match elect(context, &topic.name, *partition_id, election, &mut elections) {
                         Err(error) if error.code == ResponseError::ElectionNotNeeded.code() => {}
                         outcome => rows.push(row(*partition_id, outcome.err().as_ref())),
                     }
@@ -102,7 +111,7 @@ fn elect(
     name: &str,
     partition_id: i32,
     election: Election,
-    records: &mut Vec<Record>,
+    elections: &mut Elections<'_>,
 ) -> Result<(), ApiError> {
     let unknown = |message| ApiError::new(ResponseError::UnknownTopicOrPartition, message);
     let topics = &context.image.topics;
@@ -115,12 +124,7 @@ fn elect(
         Election::Preferred => partition.has_preferred_leader(),
         Election::Online | Election::Unclean => partition.has_leader(),
     };
-    let not_needed = not_needed
-        || records.iter().any(|record| {
-            matches!(record, Record::PartitionChange(change)
-                if change.topic_id == topic.id && change.partition_id == partition_id)
-        });
-    if not_needed {
+    if not_needed || elections.partitions.contains(&(topic.id, partition_id)) {
         let message = "Leader election not needed for topic partition.";
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
@@ -130,7 +134,8 @@ fn elect(
     });
     match elected {
         Some(record) => {
-            records.push(Record::PartitionChange(record));
+            elections.partitions.insert((topic.id, partition_id));
+            elections.records.push(Record::PartitionChange(record));
             Ok(())
         }
         None if election == Election::Preferred => {

@@ -64,6 +64,7 @@ use crate::record::Record;
 use crate::topic_config::Layers;
 use mutation_quota::Allowance;
 
+pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, formatted_records};
 pub use log_reports::LogReports;

@@ -1,5 +1,7 @@
 //! Topic names: which ones are valid, and which belong to Kafka itself (`org.apache.kafka.common.internals.Topic`).
 
+use crate::image::TopicsImage;
+
 /// The topic of the group coordinators: groups and their committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic of the transaction coordinators.
@@ -50,7 +52,15 @@ pub fn validate_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     Ok(())
 }
 
-/// The name with '.' and '_' made alike: two topics may not share it, because their metrics would.
-pub(super) fn collision_key(name: &str) -> String {
-    name.replace('.', "_")
+/// The topic whose name differs from `name` only in '.' and '_', or not at all. Two such topics would share their metrics.
+pub(super) fn colliding_topic<'a>(topics: &'a TopicsImage, name: &str) -> Option<&'a str> {
+    let mut parts = name.split(['.', '_']);
+    let mut spellings = vec![parts.next()?.to_owned()];
+    for part in parts {
+        // Only those go on with which a topic begins.
+        let longer = spellings.iter().flat_map(|start| [format!("{start}."), format!("{start}_")]);
+        let is_used = |start: &String| topics.iter_from(start).next().is_some_and(|it| it.name.starts_with(start));
+        spellings = longer.map(|start| start + part).filter(is_used).collect();
+    }
+    spellings.iter().find_map(|name| topics.by_name(name)).map(|topic| &*topic.name)
 }

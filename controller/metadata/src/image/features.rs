@@ -23,7 +23,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | level | what it allows |
 /// |---|---|
 /// | 0 | what releases without this feature read and write |
-/// | 1 | every node names its levels when it connects, and refuses records that it cannot read |
+/// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
 pub const MILENA_VERSION_MAX: i16 = 1;
@@ -45,7 +45,7 @@ pub const SECURITY_RECORDS: &str = "milena.security.records";
 pub const FETCH_PROOF: &str = "milena.fetch.proof";
 
 /// Marks the registration of a broker that reports its logs for elections. Clients never see it.
-pub(super) const LOG_REPORTS: &str = "milena.log.reports";
+pub const LOG_REPORTS: &str = "milena.log.reports";
 
 /// The features that a broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
@@ -72,6 +72,11 @@ impl FeaturesImage {
     /// The level of [`MILENA_VERSION`]. Every node of the cluster supports it.
     pub fn milena_version(&self) -> i16 {
         self.level(MILENA_VERSION)
+    }
+
+    /// Whether followers and leaders tell each other how far they have compacted.
+    pub fn replicas_report_compaction(&self) -> bool {
+        self.milena_version() >= 1
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

@@ -27,8 +27,9 @@ pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
 pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
+    ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, LOG_REPORTS,
+    METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION,
+    registered_features,
 };
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 

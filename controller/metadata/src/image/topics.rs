@@ -177,6 +177,11 @@ impl TopicsImage {
         self.by_name.is_empty()
     }
 
+    /// Whether the broker is the last in-sync replica of no partition.
+    pub fn go_on_without(&self, broker: i32) -> bool {
+        self.iter().all(|topic| topic.partitions.values().all(|partition| partition.isr != [broker]))
+    }
+
     pub(super) fn by_id_map(&self) -> &OrdMap<Uuid, Arc<TopicImage>> {
         &self.by_id
     }

@@ -133,3 +133,33 @@ fn others_join_the_isr_once_the_leader_has_recovered() {
     let joined = cluster.run(ask(&cluster, leader, wanted(&cluster, &[a, b, c])));
     assert_eq!(row(&joined).1, [a, b, c]);
 }
+
+#[test]
+fn a_leader_gets_an_epoch_above_those_of_its_log() {
+    let (mut cluster, [a, b, c]) = cluster();
+    let with_log_epoch = |cluster: &Cluster, epoch: i32| {
+        let mut row = wanted(cluster, &[a, b, c]);
+        row.unknown_tagged_fields.insert(milena_metadata::decide::LOG_EPOCH, epoch.to_be_bytes().to_vec().into());
+        row
+    };
+    for (broker, epoch) in [(b, 12), (a, -1), (a, i32::MAX)] {
+        let decision = cluster.run(ask(&cluster, broker, with_log_epoch(&cluster, epoch)));
+        assert_eq!((row(&decision).0, decision.records.len()), (ResponseError::InvalidRequest.code(), 0));
+    }
+
+    let decision = cluster.run(ask(&cluster, a, with_log_epoch(&cluster, 12)));
+    assert_eq!(row(&decision), (0, vec![a, b, c], 1));
+    let partition = &cluster.topic("t").partitions[&0];
+    assert_eq!((partition.leader, partition.leader_epoch), (a, 13));
+}
+
+/// Brokers whose disks filled together each saw the others in sync, and no partition had a leader.
+#[test]
+fn the_last_in_sync_replica_is_not_fenced_at_its_own_wish() {
+    let (mut cluster, [a, b, c]) = cluster();
+    for broker in [a, b, c] {
+        cluster.heartbeat(broker, true, false);
+    }
+    assert_eq!([a, b, c].map(|broker| cluster.image.brokers.is_unfenced(broker)), [false, false, true]);
+    assert_eq!(cluster.topic("t").partitions[&0].leader, c);
+}

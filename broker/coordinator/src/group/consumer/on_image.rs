@@ -22,6 +22,10 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
         .chain(changed)
         .map(|topic| &topic.name)
         .collect();
+    if topics.is_empty() {
+        return Vec::new();
+    }
+
     let has_new_topics = !delta.topics.created.is_empty();
     let mut soft = Vec::new();
     for (name, group) in shard.groups.iter() {

@@ -1,8 +1,10 @@
 //! OffsetFetch, for one group.
 //!
 //! What was never committed is -1 and no error. With `require_stable` a partition that an open transaction has an offset for is
-//! refused: the client asks again. An offset that was committed for an earlier topic of the same name does not count.
+//! refused: the client asks again. An offset that was committed for an earlier topic of the same name does not count. Without
+//! `require_stable` the answer has the replicated offsets and waits for no later commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -33,16 +35,20 @@ pub(in crate::group) fn fetch(
     };
     let offsets = &shard.offsets;
     let group = offsets.groups.find(&request.group_id);
+    let replaced = if require_stable { None } else { offsets.unreplicated.replaced(group) };
+    let is_immediate = replaced.is_some();
+    let offsets = Visible { offsets, require_stable, replaced: replaced.unwrap_or_default() };
+
     let response = match (checked, &request.topics, group) {
         (Err(error), _, _) => response.with_error_code(error.code()),
         (Ok(()), Some(topics), _) => {
-            let rows = topics.iter().map(|topic| offsets.fetch_topic(at, require_stable, group, topic));
+            let rows = topics.iter().map(|topic| offsets.fetch_topic(at, group, topic));
             response.with_topics(rows.collect())
         }
-        (Ok(()), None, Some(group)) => response.with_topics(offsets.fetch_all(at, require_stable, group)),
+        (Ok(()), None, Some(group)) => response.with_topics(offsets.fetch_all(at, group)),
         (Ok(()), None, None) => response,
     };
-    Outcome::reply(GroupReply::OffsetFetch(response))
+    Outcome { is_immediate, ..Outcome::reply(GroupReply::OffsetFetch(response)) }
 }
 
 /// The id of the topic that has this name now, nil if there is none.
@@ -50,20 +56,31 @@ fn current_topic_id(at: At<'_>, name: &str) -> Uuid {
     at.image.topics.by_name(name).map_or_else(Uuid::nil, |topic| topic.id)
 }
 
-impl Offsets {
+/// The offsets as one request sees them.
+struct Visible<'a> {
+    offsets: &'a Offsets,
+    require_stable: bool,
+    /// These take the place of the newest ones.
+    replaced: BTreeMap<Key, Option<&'a Committed>>,
+}
+
+impl Visible<'_> {
+    fn get(&self, key: &Key) -> Option<&Committed> {
+        self.replaced.get(key).copied().unwrap_or_else(|| self.offsets.committed.get(key))
+    }
+
     fn fetch_topic(
         &self,
         at: At<'_>,
-        require_stable: bool,
         group: Option<NameId>,
         topic: &OffsetFetchRequestTopics,
     ) -> OffsetFetchResponseTopics {
         let topic_id = if topic.topic_id.is_nil() { current_topic_id(at, &topic.name) } else { topic.topic_id };
-        let names = group.zip(self.topics.find(&topic.name));
+        let names = group.zip(self.offsets.topics.find(&topic.name));
         let rows = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
-            let offset = key.and_then(|key| self.committed.get(&key)).filter(|offset| offset.is_for(topic_id));
-            self.row(require_stable, key, partition, offset)
+            let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
+            self.row(key, partition, offset)
         });
         OffsetFetchResponseTopics::default()
             .with_name(topic.name.clone())
@@ -71,40 +88,35 @@ impl Offsets {
             .with_partitions(rows.collect())
     }
 
-    fn fetch_all(&self, at: At<'_>, require_stable: bool, group: NameId) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all(&self, at: At<'_>, group: NameId) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let mut current = None;
-        for (key, offset) in self.committed.range(Key::all_of(group)) {
+        for (key, _) in self.offsets.committed.range(Key::all_of(group)) {
+            let Some(offset) = self.get(key) else { continue };
             let topic_id = match current {
                 Some((topic, topic_id)) if topic == key.topic => topic_id,
                 _ => {
-                    let name: &Arc<str> = self.topics.name(key.topic);
+                    let name: &Arc<str> = self.offsets.topics.name(key.topic);
                     topics.push(OffsetFetchResponseTopics::default().with_name(TopicName(wire(name))));
                     current_topic_id(at, name)
                 }
             };
             current = Some((key.topic, topic_id));
             if let (Some(topic), true) = (topics.last_mut(), offset.is_for(topic_id)) {
-                topic.partitions.push(self.row(require_stable, Some(*key), key.partition, Some(offset)));
+                topic.partitions.push(self.row(Some(*key), key.partition, Some(offset)));
             }
         }
         topics.retain(|topic| !topic.partitions.is_empty());
         topics
     }
 
-    fn row(
-        &self,
-        require_stable: bool,
-        key: Option<Key>,
-        partition: i32,
-        offset: Option<&Committed>,
-    ) -> OffsetFetchResponsePartitions {
+    fn row(&self, key: Option<Key>, partition: i32, offset: Option<&Committed>) -> OffsetFetchResponsePartitions {
         let row = OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
             .with_committed_offset(-1)
             .with_committed_leader_epoch(-1)
             .with_metadata(Some(StrBytes::default()));
-        if require_stable && key.is_some_and(|key| self.pending.contains(key)) {
+        if self.require_stable && key.is_some_and(|key| self.offsets.pending.contains(key)) {
             return row.with_error_code(ResponseError::UnstableOffsetCommit.code());
         }
         match offset {

@@ -13,6 +13,7 @@ mod pending;
 mod retention;
 #[cfg(test)]
 mod tests;
+mod unreplicated;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -27,6 +28,7 @@ use crate::shard::{Millis, ProducerIdAndEpoch, RecordContext};
 use crate::weight::{Weigh, fits};
 use names::{NameId, Names};
 use pending::Pending;
+use unreplicated::Unreplicated;
 
 pub(super) use commit::{commit, commit_in_transaction};
 pub(super) use delete::{delete, on_image};
@@ -40,6 +42,7 @@ pub struct Offsets {
     topics: Names,
     committed: BTreeMap<Key, Committed>,
     pending: Pending,
+    unreplicated: Unreplicated,
     /// What all offsets weigh, committed and pending ones, without their names.
     weight: usize,
     /// Retention is looked at next at this time, from the group after this one on.
@@ -122,6 +125,7 @@ impl Offsets {
     ) -> Option<Arc<str>> {
         let Some(value) = value else {
             let key = self.find(&group, &topic, partition)?;
+            self.unreplicated.on_deletion(at.offset);
             return self.forget(key);
         };
         let key = Key { group: self.groups.hold(group), topic: self.topics.hold(topic), partition };
@@ -131,7 +135,15 @@ impl Offsets {
             None => self.committed.insert(key, offset),
             Some(producer) => self.pending.insert(producer.producer_id, key, offset),
         };
-        replaced.and_then(|replaced| self.release(key, &replaced))
+        let without_offsets = replaced.as_ref().and_then(|replaced| self.release(key, replaced));
+        if at.producer.is_none() {
+            self.unreplicated.on_commit(at.offset, key, replaced);
+        }
+        without_offsets
+    }
+
+    pub(super) fn on_high_watermark(&mut self, high_watermark: Offset) {
+        self.unreplicated.on_high_watermark(high_watermark);
     }
 
     fn forget(&mut self, key: Key) -> Option<Arc<str>> {

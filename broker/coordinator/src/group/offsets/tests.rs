@@ -441,3 +441,20 @@ fn a_simple_group_outlives_its_offsets_until_retention_is_looked_at() {
     groups.reload();
     assert!(groups.shard.groups.is_empty());
 }
+
+#[test]
+fn offsets_that_are_not_replicated_are_shown_only_to_those_who_wait_for_them() {
+    let mut groups = groups();
+    groups.shard.on_high_watermark(0);
+    for (partition, offset) in [(0, 10), (0, 20), (1, 5), (0, 30)] {
+        groups.commit_simply("g", "t", partition, offset);
+    }
+    let expected: [&[(i32, i64)]; 5] = [&[], &[(0, 10)], &[(0, 20)], &[(0, 20), (1, 5)], &[(0, 30), (1, 5)]];
+    for (high_watermark, expected) in (0..).zip(expected) {
+        groups.shard.on_high_watermark(high_watermark);
+        let all: Vec<_> = groups.fetch_all("g").into_iter().map(|(_, partition, offset)| (partition, offset)).collect();
+        assert_eq!(all, expected);
+        assert_eq!(groups.fetch(false, "g", "t", 0).0, expected.first().map_or(-1, |(_, offset)| *offset));
+        assert_eq!(groups.fetch(true, "g", "t", 0).0, 30);
+    }
+}

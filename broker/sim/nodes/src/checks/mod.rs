@@ -1,5 +1,6 @@
 //! Checks that look into the nodes while the trouble lasts. Each panics at a violation.
 
 pub(crate) mod deposed;
+pub(crate) mod equal;
 pub(crate) mod progress;
 pub(crate) mod stored;

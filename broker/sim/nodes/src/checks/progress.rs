@@ -23,8 +23,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         sleep(LOOK_AGAIN).await;
         let now = process::now();
         let voters = cluster.voters.lock().clone();
+        // A node that is late for the formation has an empty disk like any other, and votes only when it has the log.
+        let is_formed = cluster.machines.iter().any(|machine| machine.has_served());
         for machine in &cluster.machines {
-            if machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
+            let is_member = machine.has_served() || !is_formed;
+            if is_member && machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
                 well_since.entry(machine.id).or_insert(now);
             } else {
                 well_since.remove(&machine.id);

@@ -55,11 +55,16 @@ fn missing(cluster: &Cluster) -> Vec<Batch> {
     missing
 }
 
-/// The batches of a replica up to the first damage, in order.
+/// The batches of a replica, in order; of each segment those up to the first damage.
 fn log(disk: &SimDisk, partition: i32) -> Vec<Batch> {
     let dir = Path::new(LOG_DIR).join(format!("{TOPIC}-{partition}"));
-    // A simulation writes less than one segment.
-    let bytes = disk.read(&dir.join(format!("{:020}.log", 0))).unwrap_or_default();
-    let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
-    whole.map(|batch| Batch { partition, offset: batch.header().base_offset, crc: batch.header().crc }).collect()
+    let paths = disk.read_dir(&dir).unwrap_or_default().into_iter().map(|entry| dir.join(entry.name));
+    let mut found = Vec::new();
+    for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+        let bytes = disk.read(&path).unwrap_or_default();
+        let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
+        found.extend(whole.map(|it| Batch { partition, offset: it.header().base_offset, crc: it.header().crc }));
+    }
+    found.sort_unstable();
+    found
 }

@@ -1,0 +1,125 @@
+//! Questions of one kind to other brokers. A few requests are under way to each broker, and what waits goes together.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Requests under way to one broker, each on a connection of its own. One may wait for a slow replica.
+const UNDER_WAY_MAX: usize = 4;
+/// Questions in one request.
+const QUESTIONS_MAX: usize = 500;
+
+/// Sends questions of one kind.
+pub(super) trait Sender: Send + Sync + 'static {
+    type Question: Send + Sync;
+    type Answer: Send;
+
+    /// Answers are told apart by this, so a request has each only once.
+    fn key(question: &Self::Question) -> i64;
+
+    /// Returns the answers in the order of the questions.
+    fn send(&self, broker: i32, questions: Vec<Self::Question>) -> impl Future<Output = Vec<Self::Answer>> + Send;
+}
+
+type Waiting<S> = (<S as Sender>::Question, oneshot::Sender<<S as Sender>::Answer>);
+
+/// The questions for one broker, and the number of tasks that send them.
+type Queue<S> = (VecDeque<Waiting<S>>, usize);
+
+/// The questions that wait, by broker.
+pub(super) struct Batches<S: Sender> {
+    sender: S,
+    queues: Mutex<BTreeMap<i32, Queue<S>>>,
+}
+
+impl<S: Sender> Batches<S> {
+    pub(super) fn new(sender: S) -> Arc<Self> {
+        Arc::new(Self { sender, queues: Mutex::default() })
+    }
+
+    /// `None` if the broker stops. A question whose caller has gone is not sent.
+    pub(super) async fn ask(self: &Arc<Self>, broker: i32, question: S::Question) -> Option<S::Answer> {
+        let (caller, answer) = oneshot::channel();
+        {
+            let mut queues = self.queues.lock();
+            let (waiting, tasks) = queues.entry(broker).or_default();
+            waiting.push_back((question, caller));
+            if *tasks < UNDER_WAY_MAX {
+                *tasks += 1;
+                tokio::spawn(Arc::clone(self).send_all(broker));
+            }
+        }
+        answer.await.ok()
+    }
+
+    /// Ends when nothing waits.
+    async fn send_all(self: Arc<Self>, broker: i32) {
+        while let Some(batch) = self.take(broker) {
+            let (questions, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+            for (caller, answer) in callers.into_iter().zip(self.sender.send(broker, questions).await) {
+                // The caller may have gone.
+                let _ = caller.send(answer);
+            }
+        }
+    }
+
+    fn take(&self, broker: i32) -> Option<Vec<Waiting<S>>> {
+        let mut queues = self.queues.lock();
+        let (waiting, tasks) = queues.get_mut(&broker)?;
+        let (mut batch, mut keys) = (Vec::new(), BTreeSet::new());
+        for entry in std::mem::take(waiting).into_iter().filter(|(_, caller)| !caller.is_closed()) {
+            if batch.len() < QUESTIONS_MAX && keys.insert(S::key(&entry.0)) {
+                batch.push(entry);
+            } else {
+                waiting.push_back(entry);
+            }
+        }
+        *tasks -= usize::from(batch.is_empty());
+        (!batch.is_empty()).then_some(batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    /// Doubles numbers, and remembers the requests.
+    #[derive(Default)]
+    struct Doubler(Mutex<Vec<Vec<i64>>>);
+
+    impl Sender for Doubler {
+        type Question = i64;
+        type Answer = i64;
+
+        fn key(question: &i64) -> i64 {
+            *question
+        }
+
+        async fn send(&self, _broker: i32, questions: Vec<i64>) -> Vec<i64> {
+            self.0.lock().push(questions.clone());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            questions.iter().map(|number| number * 2).collect()
+        }
+    }
+
+    /// Each marker under way took a connection, and kept it: 1,040 after 1,000 commits.
+    #[tokio::test(start_paused = true)]
+    async fn what_comes_while_all_connections_are_busy_goes_together() {
+        let batches = Batches::new(Doubler::default());
+        let ask = async |(at, number): (u64, i64)| {
+            tokio::time::sleep(Duration::from_millis(at)).await;
+            let patience = Duration::from_millis(if number == 7 { 1 } else { 10_000 });
+            tokio::time::timeout(patience, batches.ask(2, number)).await.ok().flatten()
+        };
+        let answers = join_all((0..).step_by(10).zip([1, 2, 3, 4, 5, 6, 7, 5, 8]).map(ask)).await;
+        assert_eq!(answers, [Some(2), Some(4), Some(6), Some(8), Some(10), Some(12), None, Some(10), Some(16)]);
+        let requests: [&[i64]; 6] = [&[1], &[2], &[3], &[4], &[5, 6, 8], &[5]];
+        assert_eq!(*batches.sender.0.lock(), requests);
+    }
+}

@@ -1,0 +1,60 @@
+//! The topics of which the controller may have to hear something, so that a change of one topic costs no look at all.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_metadata::image::{MetadataImage, TopicImage};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+/// Topics whose replicas on this broker have changed, moved or failed.
+#[derive(Debug, Default)]
+pub struct Unreported {
+    /// `None` stands for all.
+    topics: Mutex<Option<BTreeSet<Uuid>>>,
+    added: Notify,
+}
+
+impl Unreported {
+    /// Adds these topics.
+    pub fn add(&self, ids: impl IntoIterator<Item = Uuid>) {
+        if let Some(topics) = &mut *self.topics.lock() {
+            topics.extend(ids);
+        }
+        self.added.notify_one();
+    }
+
+    /// Adds all topics.
+    pub fn add_all(&self) {
+        *self.topics.lock() = None;
+        self.added.notify_one();
+    }
+
+    /// Waits until something is added. There is one listener. Cancel-safe.
+    pub async fn added(&self) {
+        self.added.notified().await;
+    }
+
+    /// Takes what was added.
+    pub fn take(&self) -> Scope {
+        Scope(self.topics.lock().replace(BTreeSet::new()))
+    }
+}
+
+/// Some topics, or all.
+#[derive(Debug)]
+pub struct Scope(Option<BTreeSet<Uuid>>);
+
+impl Scope {
+    /// All topics.
+    pub const ALL: Self = Self(None);
+
+    /// Those of them that `image` has.
+    pub(super) fn topics<'a>(&self, image: &'a MetadataImage) -> Vec<&'a Arc<TopicImage>> {
+        match &self.0 {
+            Some(ids) => ids.iter().filter_map(|id| image.topics.by_id(*id)).collect(),
+            None => image.topics.iter().collect(),
+        }
+    }
+}

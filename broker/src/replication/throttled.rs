@@ -1,0 +1,93 @@
+//! Partitions that a follower's throttle keeps out of its fetches. Pure.
+//!
+//! They are let through a few at a time, as many as one answer can serve, and the rate is checked again after that answer.
+//! Source: `RemoteLeaderEndPoint.shouldFollowerThrottle`.
+
+use std::collections::BTreeSet;
+
+use crate::replica::following::Key;
+
+/// The partitions that wait for their turn.
+#[derive(Debug, Default)]
+pub(super) struct Throttled {
+    waiting: BTreeSet<Key>,
+    /// The turns go round from here.
+    last: Key,
+    /// Their turn has come.
+    admitted: BTreeSet<Key>,
+    /// Answers that must arrive before the next turn.
+    answers_left: usize,
+}
+
+impl Throttled {
+    /// Whether a throttled partition may be named now. If not, it waits.
+    pub(super) fn admits(&mut self, key: Key) -> bool {
+        let is_admitted = self.admitted.remove(&key);
+        if !is_admitted {
+            self.waiting.insert(key);
+        }
+        is_admitted
+    }
+
+    /// The partition is throttled no more, or has left.
+    pub(super) fn remove(&mut self, key: &Key) {
+        self.waiting.remove(key);
+        self.admitted.remove(key);
+    }
+
+    /// Whether the next turn waits only for the rate.
+    pub(super) fn is_ready(&self) -> bool {
+        !self.waiting.is_empty() && self.answers_left == 0
+    }
+
+    /// Admits up to `count` partitions, and returns them.
+    pub(super) fn next_turn(&mut self, count: usize) -> Vec<Key> {
+        let (earlier, later) = (self.waiting.range(..=self.last), self.waiting.range(self.last..));
+        let turn: Vec<Key> = later.filter(|key| **key != self.last).chain(earlier).take(count).copied().collect();
+        for key in &turn {
+            self.waiting.remove(key);
+            self.admitted.insert(*key);
+            self.last = *key;
+        }
+        turn
+    }
+
+    /// Takes all that wait: the limits have changed.
+    pub(super) fn take_all(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// Admitted partitions were named in the last of so many requests that are under way.
+    pub(super) fn on_request(&mut self, under_way: usize) {
+        self.answers_left = under_way;
+    }
+
+    pub(super) fn on_answer(&mut self) {
+        self.answers_left = self.answers_left.saturating_sub(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Sixty partitions were named at once, and the leader sent a megabyte of each, whatever the rate was.
+    #[test]
+    fn partitions_take_turns_and_each_turn_waits_for_its_answer() {
+        let key = |index| (Uuid::from_u128(1), index);
+        let mut throttled = Throttled::default();
+        assert!((0..3).all(|index| !throttled.admits(key(index))));
+        for expected in [[0, 1], [2, 0], [1, 2]] {
+            assert!(throttled.is_ready());
+            assert_eq!(throttled.next_turn(2), expected.map(key));
+            assert!(expected.iter().all(|index| throttled.admits(key(*index))));
+            throttled.on_request(2);
+            throttled.on_answer();
+            assert!(!throttled.is_ready(), "that was the answer to an earlier request");
+            throttled.on_answer();
+            assert!(expected.iter().all(|index| !throttled.admits(key(*index))));
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Finds offsets by time, for ListOffsets. Source: `UnifiedLog.fetchOffsetByTimestamp`.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use milena_protocol::compression::{CompressionError, decompress};
+use milena_protocol::legacy::message_set::{MessageRecord, MessageSetError, MessageView};
+use milena_protocol::record_batch::{BatchError, BatchHeader, BatchView};
+use milena_protocol::records::records;
+use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset, Timestamp};
+use parking_lot::Mutex;
+
+use super::LogReader;
+use crate::disk::DiskFile;
+use crate::error::{CorruptFile, DiskError, ReadError};
+use crate::scan::HeaderScan;
+use crate::segment::{LOG, Segment};
+use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, LARGE_BATCH};
+
+/// Records of one batch may take this much memory while a timestamp is looked for in them; large ones wait for each other.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
+
+/// Batches that are looked into at once: each may be decompressed, and anybody may ask for a timestamp.
+static LOOK_UPS: [Mutex<()>; 4] = [const { Mutex::new(()) }; 4];
+static NEXT_LOOK_UP: AtomicUsize = AtomicUsize::new(0);
+
+/// A record found by its timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimestampOffset {
+    /// Timestamp of the record.
+    pub timestamp: Timestamp,
+    /// Its offset.
+    pub offset: Offset,
+    /// Leader epoch of its batch.
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl LogReader {
+    /// The first record at or above the log start whose timestamp is `timestamp` or later, if it lies below `upper_bound_exclusive`.
+    ///
+    /// # Errors
+    /// Those of the disk; `Corrupt` if a batch cannot be decoded.
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        upper_bound_exclusive: Offset,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let view = self.view();
+        for (index, segment) in view.segments.iter().enumerate().skip(view.segment_of(view.log_start_offset)) {
+            let is_active = index + 1 == view.segments.len();
+            let largest = segment.largest_timestamp()?;
+            if !is_active && largest.is_none_or(|(largest, _)| largest < timestamp) {
+                continue;
+            }
+            let position = segment.position_for_timestamp(timestamp, view.log_start_offset)?;
+            let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp;
+            let matches =
+                |found: &TimestampOffset| found.timestamp >= timestamp && found.offset >= view.log_start_offset;
+            if let Some(found) = first_record(segment, position, view.limit(index), wanted, matches)? {
+                return Ok(Some(found).filter(|found| found.offset < upper_bound_exclusive));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first record that holds the largest timestamp of the log.
+    ///
+    /// # Errors
+    /// Those of the disk; `Corrupt` if a batch cannot be decoded.
+    pub fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
+        let view = self.view();
+        let mut best: Option<(usize, Timestamp, Offset)> = None;
+        for (index, segment) in view.segments.iter().enumerate() {
+            if let Some((timestamp, offset)) = segment.largest_timestamp()?
+                && best.is_none_or(|(_, best, _)| timestamp > best)
+            {
+                best = Some((index, timestamp, offset));
+            }
+        }
+        let Some((index, timestamp, batch_last_offset)) = best else { return Ok(None) };
+        let Some(segment) = view.segments.get(index) else { return Ok(None) };
+        let limit = view.limit(index);
+        let Some(batch) = segment.find(batch_last_offset, limit)? else { return Ok(None) };
+        first_record(segment, batch.position, limit, |_| true, |found| found.timestamp >= timestamp)
+    }
+
+    /// Where segments begin, largest first, as ListOffsets v0 knows them: of the segments last changed up to `timestamp`
+    /// (and of the log's end, which counts as changed `now` if the active segment holds anything), the last
+    /// `max_num_offsets`. `None` asks without regard to the time, and is answered with the log's end first.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn segment_offsets_before(
+        &self,
+        timestamp: Option<Timestamp>,
+        max_num_offsets: usize,
+        now: Timestamp,
+    ) -> Result<Vec<Offset>, ReadError> {
+        let view = self.view();
+        let mut offsets: Vec<Offset> = Vec::new();
+        if view.active_bytes > 0 && timestamp.is_none_or(|timestamp| now <= timestamp) && max_num_offsets > 0 {
+            offsets.push(view.log_end_offset);
+        }
+        for segment in view.segments.iter().rev() {
+            if offsets.len() >= max_num_offsets {
+                break;
+            }
+            // From the first segment that is old enough on, the ones before it belong to it whatever their time.
+            let is_old_enough = match timestamp {
+                Some(timestamp) if offsets.is_empty() => segment.last_modified()? <= timestamp,
+                Some(_) | None => true,
+            };
+            if is_old_enough {
+                offsets.push(segment.base_offset().max(view.log_start_offset));
+            }
+        }
+        offsets.sort_unstable_by(|one, other| other.cmp(one));
+        Ok(offsets)
+    }
+}
+
+/// The first record that `matches`, in batches from `position` on whose header is `wanted`.
+fn first_record(
+    segment: &Segment,
+    position: u64,
+    limit: u64,
+    wanted: impl Fn(&BatchHeader) -> bool,
+    matches: impl Fn(&TimestampOffset) -> bool,
+) -> Result<Option<TimestampOffset>, ReadError> {
+    let file = segment.log_file()?;
+    let mut scan = HeaderScan::new(&*file, position, limit);
+    while let Some((position, header)) = scan.next().map_err(|error| error.at(&segment.path(LOG)))? {
+        if !wanted(&header) {
+            continue;
+        }
+        let _place = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
+        let corrupt = |reason: String| CorruptFile { path: segment.path(LOG), position, reason };
+        let undecodable = |reason: String| ReadError::Undecodable(corrupt(reason));
+        let bytes = read_batch(segment, &*file, position, &header)?;
+        let batch = match BatchView::parse(&bytes) {
+            Err(BatchError::OldMagic { .. }) => match first_in_message(&bytes, &matches) {
+                Ok(None) => continue,
+                Ok(found) => return Ok(found),
+                Err(error) if error.code() == 2 => return Err(corrupt(error.to_string()).into()),
+                Err(error) => return Err(undecodable(error.to_string())),
+            },
+            batch => batch.map_err(|error| corrupt(error.to_string()))?,
+        };
+        if !batch.crc_is_valid() {
+            return Err(corrupt("the batch has a wrong checksum".to_owned()).into());
+        }
+        let codec = header.attributes.codec().map_err(|id| undecodable(format!("unknown codec {id}")))?;
+        let (_alone, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
+            Err(CompressionError::TooLarge { .. }) => {
+                let alone = LARGE_BATCH.lock();
+                (Some(alone), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
+            }
+            decompressed => (None, decompressed),
+        };
+        let plain = decompressed.map_err(|error| undecodable(error.to_string()))?;
+        for record in records(&plain, header.records_count) {
+            let record = record.map_err(|error| undecodable(error.to_string()))?;
+            let found = TimestampOffset {
+                timestamp: header.record_timestamp(record.timestamp_delta),
+                offset: header.base_offset + i64::from(record.offset_delta),
+                leader_epoch: header.leader_epoch,
+            };
+            if matches(&found) {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// As [`first_record`] in one message of magic 0 or 1, which may be a wrapper.
+fn first_in_message(
+    bytes: &[u8],
+    matches: impl Fn(&TimestampOffset) -> bool,
+) -> Result<Option<TimestampOffset>, MessageSetError> {
+    let message = MessageView::parse(bytes).map_err(MessageSetError::Frame)?;
+    message.check_crc()?;
+    let (_alone, mut large);
+    let mut small = Vec::new();
+    let records = match message.records(DECOMPRESSED_BYTES_AT_ONCE, &mut small) {
+        Err(MessageSetError::DecompressedTooLarge { .. }) => {
+            _alone = LARGE_BATCH.lock();
+            large = Vec::new();
+            message.records(DECOMPRESSED_BYTES_MAX, &mut large)?
+        }
+        records => records?,
+    };
+    for record in records {
+        let MessageRecord { offset, timestamp, .. } = record?;
+        let found = TimestampOffset { timestamp, offset, leader_epoch: NO_LEADER_EPOCH };
+        if matches(&found) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+fn read_batch(
+    segment: &Segment,
+    file: &dyn DiskFile,
+    position: u64,
+    header: &BatchHeader,
+) -> Result<Vec<u8>, DiskError> {
+    let mut bytes = vec![0; header.size_in_bytes()];
+    file.read_exact_at(&mut bytes, position).map_err(DiskError::new("read", &segment.path(LOG)))?;
+    Ok(bytes)
+}

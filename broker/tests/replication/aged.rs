@@ -1,0 +1,263 @@
+//! Replicas with a past: compaction, retention, logs of another cluster, throttles, and coordinators that lack a replica.
+
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::{
+    DeleteTopicsRequest, DeleteTopicsResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
+    ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use milena_protocol::record_batch::set_base_offset;
+
+use super::*;
+
+/// Every batch begins a segment, and every closed segment is compacted at once.
+const COMPACTING: &str = "log.cleanup.policy=compact\nlog.roll.ms=1\nlog.cleaner.backoff.ms=20\n\
+    log.cleaner.min.cleanable.ratio=0\nlog.cleaner.delete.retention.ms=1\nlog.segment.delete.delay.ms=0\n";
+
+impl Cluster {
+    /// Sends a record that is a second younger than the one before it. Returns its offset.
+    fn put(&self, key: &str, value: Option<&str>) -> i64 {
+        static SECONDS: std::sync::atomic::AtomicI64 = std::sync::atomic::AtomicI64::new(1_700_000_000);
+        let timestamp = SECONDS.fetch_add(1, std::sync::atomic::Ordering::Relaxed) * 1000;
+        let mut batch = BatchBuilder::new();
+        batch.append(timestamp, Some(key.as_bytes()), value.map(str::as_bytes), []);
+        let mut request = produce_request(BatchBuilder::new(), -1, "");
+        request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
+        eventually("the record is acknowledged", || {
+            let answer: ProduceResponse = self.ask(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
+            let row = &answer.responses[0].partition_responses[0];
+            (row.error_code == 0).then_some(row.base_offset)
+        })
+    }
+
+    /// The values of a key that a replica serves, `None` for a tombstone.
+    fn values_of(&self, id: i32, key: &str) -> Vec<Option<String>> {
+        let (mut values, mut next) = (Vec::new(), 0);
+        loop {
+            let row = eventually("the replica answers", || {
+                let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &fetch_request(next, "", 0))?;
+                Some(answer.responses[0].partitions[0].clone()).filter(|row| row.error_code == 0)
+            });
+            let bytes = row.records.unwrap_or_default();
+            if bytes.is_empty() {
+                return values;
+            }
+            for batch in batches(&bytes).flatten() {
+                let all = records(batch.record_bytes(), batch.header().records_count).flatten();
+                let found = all.filter(|record| record.key == Some(key.as_bytes()));
+                values.extend(found.map(|record| record.value.map(|it| String::from_utf8_lossy(it).into_owned())));
+                next = batch.header().next_offset();
+            }
+        }
+    }
+
+    /// Writes until a broker has compacted the log so many times more.
+    fn compact(&self, id: i32, rounds: usize) {
+        let checkpoint = self.dir.path().join(format!("{id}/cleaner-offset-checkpoint"));
+        for _ in 0..rounds {
+            let offset = self.put("filler", Some("x"));
+            eventually("the log is compacted", || {
+                let text = std::fs::read_to_string(&checkpoint).ok()?;
+                (text.split_whitespace().last()?.parse::<i64>().ok()? >= offset).then_some(())
+            });
+        }
+    }
+
+    fn create_partitions(&self, count: i32, replicas: &[i32]) {
+        let brokers: Vec<_> = replicas.iter().map(|id| BrokerId(*id)).collect();
+        let place =
+            |index| CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers.clone());
+        let topic =
+            CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
+        let topic = topic.with_assignments((0..count).map(place).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        eventually("all brokers take part", || {
+            let created: CreateTopicsResponse = self.ask_any(ApiKey::CreateTopics, 7, &request)?;
+            (created.topics[0].error_code == 0).then_some(())
+        });
+    }
+}
+
+/// The others removed the tombstone while a replica was away. It came back with the value, and served it for good.
+#[test]
+fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.put("key", Some("old"));
+    cluster.stop(3);
+    cluster.put("key", None);
+    cluster.compact(1, 4);
+    assert_eq!(cluster.values_of(1, "key"), [None], "the old value goes, and the tombstone stays");
+
+    cluster.run(3);
+    cluster.until_in_sync(&[1, 2, 3]);
+    eventually("no replica has the key or its tombstone", || {
+        cluster.compact(3, 1);
+        (1..=3).all(|id| cluster.values_of(id, "key").is_empty()).then_some(())
+    });
+}
+
+/// The new replica had copied gaps. After its restart it called them damage, and went offline.
+#[test]
+fn a_topic_that_was_once_compacted_moves_and_is_served() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1, 2]);
+    for (key, value) in [("first", "1"), ("key", "1"), ("key", "2")] {
+        cluster.put(key, Some(value));
+    }
+    cluster.compact(1, 2);
+    cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+    cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("delete"));
+    cluster.reassign(&[3]);
+    cluster.until_in_sync(&[3]);
+    cluster.stop(3);
+    cluster.run(3);
+    assert_eq!(cluster.values_of(3, "key"), [Some("2".to_owned())]);
+}
+
+/// The partition's epochs were below those of the log. A new replica copied nothing, and no replica truncated.
+#[test]
+fn a_log_of_another_cluster_is_replicated_in_a_later_epoch() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1]);
+    cluster.until_in_sync(&[1]);
+    cluster.stop(1);
+    let mut batch =
+        BatchBuilder::new().leader_epoch(12).append(1_700_000_000_000, None, Some(b"copied"), []).build().unwrap();
+    set_base_offset(&mut batch, 0);
+    std::fs::remove_dir_all(cluster.log_of(1, 0)).unwrap();
+    std::fs::create_dir(cluster.log_of(1, 0)).unwrap();
+    std::fs::write(cluster.log_of(1, 0).join("00000000000000000000.log"), batch).unwrap();
+
+    cluster.run(1);
+    cluster.produce("new");
+    cluster.reassign(&[2, 3]);
+    assert!(cluster.until_in_sync(&[2, 3]).leader_epoch > 12);
+    assert_eq!(cluster.read_all().into_values().collect::<Vec<_>>(), ["copied", "new"]);
+}
+
+/// Followers heard of the leader's retention only with the next record, so expired ones returned after a failover.
+#[test]
+fn followers_of_an_idle_partition_hear_of_the_leaders_retention() {
+    let mut cluster = Cluster::start_with("log.initial.task.delay.ms=86400000\n");
+    cluster.stop(1);
+    let file = cluster.dir.path().join("1.properties");
+    let eager = "log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100\n";
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + eager).unwrap();
+    cluster.run(1);
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    cluster.produce("from 2023");
+    eventually("the follower's log starts behind it", || {
+        let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
+        (answer.responses[0].partitions[0].log_start_offset == 1).then_some(())
+    });
+}
+
+/// The followers' requests kept the partitions, and so their files and the room on the disk.
+#[test]
+fn a_follower_closes_the_files_of_a_deleted_topic() {
+    let cluster = Cluster::start_with("log.segment.delete.delay.ms=0\n");
+    cluster.create_topic(&[1, 2]);
+    cluster.produce("a");
+    let has_open_file = || {
+        let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.processes[&2].id())).unwrap().flatten();
+        open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
+            .any(|path| path.to_string_lossy().contains("/t-0"))
+    };
+    assert!(has_open_file());
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(60_000);
+    cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request).unwrap();
+    eventually("the files are closed", || (!has_open_file()).then_some(()));
+}
+
+/// The rate was checked only when a partition was named, and all were named at once.
+#[test]
+fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
+    const PARTITIONS: i32 = 12;
+    let mut cluster = Cluster::start_with(
+        "replica.fetch.max.bytes=1000\nreplica.fetch.response.max.bytes=2000\nreplication.quota.window.size.seconds=3600\n",
+    );
+    cluster.create_partitions(PARTITIONS, &[1, 2]);
+    cluster.alter_config(ConfigResourceType::Topic, "follower.replication.throttled.replicas", Some("*"));
+    cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", Some("0"));
+    cluster.until_in_sync(&[1, 2]);
+    cluster.stop(2);
+    for index in 0..PARTITIONS {
+        let mut request = produce_request(BatchBuilder::new(), -1, &"x".repeat(900));
+        request.topic_data[0].partition_data[0].index = index;
+        eventually("the record is acknowledged", || {
+            let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+            (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
+        });
+    }
+
+    cluster.run(2);
+    let has_record =
+        |index: &i32| cluster.log_of(2, *index).join("00000000000000000000.log").metadata().unwrap().len() > 0;
+    let copied = || (0..PARTITIONS).filter(has_record).count();
+    // That takes the follower's next fetch and a change of the metadata.
+    cluster.until_in_sync(&[1, 2]);
+    assert_eq!(copied(), 2);
+    cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", None);
+    eventually("all are copied", || (copied() == PARTITIONS as usize).then_some(()));
+}
+
+/// Only the marker's own bytes counted, so the fetch waited out its time.
+#[test]
+fn a_commit_wakes_a_consumer_that_waits_for_more_bytes_than_the_marker_has() {
+    let cluster = Cluster::start_with("transaction.partition.verification.enable=false\n");
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    let batch = BatchBuilder::new().producer(7, 0, 0).transactional(true);
+    let request =
+        produce_request(batch, -1, &"x".repeat(5_000)).with_transactional_id(Some(StrBytes::from("id").into()));
+    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+
+    let mut consumer = Client::connect(("127.0.0.1", cluster.ports[0]));
+    consumer.send(ApiKey::Fetch, 11, &fetch_request(0, "", 600_000).with_min_bytes(4_000).with_isolation_level(1));
+    // So that the fetch waits by then.
+    cluster.until_in_sync(&[1, 2]);
+    let topic = WritableTxnMarkerTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
+    let marker = WritableTxnMarker::default().with_producer_id(7.into()).with_transaction_result(true);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
+    cluster.ask::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request).unwrap();
+    assert_eq!(consumer.receive::<FetchResponse>(ApiKey::Fetch, 11).responses[0].partitions[0].last_stable_offset, 2);
+}
+
+/// One commit that waited for a follower made OffsetFetch and ListGroups fail.
+#[test]
+fn groups_are_shown_while_a_commit_waits_for_a_replica() {
+    let cluster = Cluster::start_with(
+        "offsets.topic.num.partitions=1\noffsets.commit.timeout.ms=2000\nbroker.session.timeout.ms=600000\n\
+         replica.lag.time.max.ms=600000\n",
+    );
+    cluster.create_topic(&[1, 2, 3]);
+    let group = || GroupId(StrBytes::from("g"));
+    let coordinator = eventually("there is a coordinator", || {
+        let request = FindCoordinatorRequest::default().with_key(group().0);
+        let answer: FindCoordinatorResponse = cluster.ask_any(ApiKey::FindCoordinator, 3, &request)?;
+        (answer.error_code == 0).then_some(answer.node_id.0)
+    });
+    let commit = |offset| {
+        let row = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
+        let request = OffsetCommitRequest::default().with_group_id(group()).with_topics(vec![topic]);
+        let answer: OffsetCommitResponse = cluster.ask(coordinator, ApiKey::OffsetCommit, 8, &request).unwrap();
+        answer.topics[0].partitions[0].error_code
+    };
+    eventually("an offset is committed", || (commit(5) == 0).then_some(()));
+    cluster.signal("STOP", &[coordinator % 3 + 1]);
+    assert_ne!(commit(6), 0);
+
+    let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
+    let fetched: OffsetFetchResponse = cluster.ask(coordinator, ApiKey::OffsetFetch, 7, &request).unwrap();
+    assert_eq!((fetched.error_code, fetched.topics[0].partitions[0].committed_offset), (0, 5));
+    let listed: ListGroupsResponse =
+        cluster.ask(coordinator, ApiKey::ListGroups, 4, &ListGroupsRequest::default()).unwrap();
+    assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
+}
