@@ -220,8 +220,8 @@ impl FetchSessions {
             return Err(ResponseError::FetchSessionTopicIdError);
         }
         let before = session.partitions.len();
-        for partition in wanted {
-            session.insert(partition);
+        for partition in &wanted {
+            session.insert(partition.clone());
         }
         for key in forgotten {
             session.remove(key);
@@ -234,7 +234,7 @@ impl FetchSessions {
         }
         if session.partitions.is_empty() {
             self.sessions.remove(&session_id);
-            return Ok((Kind::Sessionless, Vec::new()));
+            return Ok((Kind::Sessionless, last_of_each(wanted)));
         }
         session.epoch = next_epoch(session.epoch);
         session.last_used_ms = now;

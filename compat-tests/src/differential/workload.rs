@@ -99,7 +99,9 @@ impl<B: Brokers> Workload<B> {
                 1 => Place { topic, partition: one_of(&mut self.random, &[-1, partitions]) },
                 _ => Place { topic, partition: self.random.random_range(0..partitions) },
             };
-            if !places.contains(&place) || self.once_in(20) {
+            // Milena answers a name twice at most, on purpose.
+            let mentions = places.iter().filter(|known| **known == place).count();
+            if mentions == 0 || (mentions == 1 && self.once_in(20)) {
                 places.push(place);
             }
         }

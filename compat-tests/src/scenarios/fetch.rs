@@ -39,6 +39,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("fetch/segments", segments),
     shared("fetch/sessions", sessions),
     shared("fetch/session-contents", session_contents),
+    shared("fetch/session-names-what-it-forgets", session_names_what_it_forgets),
     shared("fetch/waits-for-an-append", waits_for_an_append),
     shared("fetch/waits-and-the-topic-is-deleted", waits_and_the_topic_goes),
     shared("fetch/answers-an-error-at-once", answers_at_once),
@@ -378,6 +379,24 @@ fn session_contents(context: &mut Context<'_>) -> Outcome {
         step(context, "add-one-again", fetch(version, topic, vec![from_offset(2, 0)]))?;
         step(context, "forget-all", nothing().with_forgotten_topics_data(forget(vec![0, 2])))?;
         fill(context, topic, 0, 1)?;
+    }
+    Ok(())
+}
+
+/// A partition that is named and forgotten is answered only if its session ends with it.
+fn session_names_what_it_forgets(context: &mut Context<'_>) -> Outcome {
+    let id = context.create_topic("fetch-named-and-forgotten", 2, &[])?;
+    let topic = Topic { name: "fetch-named-and-forgotten", id };
+    fill(context, topic, 0, 1)?;
+    fill(context, topic, 1, 1)?;
+    let mut connection = context.connect()?;
+    let both = fetch(13, topic, vec![from_offset(0, 2), from_offset(1, 2)]);
+    let session = ask(context, &mut connection, "full".to_owned(), 13, &in_session(both, (0, 0)))?.session_id;
+    for partition in 0..2 {
+        let forgotten = ForgottenTopic::default().with_topic_id(id).with_partitions(vec![partition]);
+        let request = fetch(13, topic, vec![from_offset(partition, 0)]).with_forgotten_topics_data(vec![forgotten]);
+        let request = in_session(request, (session, partition + 1));
+        ask(context, &mut connection, format!("forget-{partition}"), 13, &request)?;
     }
     Ok(())
 }

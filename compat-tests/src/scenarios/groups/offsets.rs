@@ -29,6 +29,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("offset_commit/errors", commit_errors),
     shared("offset_commit/rows", rows),
     shared("offset_fetch/rows", fetch_rows),
+    shared("offset_fetch/named-three-times", named_three_times),
     shared("offset_fetch/several-groups", several_groups),
     shared("offset_delete/rows", delete_rows),
     shared("offset_commit/deleted-topics", deleted_topics),
@@ -281,4 +282,12 @@ fn deleted_topics(context: &mut Context<'_>) -> Outcome {
     context.create_topic("commit-deleted", 1, &[])?;
     context.ask("one-still", &mut connection, 9, &offsets_of(9, "commit-deleted", None))?;
     Ok(())
+}
+
+fn named_three_times(context: &mut Context<'_>) -> Outcome {
+    let name = "named-three-times";
+    let topic = Topic { name, id: context.create_topic(name, 1, &[])? };
+    until_coordinated(context, name)?;
+    let mut connection = context.connect()?;
+    context.ask("fetch", &mut connection, 7, &offsets_of(7, name, Some((topic, &[0, 0, 0])))).map(drop)
 }
