@@ -19,6 +19,7 @@ use crate::log::frame::LogId;
 pub(crate) const FILE: &str = "catching-up";
 
 /// Whether this node may vote.
+#[derive(Debug)]
 pub(crate) struct CatchingUp {
     disk: Arc<dyn Disk>,
     file: PathBuf,

@@ -125,8 +125,10 @@ impl RaftNode {
         let is_voter = |members: &Members| members.voters.iter().any(|voter| voter.id == peers.me.id);
         // An emptied disk may have received the log as a broker, which tells no start.
         let is_promoted = members.as_ref().is_some_and(|members| !is_voter(members)) && peers.starts.has_told_none();
-        if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
-            peers.starts.begin(members.is_none() || catching_up.is_on() || is_promoted);
+        if peers.role == Role::Voter && is_promoted {
+            peers.starts.begin_promoted(Arc::clone(&catching_up));
+        } else if peers.role == Role::Voter || members.as_ref().is_some_and(is_voter) {
+            peers.starts.begin(members.is_none() || catching_up.is_on());
         }
         let has_others = members.as_ref().is_some_and(|known| known.voters.len() + known.observers.len() > 1);
         let (member, part) = part(&peers, &config.beginning, members.clone(), has_joined).await?;
@@ -151,9 +153,6 @@ impl RaftNode {
             introduce(&peers, member, members).await?;
             if peers.starts.is_refused() {
                 return Err(OpenError::OlderCopy);
-            }
-            if is_promoted && peers.starts.is_reborn() {
-                catching_up.begin().map_err(failed)?;
             }
         }
         let node = Self {

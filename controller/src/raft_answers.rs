@@ -94,6 +94,8 @@ impl Answering for Answers {
         let Some(node) = self.node.get() else {
             return Answer::Refused("it is starting".to_owned());
         };
+        // A node may have begun to catch up since its start, and this request may make it a voter.
+        node.raft.runtime_config().elect(node.may_lead());
         if node.catching_up.is_on() && matches!(request, Request::Vote { .. } | Request::PreVote { .. }) {
             return Answer::Refused("it has yet to receive what was committed".to_owned());
         }

@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
 use crate::{
+    catching_up::CatchingUp,
     config::ControllerConfig,
     log::{METADATA_DIRECTORY, frame::LogId, segments::MetadataLogError},
     node::NodeId,
@@ -64,6 +65,8 @@ struct State {
     stage: Stage,
     /// Whether this disk was empty at this start: it has promised nothing yet.
     is_new: bool,
+    /// Of a broker that has become a controller: it begins if this disk turns out to have had an earlier life.
+    catching_up: Option<Arc<CatchingUp>>,
     is_refused: bool,
     others: BTreeMap<Uuid, Other>,
 }
@@ -137,6 +140,13 @@ impl Starts {
         state.own.id = random_id();
         state.stage = Stage::Begun;
         state.is_new = is_new;
+    }
+
+    /// The same for a disk that has only been a broker's. If others remember a start of it, it was emptied or restored, and gives no
+    /// vote before it has caught up.
+    pub(crate) fn begin_promoted(&self, catching_up: Arc<CatchingUp>) {
+        self.state.lock().catching_up = Some(catching_up);
+        self.begin(true);
     }
 
     /// This start, to tell another node. None while there is none, and as long as the disk cannot keep its number: nodes without a start are not judged.
@@ -249,6 +259,10 @@ impl Starts {
                 return;
             }
             if state.is_new {
+                if let Some(Err(error)) = state.catching_up.as_ref().map(|catching_up| catching_up.begin()) {
+                    tracing::warn!("This node cannot note that it has to catch up, and stays refused: {error}");
+                    return;
+                }
                 // The disk was emptied, as it should be, and formatted as before.
                 state.own = Start { life: newest.life.saturating_add(1), number: 1, id: random_id() };
                 state.stage = Stage::Begun;

@@ -231,3 +231,36 @@ async fn a_former_voter_whose_disk_was_emptied_while_it_was_a_broker_votes_again
     let controllers = [nodes.start(1).await, start_on(&emptied, 2, nodes.config(2)).await];
     wait_for_voters(&controllers, &[1, 2]).await;
 }
+
+/// The backup heard of its later start only when it ran already. It voted with its old log, and a committed topic was lost.
+#[tokio::test]
+async fn a_backup_from_before_a_broker_became_a_voter_elects_nobody() {
+    let nodes = Nodes::new(3);
+    let mut controllers = nodes.start_each(&[1, 2], &[1, 2]).await;
+    let mut as_broker = nodes.config(3);
+    as_broker.voters.truncate(2);
+    (as_broker.is_controller, as_broker.listeners) = (false, Vec::new());
+    controllers.push(nodes.start_with(3, as_broker).await);
+    broker(&controllers[0], 1).await;
+    create_topic(&controllers[2], "early").await;
+    end_all(controllers).await;
+    let backup = nodes.disks[2].fork();
+
+    let mut controllers = nodes.start_all().await;
+    wait_for_voters(&controllers, &[1, 2, 3]).await;
+    end(controllers.remove(1)).await;
+    create_topic(&controllers[0], "committed").await;
+    end_all(controllers).await;
+
+    let late = |id, seconds| {
+        let nodes = &nodes;
+        async move {
+            sleep(Duration::from_secs(seconds)).await;
+            nodes.start(id).await
+        }
+    };
+    let (restored, second, first) = tokio::join!(start_on(&backup, 3, nodes.config(3)), late(2, 2), late(1, 8));
+    for controller in [&restored, &second, &first] {
+        wait_for_topics(controller, &["committed"]).await;
+    }
+}
