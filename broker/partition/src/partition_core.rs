@@ -48,7 +48,7 @@ pub struct PartitionCore {
     partition_epoch: i32,
     log: LogPosition,
     high_watermark: Offset,
-    /// It outlasts leaders and replicas: a new replica can copy old values only from one that has them.
+    /// It falls for a new replica, which may have copied records whose marker it has yet to get.
     cleaned_everywhere: Offset,
     /// The leadership has ended, though the metadata that says so has not been acted on.
     has_resigned: bool,
@@ -217,7 +217,7 @@ impl PartitionCore {
     fn advance(&mut self, context: &Context<'_>, effects: &mut Effects) {
         let log_end_offset = self.log.log_end_offset;
         if let Role::Led(leader) = &self.role {
-            self.cleaned_everywhere = self.cleaned_everywhere.max(leader.cleaned_everywhere(self.log.cleaned));
+            self.cleaned_everywhere = leader.cleaned_everywhere(self.log.cleaned);
         }
         match &self.role {
             Role::Led(leader) if leader.has_enough_in_sync(&self.settings) => {
@@ -449,7 +449,7 @@ impl PartitionCore {
 
     /// The leader says that every replica has compacted everything below `offset`.
     pub fn on_cleaned_everywhere(&mut self, offset: Offset) {
-        self.cleaned_everywhere = self.cleaned_everywhere.max(offset.min(self.log.log_end_offset));
+        self.cleaned_everywhere = offset.min(self.log.log_end_offset);
     }
 
     /// The leader has answered `fetch`. `epoch_end` is the log's own `end_offset_for_epoch`. An answer to a fetch of another

@@ -533,7 +533,7 @@ impl Partition {
             // It may have held back what is on stable storage now.
             self.host.following.ask(self);
         }
-        if now.cleaned_everywhere > before.cleaned_everywhere {
+        if now.cleaned_everywhere != before.cleaned_everywhere {
             self.followers.on_offsets_moved(self);
         }
         if is_same_term && now.high_watermark == before.high_watermark {

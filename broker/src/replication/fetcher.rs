@@ -156,6 +156,8 @@ impl Fetcher {
                     connection.asked.remove(&key);
                     refused.served(&key);
                     throttled.remove(&key);
+                    // It may be back, and have been asked for already.
+                    self.followed.ask([key]);
                 }
                 self.ask_for_due(&mut connection, &mut throttled).await?;
             }

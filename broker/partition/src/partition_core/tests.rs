@@ -413,7 +413,7 @@ fn tombstones_wait_until_every_replica_has_compacted_them() {
     assert_eq!(report(&mut test, 2, 9), 0, "broker 3 is out of sync, and counts");
     assert_eq!(report(&mut test, 3, 4), 4);
     assert_eq!(report(&mut test, 3, 10), 8, "the leader's own log counts");
-    assert_eq!(report(&mut test, 3, 0), 8, "an emptied replica can copy no older value");
+    assert_eq!(report(&mut test, 3, 0), 0, "an emptied replica may copy records before their marker");
 
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
     test.core.on_cleaned_everywhere(9);

@@ -20,7 +20,7 @@ struct Planted {
 }
 
 const BUGS: [Planted; 7] = [
-    Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 3, words: "" },
+    Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 5, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 4, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 3, words: "no progress" },

@@ -124,7 +124,7 @@ async fn ask(
         Ok(partition) => partition,
         Err(refusal) => return Some(Row::new(topic_id, index, fetch.leader_epoch, code_of_refusal(refusal).code())),
     };
-    match partition.on_follower_fetch(&fetch).await {
+    match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
             let has_readers = asked.unknown_tagged_fields.contains_key(&HAS_READERS);
             let waiting = Waiting { partition, fetch, max_bytes: asked.partition_max_bytes, has_readers };

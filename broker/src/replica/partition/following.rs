@@ -60,7 +60,7 @@ impl Partition {
         let (answer, batches) = match answer {
             LeadersAnswer::Other(answer) => (answer, None),
             LeadersAnswer::Records { records, high_watermark, log_start_offset, cleaned_everywhere } => {
-                if cleaned_everywhere > 0 {
+                if cleaned_everywhere != self.published.borrow().cleaned_everywhere {
                     self.core.lock().on_cleaned_everywhere(cleaned_everywhere);
                 }
                 let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;

@@ -15,8 +15,12 @@ use super::{Partition, PartitionError, Refusal};
 const LOG_PATIENCE: Duration = Duration::from_millis(100);
 
 impl Partition {
-    /// A follower says how far its log reaches. Answers whether the two logs agree there.
-    pub async fn on_follower_fetch(&self, fetch: &FollowerFetch) -> Result<ReadPosition, PartitionError> {
+    /// A follower says how far its log reaches, and which high watermark it knows. Answers whether the two logs agree there.
+    pub async fn on_follower_fetch(
+        &self,
+        fetch: &FollowerFetch,
+        high_watermark: Offset,
+    ) -> Result<ReadPosition, PartitionError> {
         // The follower's other partitions wait behind this one.
         let mut log = tokio::select! {
             biased;
@@ -26,7 +30,7 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let epoch_end = self.certain_end_of_epoch(fetch.last_fetched_epoch)?;
+        let epoch_end = self.certain_end_of_epoch(fetch.last_fetched_epoch, high_watermark.max(fetch.cleaned))?;
         let mut position = Err(Refusal::NotLeader);
         self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
@@ -43,13 +47,17 @@ impl Partition {
     }
 
     /// Where an epoch ends at the earliest. If a gap lies before the next one, that may have begun anywhere in the gap: a follower
-    /// must not keep what it has there.
-    fn certain_end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<EpochEndOffset>, PartitionError> {
+    /// keeps there only what it knows to be `committed`. It needs the markers among that, which this log may have lost.
+    fn certain_end_of_epoch(
+        &self,
+        epoch: LeaderEpoch,
+        committed: Offset,
+    ) -> Result<Option<EpochEndOffset>, PartitionError> {
         let Some(end) = self.reader.end_offset_for_epoch(epoch) else { return Ok(None) };
-        if end.end_offset >= self.published.borrow().epoch_start_offset {
+        if end.end_offset <= committed || end.end_offset >= self.published.borrow().epoch_start_offset {
             return Ok(Some(end));
         }
-        let end_offset = self.read(|reader| reader.end_of_batches_below(end.end_offset))?;
+        let end_offset = self.read(|reader| reader.end_of_batches_below(end.end_offset))?.max(committed);
         Ok(Some(EpochEndOffset { end_offset, ..end }))
     }
 

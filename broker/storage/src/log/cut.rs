@@ -107,7 +107,13 @@ impl Log {
             size: segment.size(),
         };
         let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
-        let age = |index: usize| self.segments.get(index).map_or(Ok(now), |segment| segment.retention_timestamp());
+        let age = |index: usize| match self.segments.get(index) {
+            // An empty segment stands before a wide gap. Its file is younger than the records behind it.
+            Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
+                self.segments.get(index + 1).map_or(Ok(now), |next| next.retention_timestamp())
+            }
+            segment => segment.map_or(Ok(now), |segment| segment.retention_timestamp()),
+        };
         let start = self.log_start_offset;
         let mut count = retention::deletable(&summaries, &self.config, now, start, high_watermark, age)?;
         if count == self.segments.len() {
