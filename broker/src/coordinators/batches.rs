@@ -54,6 +54,11 @@ impl<S: Sender> Batches<S> {
         answer.await.ok()
     }
 
+    /// Sends a question at once, in a request of its own.
+    pub(super) async fn ask_alone(&self, broker: i32, question: S::Question) -> Option<S::Answer> {
+        self.sender.send(broker, vec![question]).await.pop()
+    }
+
     /// Ends when nothing waits.
     async fn send_all(self: Arc<Self>, broker: i32) {
         while let Some(batch) = self.take(broker) {

@@ -22,6 +22,7 @@ use milena_protocol::messages::write_txn_markers::{self, TxnMarker};
 
 use super::batches::{Batches, Sender};
 use crate::brokers::Brokers;
+use crate::replica::Replicas;
 
 const ADD_PARTITIONS_VERSION: i16 = 5;
 const MARKERS_VERSION: i16 = 2;
@@ -35,14 +36,15 @@ pub(super) type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 pub(super) struct Elsewhere {
     /// `node.id` of this broker.
     pub(super) id: i32,
+    replicas: Arc<Replicas>,
     markers: Arc<Batches<MarkerSender>>,
     additions: Arc<Batches<AdditionSender>>,
 }
 
 impl Elsewhere {
-    pub(super) fn new(brokers: Arc<Brokers>) -> Arc<Self> {
+    pub(super) fn new(brokers: Arc<Brokers>, replicas: Arc<Replicas>) -> Arc<Self> {
         let (id, markers) = (brokers.id, Batches::new(MarkerSender(Arc::clone(&brokers))));
-        Arc::new(Self { id, markers, additions: Batches::new(AdditionSender(brokers)) })
+        Arc::new(Self { id, replicas, markers, additions: Batches::new(AdditionSender(brokers)) })
     }
 
     /// Has another broker write markers into partitions that it leads. Answers an error for each that was not written.
@@ -64,7 +66,12 @@ impl Elsewhere {
             .with_coordinator_epoch(end.coordinator_epoch)
             .with_topics(partitions.iter().map(topic).collect());
         let marker = TxnMarker { marker, transaction_version: transaction_version as i8 };
-        let Some(topics) = self.markers.ask(broker, marker).await.flatten() else {
+        let answer = if self.replicas.image().features.takes_markers_together() {
+            self.markers.ask(broker, marker).await
+        } else {
+            self.markers.ask_alone(broker, marker).await
+        };
+        let Some(topics) = answer.flatten() else {
             return all(partitions, ResponseError::NetworkException);
         };
 

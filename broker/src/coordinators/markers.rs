@@ -25,8 +25,9 @@ use super::runtime::Runtime;
 use crate::replica::Replicas;
 use crate::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
 
-/// How long a marker may wait for the in-sync replicas before it is written again.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a marker may wait for the in-sync replicas before it is written again. Another broker waits longer for the answer, so
+/// it hears of the markers that are written.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The end of a transaction in one partition.
 #[derive(Debug, Clone, Copy)]

@@ -104,7 +104,7 @@ impl Coordinators {
             },
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
-        let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers));
+        let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers, Arc::clone(replicas)));
         Self { groups, transactions, markers, producer_ids, brokers, wanted: Mutex::new(Some(wanted)) }
     }
 

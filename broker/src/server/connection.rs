@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::authentication::{Authentication, Lease};
 use super::log;
-use super::weight::{Weight, weight};
+use super::weight::{Weight, reads_offsets, weight};
 use crate::handlers::context::ConnectionInfo;
 use crate::handlers::{self, Reply};
 use crate::node::Node;
@@ -176,6 +176,11 @@ impl Connection {
                     return self.answers.drain().await.err().unwrap_or(expired);
                 }
                 _ => {}
+            }
+            if reads_offsets(&frame.bytes)
+                && let Err(end) = Box::pin(self.answers.drain()).await
+            {
+                return end;
             }
             let reply = match self.dispatch(frame).await {
                 Ok(reply) => reply,

@@ -37,3 +37,10 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
         _ => Weight::Answer,
     }
 }
+
+/// Whether the request is answered at once with what is replicated. It must see what its connection has written before, as in Kafka,
+/// so it waits for the earlier answers.
+pub(super) fn reads_offsets(frame: &[u8]) -> bool {
+    let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
+    key == Some(ApiKey::OffsetFetch)
+}

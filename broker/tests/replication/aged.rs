@@ -243,21 +243,59 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
         let answer: FindCoordinatorResponse = cluster.ask_any(ApiKey::FindCoordinator, 3, &request)?;
         (answer.error_code == 0).then_some(answer.node_id.0)
     });
-    let commit = |offset| {
+    let commit_of = |offset| {
         let row = OffsetCommitRequestPartition::default().with_committed_offset(offset);
         let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
-        let request = OffsetCommitRequest::default().with_group_id(group()).with_topics(vec![topic]);
-        let answer: OffsetCommitResponse = cluster.ask(coordinator, ApiKey::OffsetCommit, 8, &request).unwrap();
+        OffsetCommitRequest::default().with_group_id(group()).with_topics(vec![topic])
+    };
+    let commit = |offset| {
+        let answer: OffsetCommitResponse =
+            cluster.ask(coordinator, ApiKey::OffsetCommit, 8, &commit_of(offset)).unwrap();
         answer.topics[0].partitions[0].error_code
     };
     eventually("an offset is committed", || (commit(5) == 0).then_some(()));
+    // A client that sends both at once reads its own commit.
+    let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
+    let mut client = Client::connect(("127.0.0.1", cluster.ports[coordinator as usize - 1]));
+    for offset in 1..=5 {
+        client.send(ApiKey::OffsetCommit, 8, &commit_of(offset));
+        client.send(ApiKey::OffsetFetch, 7, &request);
+        client.receive::<OffsetCommitResponse>(ApiKey::OffsetCommit, 8);
+        let fetched = client.receive::<OffsetFetchResponse>(ApiKey::OffsetFetch, 7);
+        assert_eq!(fetched.topics[0].partitions[0].committed_offset, offset);
+    }
+
     cluster.signal("STOP", &[coordinator % 3 + 1]);
     assert_ne!(commit(6), 0);
-
-    let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
     let fetched: OffsetFetchResponse = cluster.ask(coordinator, ApiKey::OffsetFetch, 7, &request).unwrap();
     assert_eq!((fetched.error_code, fetched.topics[0].partitions[0].committed_offset), (0, 5));
     let listed: ListGroupsResponse =
         cluster.ask(coordinator, ApiKey::ListGroups, 4, &ListGroupsRequest::default()).unwrap();
     assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
+}
+
+/// The follower cut committed records that lay in a gap of the leader's log. A marker among them never came back.
+#[test]
+fn a_follower_keeps_what_is_committed_in_a_gap_of_its_leader() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1, 3]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.until_in_sync(&[1, 3]);
+    cluster.put("first", Some("1"));
+    cluster.put("key", Some("1"));
+    eventually("the follower knows the high watermark", || cluster.values_of(3, "key").pop());
+    cluster.stop(3);
+    cluster.reassign(&[2, 3]);
+    cluster.until_in_sync(&[2]);
+    cluster.put("key", Some("2"));
+    cluster.compact(2, 2);
+    cluster.reassign(&[1, 3]);
+    cluster.until_in_sync(&[1]);
+
+    cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
+    cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("delete"));
+    cluster.run(3);
+    cluster.until_in_sync(&[1, 3]);
+    assert_eq!(cluster.values_of(1, "key"), [Some("2".to_owned())]);
+    assert_eq!(cluster.values_of(3, "key"), [Some("1".to_owned()), Some("2".to_owned())]);
 }

@@ -23,7 +23,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | level | what it allows |
 /// |---|---|
 /// | 0 | what releases without this feature read and write |
-/// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted |
+/// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted; markers of several producers share a request |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
 pub const MILENA_VERSION_MAX: i16 = 1;
@@ -76,6 +76,11 @@ impl FeaturesImage {
 
     /// Whether followers and leaders tell each other how far they have compacted.
     pub fn replicas_report_compaction(&self) -> bool {
+        self.milena_version() >= 1
+    }
+
+    /// Whether every broker appends all markers of a request at once. Earlier releases wait for each, so one could come too late.
+    pub fn takes_markers_together(&self) -> bool {
         self.milena_version() >= 1
     }
 
