@@ -15,7 +15,6 @@ use milena_protocol::Timestamp;
 use milena_storage::LogConfig;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::authorizer_log::AuthorizerLog;
@@ -27,6 +26,7 @@ use crate::fetch::convert::Conversions;
 use crate::fetch::followers::FollowerSessions;
 use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
+use crate::handlers::dense::DenseRequests;
 use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
 use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
@@ -75,8 +75,8 @@ pub struct Node {
     pub(crate) client_metrics: ArcSwap<ClientMetrics>,
     /// Conversions for consumers that know no batches.
     pub fetch_conversions: Conversions,
-    /// A permit for each byte that requests of very short rows take when they are decoded.
-    pub(crate) dense_requests: Semaphore,
+    /// The memory of requests with very short rows.
+    pub(crate) dense_requests: DenseRequests,
     /// What log compaction tells about itself.
     pub log_cleaner_metrics: LogCleanerMetrics,
     /// The clocks.

@@ -30,6 +30,9 @@ const MANY_TRANSACTIONS: i16 = 4;
 
 type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
 
+/// So many transactions of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
+const SIDE_BY_SIDE: usize = 500;
+
 pub(super) async fn handle(
     context: &Context<'_>,
     request: AddPartitionsToTxnRequest,
@@ -42,13 +45,15 @@ pub(super) async fn handle(
         if let Err(error) = cluster_action.check(context) {
             return Answer::Now(response.with_error_code(error.code()));
         }
-        // Side by side: each may wait for the replicas of its coordinator's partition.
-        let results = join_all(request.transactions.into_iter().map(|transaction| async move {
+        let answer = |transaction: AddPartitionsToTxnTransaction| async move {
             let topics = add(context, &transaction, |_| Ok(())).await;
             let result = AddPartitionsToTxnResult::default().with_transactional_id(transaction.transactional_id);
             result.with_topic_results(topics)
-        }));
-        let results = results.await;
+        };
+        let (mut results, mut rest) = (Vec::new(), request.transactions.into_iter());
+        while rest.len() > 0 {
+            results.extend(join_all(rest.by_ref().take(SIDE_BY_SIDE).map(answer)).await);
+        }
         return Answer::Now(response.with_results_by_transaction(results));
     }
     let transaction = AddPartitionsToTxnTransaction::default()

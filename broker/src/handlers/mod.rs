@@ -29,6 +29,7 @@ mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+pub(crate) mod dense;
 mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
@@ -283,7 +284,12 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         Err(error) => return Reply::Close(format!("invalid body of {} v{version}: {error}", api.name)),
     };
     let _memory = if decoded_bytes > guard::usual_decoded_bytes(frame.len()) {
-        Box::pin(node.dense_requests.acquire_many(decoded_bytes as u32)).await.ok()
+        match Box::pin(node.dense_requests.admit(key, frame.len(), decoded_bytes)).await {
+            Ok(memory) => Some(memory),
+            Err(reason) => {
+                return Reply::Close(format!("{} v{version} has very many short rows, and {reason}", api.name));
+            }
+        }
     } else {
         None
     };

@@ -77,6 +77,9 @@ pub fn message(message: &Message, version: i16, seed: u64) -> Sample {
     generate(message, version, Style::Mixed, seed)
 }
 
+/// A dense sample names only about so many of its sites.
+const DENSE_SITES_MAX: usize = 1000;
+
 /// A body that decodes to as much memory per byte as possible: `count` least elements in each outermost array, each of
 /// whose own arrays has `inner` elements.
 ///
@@ -241,6 +244,10 @@ impl Generator {
     /// A tagged field must differ from its default, or a decoder would leave it out when it writes it again.
     fn field(&mut self, field: &Field, depth: usize, tagged: bool) {
         let here = self.sample.bytes.len();
+        // The sites of a long array would take more memory than its decoder may.
+        if matches!(self.style, Style::Dense { .. }) && self.sample.sites.len() > DENSE_SITES_MAX {
+            self.sample.sites.truncate(DENSE_SITES_MAX);
+        }
         self.sample.sites.push(Site { range: here..here, kind: SiteKind::Field });
         let compact = self.flexible && !field.inflexible;
         let dense = matches!(self.style, Style::Dense { .. });

@@ -1,0 +1,63 @@
+//! Bounds the memory of requests whose rows are so short that they take many times their size when they are decoded.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// What all such requests may take together, decoded. Their handlers take several times as much. A larger one is served alone.
+const SERVED_BYTES_MAX: usize = 8 << 20;
+/// The frames that may wait for their turn.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+/// How long a request waits for the others.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A permit for each byte.
+#[derive(Debug)]
+pub(crate) struct DenseRequests {
+    served: Semaphore,
+    waiting: Semaphore,
+}
+
+impl Default for DenseRequests {
+    fn default() -> Self {
+        Self { served: Semaphore::new(SERVED_BYTES_MAX), waiting: Semaphore::new(WAITING_BYTES_MAX) }
+    }
+}
+
+impl DenseRequests {
+    /// Waits for the memory of a request, or says why it gets none. Cancel-safe.
+    pub(super) async fn admit(
+        &self,
+        key: i16,
+        frame_bytes: usize,
+        decoded_bytes: usize,
+    ) -> Result<SemaphorePermit<'_>, &'static str> {
+        // No client sends these with such rows.
+        if matches!(ApiKey::try_from(key), Ok(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)) {
+            return Err("could keep its memory for as long as its sender likes");
+        }
+        let _place = self.waiting.try_acquire_many(frame_bytes as u32).map_err(|_| "too many of this kind wait")?;
+        let permit =
+            tokio::time::timeout(PATIENCE, self.served.acquire_many(decoded_bytes.min(SERVED_BYTES_MAX) as u32)).await;
+        permit.ok().and_then(Result::ok).ok_or("others of this kind keep all memory")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three long polls kept all permits, and no large CreateAcls or Metadata was answered.
+    #[tokio::test(start_paused = true)]
+    async fn no_request_waits_without_end() {
+        let (dense, metadata) = (DenseRequests::default(), ApiKey::Metadata as i16);
+        assert!(dense.admit(ApiKey::Fetch as i16, 1, 9).await.is_err());
+        let all = dense.admit(metadata, 1, usize::MAX).await.unwrap();
+        let (first, second) = tokio::join!(dense.admit(metadata, WAITING_BYTES_MAX, 9), dense.admit(metadata, 1, 9));
+        assert_eq!(first.unwrap_err(), "others of this kind keep all memory");
+        assert_eq!(second.unwrap_err(), "too many of this kind wait");
+        drop(all);
+        assert!(dense.admit(metadata, 1, 9).await.is_ok());
+    }
+}
