@@ -37,6 +37,8 @@ impl RaftNode {
         let role = if is_known { Role::Observer } else { role };
         match (role, self.peers.is_voter(newcomer.id)) {
             (Role::Voter, true) | (Role::Observer, false) => {}
+            // Its role changes, and it was restarted before this node got the new list of voters.
+            _ if members.observers.contains(&newcomer) => return Answer::Joined,
             (Role::Voter, false) => {
                 return Answer::Refused(format!("controller.quorum.voters does not name node {} here", newcomer.id));
             }

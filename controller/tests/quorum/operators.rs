@@ -264,3 +264,22 @@ async fn a_backup_from_before_a_broker_became_a_voter_elects_nobody() {
         wait_for_topics(controller, &["committed"]).await;
     }
 }
+
+/// The leader refused the node until its own file named it, so a rolling restart that began there never ended.
+#[tokio::test]
+async fn a_broker_becomes_a_controller_before_the_others_have_the_new_list() {
+    let nodes = Nodes::new(2);
+    let first = nodes.start_among(1, &[1]).await;
+    let mut as_broker = nodes.config(2);
+    as_broker.voters.truncate(1);
+    (as_broker.is_controller, as_broker.listeners) = (false, Vec::new());
+    let second = nodes.start_with(2, as_broker).await;
+    broker(&first, 1).await;
+    create_topic(&second, "before").await;
+    end(second).await;
+
+    let second = nodes.start(2).await;
+    create_topic(&second, "between").await;
+    end(first).await;
+    wait_for_voters(&[nodes.start(1).await, second], &[1, 2]).await;
+}
