@@ -12,6 +12,7 @@ mod client_metrics;
 pub mod config;
 pub mod coordinators;
 mod current_acls;
+mod dense_requests;
 mod departed;
 mod descriptors;
 pub mod env;

@@ -163,7 +163,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         quotas,
         client_metrics,
         fetch_conversions: Conversions::default(),
-        dense_requests: crate::handlers::dense::DenseRequests::default(),
+        dense_requests: crate::dense_requests::DenseRequests::default(),
         log_cleaner_metrics: LogCleanerMetrics::default(),
         clock: env.clock,
         last_complaint: AtomicI64::new(-1),

@@ -34,11 +34,13 @@ impl RaftNode {
 
         // A voter whose disk was replaced and whose configuration still names the voters: an administrator decides about its vote.
         let is_known = !self.peers.is_static() && self.peers.address(newcomer.id).is_some();
-        let role = if is_known { Role::Observer } else { role };
-        match (role, self.peers.is_voter(newcomer.id)) {
+        let is_named = self.peers.is_voter(newcomer.id);
+        // Its role changes, and it was restarted before this node got the new list of voters.
+        let is_early =
+            (role == Role::Voter) != is_named && members.observers.iter().any(|known| known.id == newcomer.id);
+        let role = if is_known || is_early { Role::Observer } else { role };
+        match (role, is_named && !is_early) {
             (Role::Voter, true) | (Role::Observer, false) => {}
-            // Its role changes, and it was restarted before this node got the new list of voters.
-            _ if members.observers.contains(&newcomer) => return Answer::Joined,
             (Role::Voter, false) => {
                 return Answer::Refused(format!("controller.quorum.voters does not name node {} here", newcomer.id));
             }

@@ -29,7 +29,6 @@ mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
-pub(crate) mod dense;
 mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;

@@ -237,6 +237,7 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
          replica.lag.time.max.ms=600000\n",
     );
     cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
     let group = || GroupId(StrBytes::from("g"));
     let coordinator = eventually("there is a coordinator", || {
         let request = FindCoordinatorRequest::default().with_key(group().0);

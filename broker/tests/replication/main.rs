@@ -124,6 +124,14 @@ impl Cluster {
     fn signal(&self, signal: &str, ids: &[i32]) {
         let pids = ids.iter().map(|id| self.processes[id].id().to_string());
         assert!(Command::new("kill").arg(format!("-{signal}")).args(pids).status().unwrap().success());
+        // On a busy machine some threads run on for a while.
+        for id in ids.iter().filter(|_| signal == "STOP") {
+            eventually("all threads stand still", || {
+                let mut threads = std::fs::read_dir(format!("/proc/{}/task", self.processes[id].id())).ok()?.flatten();
+                let is_stopped = |status: String| status.contains("State:\tT");
+                threads.all(|it| std::fs::read_to_string(it.path().join("status")).is_ok_and(is_stopped)).then_some(())
+            });
+        }
     }
 
     /// No file of this node may become longer, which is to it as a full disk. `None` for as long as it likes.

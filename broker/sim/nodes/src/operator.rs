@@ -113,9 +113,11 @@ impl Operator {
         self.voters.retain(|id| Some(*id) != removed);
         let mut all: Vec<i32> = (1..=cluster.world.nodes).collect();
         if cluster.world.quorum == Quorum::Fixed {
-            // The voter that leaves is the last: the old voters must commit the change.
+            // The voter that leaves is the last: the old voters must commit the change. It may be the active controller, which
+            // other nodes do not find with the new list, so the voters that stay are the first.
+            let stays = |id: &i32| self.voters.contains(id) && Some(*id) != added;
             all.shuffle(&mut rand::rng());
-            all.sort_by_key(|id| Some(*id) == removed);
+            all.sort_by_key(|id| (Some(*id) == removed, removed.is_some() && !stays(id)));
             for id in &all {
                 if Some(*id) == removed {
                     while self.recorded(*id).is_none_or(|it| it.is_some()) {

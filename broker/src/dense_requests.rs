@@ -27,7 +27,7 @@ impl Default for DenseRequests {
 
 impl DenseRequests {
     /// Waits for the memory of a request, or says why it gets none. Cancel-safe.
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         &self,
         key: i16,
         frame_bytes: usize,
