@@ -172,8 +172,14 @@ impl MeetingPoint {
                 return Ok(self.are_deleted(&members));
             }
             if began.elapsed() >= RETURN_TIME + self.store.network_delay() {
-                let running = self.running().await?;
-                return Ok(!members.iter().any(|member| running.contains(&member.node_id)));
+                for member in &members {
+                    // A new node that was a moment earlier has a session under the same id, with another disk.
+                    let claim = self.store.get(&format!("{}/{}", self.running_path, member.node_id)).await?;
+                    if claim.is_some_and(|claim| claim.data == member.directory_id) {
+                        return Ok(false);
+                    }
+                }
+                return Ok(true);
             }
             sleep(LOOK_AGAIN).await;
         }
