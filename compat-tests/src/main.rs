@@ -116,6 +116,8 @@ enum Task {
     ClusterFaults(cluster_faults::Options),
     /// Three nodes with slow networks and disks keep their controller, and survive a kill.
     Distant(cluster_faults::distant::Options),
+    /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
+    Soak(cluster_faults::soak::Options),
     /// Roll a cluster under load from an earlier binary to the present one, and back.
     Upgrade(cluster_faults::upgrade::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
@@ -235,6 +237,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
+        Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
         Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),

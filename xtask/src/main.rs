@@ -149,6 +149,12 @@ enum Task {
         #[arg(long, default_value_t = 600)]
         seconds: u64,
     },
+    /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
+    Soak {
+        /// How long new waves begin.
+        #[arg(long, default_value_t = 60)]
+        minutes: u64,
+    },
     /// The kill -9 test, for any number of rounds.
     Crash {
         /// That of groups and transactions instead of that of plain producers.
@@ -184,6 +190,7 @@ fn main() -> ExitCode {
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
         Task::Upgrade { from } => test::upgrade(&from),
+        Task::Soak { minutes } => test::soak(minutes),
         Task::Distant { seconds } => test::distant(seconds),
         Task::Crash { groups, rounds, seed } => test::crash(groups, rounds, seed),
     };

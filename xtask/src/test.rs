@@ -132,6 +132,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("the image and the package", container_tests(&built, &broker())?),
         job("meetings in ZooKeeper", compat(&["zookeeper"])),
         job("guides", compat(&["guides"])),
+        job("two waves of the soak", compat(&["soak"])),
         job("three distant nodes", compat(&["distant", "--seconds", "10"])),
     ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);
@@ -228,6 +229,11 @@ pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
 /// Three nodes with slow networks and disks.
 pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
     compat_alone(&["distant", "--seconds", &seconds.to_string()])
+}
+
+/// Three nodes under waves that come and expire.
+pub(crate) fn soak(minutes: u64) -> Outcome<bool> {
+    compat_alone(&["soak", "--minutes", &minutes.to_string()])
 }
 
 /// Disk trouble, or some of it.

@@ -53,7 +53,7 @@ pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value
 }
 
 /// Takes one replica of each partition away, and gives a new one to the node that lost it.
-fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) -> Outcome {
+pub(super) fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) -> Outcome {
     let mut all: Vec<i32> = ids().map(|id| id as i32).collect();
     all.shuffle(random);
     assign(nodes, topics, &all[1..])?;

@@ -18,6 +18,7 @@ mod proxy;
 mod quorum;
 mod records;
 mod scratch;
+pub(crate) mod soak;
 pub(crate) mod upgrade;
 
 use std::{
