@@ -11,6 +11,9 @@ use crate::{
 pub(super) const MEASURES: [(&str, u64); 4] =
     [("KiB of memory", 12 * 1024), ("descriptors", 24), ("sockets", 16), ("KiB on disk", 2 * 1024)];
 
+/// The metadata log grows until a whole segment of 16 MiB can go, so it has a bound instead of a margin.
+const METADATA_BYTES_MAX: u64 = 36 << 20;
+
 /// In the order of [`MEASURES`].
 pub(super) struct Usage(pub(super) [u64; 4]);
 
@@ -25,7 +28,13 @@ impl Usage {
         let open = fs::read_dir(format!("/proc/{pid}/fd"))?.flatten();
         let open: Vec<_> = open.filter_map(|entry| fs::read_link(entry.path()).ok()).collect();
         let sockets = open.iter().filter(|target| target.to_string_lossy().starts_with("socket:")).count();
-        Ok(Self([memory, (open.len() - sockets) as u64, sockets as u64, bytes_in(&nodes.data_dir(id)) / 1024]))
+
+        let metadata = bytes_in(&nodes.data_dir(id).join("milena-metadata"));
+        if metadata > METADATA_BYTES_MAX {
+            return Err(format!("{metadata} bytes of metadata on disk").into());
+        }
+        let disk = bytes_in(&nodes.data_dir(id)).saturating_sub(metadata) / 1024;
+        Ok(Self([memory, (open.len() - sockets) as u64, sockets as u64, disk]))
     }
 
     pub(super) fn is_within_margin_of(&self, before: &Self) -> Outcome {
