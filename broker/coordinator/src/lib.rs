@@ -10,6 +10,7 @@
 pub mod group;
 pub mod record;
 pub mod shard;
+mod small_map;
 #[cfg(test)]
 #[allow(dead_code, reason = "each coordinator's tests take what they need")]
 pub(crate) mod test_support;

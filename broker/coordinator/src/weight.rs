@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use crate::small_map::SmallMap;
 
 /// Nobody may grow beyond such a part of what it has and of the room that is left: a few with much keep nobody else out, and an answer that
 /// tells all about one group is no larger.
@@ -101,21 +101,21 @@ impl<V> Weigh for Kept<V> {
     }
 }
 
-/// The same for maps that decisions copy: a copy shares everything with its original.
+/// The same for maps that decisions copy: a copy shares its values with its original.
 #[derive(Clone, Debug)]
 pub(crate) struct Weighed<V> {
-    entries: OrdMap<Arc<str>, V>,
+    entries: SmallMap<Arc<str>, V>,
     weight: usize,
 }
 
 impl<V> Default for Weighed<V> {
     fn default() -> Self {
-        Self { entries: OrdMap::new(), weight: 0 }
+        Self { entries: SmallMap::default(), weight: 0 }
     }
 }
 
 impl<V> Deref for Weighed<V> {
-    type Target = OrdMap<Arc<str>, V>;
+    type Target = SmallMap<Arc<str>, V>;
 
     fn deref(&self) -> &Self::Target {
         &self.entries

@@ -12,6 +12,7 @@ mod consumer_protocol;
 mod deadlines;
 pub mod membership;
 pub mod offsets;
+mod readers;
 pub mod record;
 pub mod request;
 pub mod settings;
@@ -36,6 +37,7 @@ use consumer::ConsumerGroup;
 use consumer_protocol::CONSUMER;
 use deadlines::Deadlines;
 use offsets::Offsets;
+use readers::{Readers, subscriptions};
 use record::GroupRecord;
 use request::{GroupReply, GroupRequest};
 use settings::GroupSettings;
@@ -59,6 +61,7 @@ pub type At<'a> = Moment<'a, GroupSettings>;
 #[derive(Debug)]
 pub struct GroupShard {
     groups: Kept<Group>,
+    readers: Readers,
     offsets: Offsets,
     deadlines: Deadlines,
 }
@@ -180,14 +183,27 @@ impl GroupShard {
         for name in names {
             if !self.groups.contains_key(&name) {
                 let group = ClassicGroup::new(Arc::clone(&name), NO_TIMESTAMP);
-                self.groups.insert(name, Group::Classic(Arc::new(group)));
+                self.put(&name, Group::Classic(Arc::new(group)));
             }
         }
     }
 
     fn remove(&mut self, name: &Arc<str>) {
         self.deadlines.set(name, None);
-        self.groups.remove(name);
+        self.change(name, |groups, name| _ = groups.remove(name));
+    }
+
+    fn put(&mut self, name: &Arc<str>, group: Group) {
+        self.change(name, |groups, name| groups.insert(Arc::clone(name), group));
+    }
+
+    /// Adds, changes or removes the group of this name, and keeps the readers of topics up to date.
+    fn change(&mut self, name: &Arc<str>, change: impl FnOnce(&mut Kept<Group>, &Arc<str>)) {
+        // Each request brings its own copy of the name. One is enough.
+        let name = Arc::clone(self.groups.get_key_value(name).map_or(name, |(known, _)| known));
+        let before = subscriptions(self.groups.get(&name));
+        change(&mut self.groups, &name);
+        self.readers.update(&name, &before, &subscriptions(self.groups.get(&name)));
     }
 }
 
@@ -200,7 +216,12 @@ impl Shard for GroupShard {
     type Settings = GroupSettings;
 
     fn new(_leader_epoch: i32) -> Self {
-        Self { groups: Kept::default(), offsets: Offsets::default(), deadlines: Deadlines::default() }
+        Self {
+            groups: Kept::default(),
+            readers: Readers::default(),
+            offsets: Offsets::default(),
+            deadlines: Deadlines::default(),
+        }
     }
 
     fn decide(&self, at: At<'_>, ticket: Ticket, request: GroupRequest) -> Outcome<Self> {
@@ -273,7 +294,7 @@ impl Shard for GroupShard {
         match soft {
             GroupSoft::Put(name, group) => {
                 self.deadlines.set(&name, group.deadline());
-                self.groups.insert(name, group);
+                self.put(&name, group);
             }
             GroupSoft::Remove(name) => self.remove(&name),
             GroupSoft::Touch { group, member, session_ends } => match self.groups.get_mut(&group) {

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
+use super::readers::{Readers, subscriptions};
 use super::request::{GroupReply, GroupRequest};
 use super::text::wire;
 use super::{Group, GroupShard};
@@ -20,6 +21,12 @@ pub(crate) type Groups = Driver<GroupShard>;
 
 impl Recount for GroupShard {
     fn recount(&self) -> usize {
+        let mut readers = Readers::default();
+        for (name, group) in self.groups.iter() {
+            readers.update(name, &subscriptions(None), &subscriptions(Some(group)));
+        }
+        assert_eq!(self.readers, readers, "the readers of topics are not those of the groups");
+
         self.groups.recount(Group::recount) + self.offsets.recount()
     }
 }

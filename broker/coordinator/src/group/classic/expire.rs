@@ -24,7 +24,7 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ClassicGroup>, at: A
         group.end_join(at, &mut outcome);
     }
     if !group.pending_syncs.is_empty() && group.pending_syncs_end <= at.now {
-        for member_id in group.pending_syncs.clone() {
+        for member_id in group.pending_syncs.keys().cloned().collect::<Vec<_>>() {
             group.remove(&member_id, ResponseError::UnknownMemberId, &mut outcome);
         }
         group.prepare_rebalance(at, &mut outcome);

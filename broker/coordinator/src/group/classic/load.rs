@@ -15,7 +15,7 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, group_id: Arc<str>, value:
     match value {
         Some(value) => {
             let group = ClassicGroup::from_record(Arc::clone(&group_id), value);
-            shard.groups.insert(group_id, Group::Classic(Arc::new(group)));
+            shard.put(&group_id, Group::Classic(Arc::new(group)));
         }
         None => shard.remove(&group_id),
     }

@@ -104,11 +104,14 @@ impl ClassicMember {
 }
 
 /// What a member takes beside what it brings.
-const MEMBER_WEIGHT: usize = 500;
+const MEMBER_WEIGHT: usize = 400;
+/// Bytes of a protocol beside its name and metadata.
+const PROTOCOL_WEIGHT: usize = 150;
 
 impl Weigh for ClassicMember {
     fn weight(&self) -> usize {
-        let protocols = self.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
+        let protocols =
+            self.protocols.iter().map(|protocol| PROTOCOL_WEIGHT + protocol.name.len() + protocol.metadata.len());
         let names = self.instance_id.as_ref().map_or(0, |id| id.len()) + self.client_id.len() + self.client_host.len();
         MEMBER_WEIGHT + names + protocols.sum::<usize>() + self.assignment.len()
     }

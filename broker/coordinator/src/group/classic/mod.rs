@@ -37,12 +37,12 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
 use kafka_protocol::ResponseError;
 use milena_protocol::Timestamp;
 
 use super::{At, Group, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome, Ticket};
+use crate::small_map::SmallMap;
 use crate::weight::{Weigh, Weighed};
 
 pub(super) use describe::describe;
@@ -56,14 +56,14 @@ pub(super) use member::{protocols, rebalance_timeout_ms};
 pub(super) use reply::{heartbeat_reply, join_error, sync_error};
 pub(super) use sync::{check_request as check_sync_request, refuse_assignment, sync};
 
-/// What a group takes by itself; its maps are made for more than one member.
-const GROUP_WEIGHT: usize = 4_000;
+/// Bytes of a group without members, with its entries in the shard.
+const GROUP_WEIGHT: usize = 1_000;
 /// What an id takes that was given out, beside its text.
 const PENDING_MEMBER_WEIGHT: usize = 64;
 /// What a topic takes that members read, once their subscriptions are taken apart.
 const TOPIC_WEIGHT: usize = 64;
 
-/// A classic group. A copy shares everything with its original, so that a decision can work on one.
+/// A classic group. A copy shares its members with its original, so that a decision can work on one.
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
     /// Its name.
@@ -81,15 +81,15 @@ pub struct ClassicGroup {
     pub(super) leader: Option<Arc<str>>,
     members: Weighed<Arc<ClassicMember>>,
     /// The member of each `group.instance.id`.
-    static_members: OrdMap<Arc<str>, Arc<str>>,
+    static_members: SmallMap<Arc<str>, Arc<str>>,
     /// Ids that were given out and not used yet.
     pending_members: Weighed<PendingMember>,
     /// How many members offer each protocol.
-    supported_protocols: OrdMap<Arc<str>, usize>,
+    supported_protocols: SmallMap<Arc<str>, usize>,
     /// How many members have their JoinGroup parked.
     awaiting_join: usize,
     /// Members of this generation that have not synced yet, and until when they must.
-    pending_syncs: OrdSet<Arc<str>>,
+    pending_syncs: SmallMap<Arc<str>, ()>,
     pending_syncs_end: Millis,
     /// What all members together read, if they are consumers and it is known.
     subscribed_topics: Option<Arc<BTreeSet<Arc<str>>>>,
@@ -145,11 +145,11 @@ impl ClassicGroup {
             protocol_name: None,
             leader: None,
             members: Weighed::default(),
-            static_members: OrdMap::new(),
+            static_members: SmallMap::default(),
             pending_members: Weighed::default(),
-            supported_protocols: OrdMap::new(),
+            supported_protocols: SmallMap::default(),
             awaiting_join: 0,
-            pending_syncs: OrdSet::new(),
+            pending_syncs: SmallMap::default(),
             pending_syncs_end: 0,
             subscribed_topics: None,
             wakes_at: None,
@@ -157,7 +157,7 @@ impl ClassicGroup {
     }
 
     /// Its members by id.
-    pub(super) fn members(&self) -> impl ExactSizeIterator<Item = &Arc<ClassicMember>> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Arc<ClassicMember>> {
         self.members.values()
     }
 

@@ -9,6 +9,7 @@ use super::member::{ClassicMember, Parked};
 use super::{At, ClassicGroup, InitialDelay, State, session_end};
 use crate::group::{GroupShard, LOG};
 use crate::shard::{Millis, Outcome};
+use crate::small_map::SmallMap;
 
 /// How long a rebalance is postponed at least when nobody has joined again but silent static members are still in their sessions.
 const POSTPONED_MS_MIN: Millis = 100;
@@ -32,7 +33,7 @@ impl ClassicGroup {
         if self.state == State::CompletingRebalance {
             self.refuse_syncs(at, ResponseError::RebalanceInProgress, outcome);
         }
-        self.pending_syncs.clear();
+        self.pending_syncs = SmallMap::default();
         let join_ends = session_end(at, self.rebalance_timeout_ms());
         let (group_id, generation) = (&self.group_id, self.generation);
         tracing::info!(target: LOG, "[GroupId {group_id}] Preparing to rebalance, old generation {generation}");
@@ -121,7 +122,7 @@ impl ClassicGroup {
             group.wake_at(member.session_ends);
         });
         self.awaiting_join = 0;
-        self.pending_syncs = self.members.keys().cloned().collect();
+        self.pending_syncs = self.members.keys().map(|member_id| (Arc::clone(member_id), ())).collect();
         self.pending_syncs_end = session_end(at, self.rebalance_timeout_ms());
         self.wake_at(self.pending_syncs_end);
     }

@@ -59,7 +59,7 @@ pub(in crate::group) fn sync(
         State::Stable => {
             let assignment = group.members.get(member_id).map(|member| member.assignment.clone());
             let mut outcome = Outcome::reply(group.synced(assignment.unwrap_or_default()));
-            if group.pending_syncs.contains(member_id) {
+            if group.pending_syncs.contains_key(member_id) {
                 let mut group = ClassicGroup::clone(group);
                 group.pending_syncs.remove(member_id);
                 group.put(&mut outcome);

@@ -24,16 +24,17 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, record: GroupRecord) {
         return;
     }
     if let GroupRecord::ConsumerGroupMetadata { group, value: None } = &record {
-        shard.groups.remove(group);
-        shard.deadlines.set(group, None);
+        shard.remove(group);
         return;
     }
-    if !matches!(shard.groups.get(name), Some(Group::Consumer(_))) {
-        shard.groups.insert(Arc::clone(name), Group::Consumer(Arc::new(ConsumerGroup::default())));
-    }
-    shard.groups.change(name, |group| {
-        if let Group::Consumer(group) = group {
-            Arc::make_mut(group).apply(&record);
+    shard.change(name, |groups, name| {
+        if !matches!(groups.get(name), Some(Group::Consumer(_))) {
+            groups.insert(Arc::clone(name), Group::Consumer(Arc::new(ConsumerGroup::default())));
         }
+        groups.change(name, |group| {
+            if let Group::Consumer(group) = group {
+                Arc::make_mut(group).apply(&record);
+            }
+        });
     });
 }

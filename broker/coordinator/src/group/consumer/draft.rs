@@ -81,7 +81,7 @@ impl<'a> Draft<'a> {
 
     /// What a member has to do by when.
     pub(super) fn timers(&mut self, member: &Arc<str>) -> &mut Timers {
-        self.group.soft.timers.entry(Arc::clone(member)).or_default()
+        self.group.soft.timers.or_default(member)
     }
 
     /// A member with its new subscription, or a new member. May begin to resolve the group's regular expressions.

@@ -66,10 +66,13 @@ pub(in crate::group) fn loaded(
     let session_ends = at.now + i64::from(GroupConfig::of(name, at).session_timeout_ms);
     let mut group = ConsumerGroup::clone(group);
     group.soft.newest_topics_version = at.image.offset;
-    for (id, member) in group.members().clone() {
+    for (id, member) in group.members().clone().iter() {
         let is_revoking = member.state == MemberState::UnrevokedPartitions;
         let revocation = is_revoking.then(|| at.now + i64::from(member.metadata.rebalance_timeout_ms));
-        group.soft.timers.insert(id, Timers { session: Some(session_ends), revocation, ..Timers::default() });
+        group
+            .soft
+            .timers
+            .insert(Arc::clone(id), Timers { session: Some(session_ends), revocation, ..Timers::default() });
     }
     (Vec::new(), vec![GroupSoft::Put(Arc::clone(name), Group::Consumer(Arc::new(group)))])
 }

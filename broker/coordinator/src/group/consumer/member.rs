@@ -156,7 +156,7 @@ impl Member {
 /// What a member takes beside what it brings.
 const MEMBER_WEIGHT: usize = 1_000;
 /// What a partition takes that a member may read: with the member, and where its owner is looked up.
-const PARTITION_WEIGHT: usize = 100;
+const PARTITION_WEIGHT: usize = 130;
 
 impl Weigh for Member {
     fn weight(&self) -> usize {

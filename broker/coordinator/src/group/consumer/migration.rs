@@ -23,6 +23,7 @@ use kafka_protocol::messages::{ConsumerProtocolAssignment, TopicName};
 use milena_metadata::image::MetadataImage;
 use uuid::Uuid;
 
+use super::assignor::MemberAssignment;
 use super::draft::Draft;
 use super::error::HeartbeatError;
 use super::member::{Member, MemberState, OwnedPartitions};
@@ -63,9 +64,9 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     let value = Some(ConsumerGroupMetadataValue { epoch: group.generation, metadata_hash });
     draft.push(GroupRecord::ConsumerGroupMetadata { group: Arc::clone(name), value });
     for (id, member) in &members {
-        let mut assignment = BTreeMap::<Uuid, BTreeSet<i32>>::new();
+        let mut assignment = MemberAssignment::default();
         for (topic_id, partition) in member.assigned.keys() {
-            assignment.entry(*topic_id).or_default().insert(*partition);
+            assignment.or_default(topic_id).insert(*partition);
         }
         let value = Some(target::to_record(&assignment));
         let (group, member) = (Arc::clone(name), Arc::clone(id));
@@ -89,7 +90,7 @@ fn check_upgrade(group: &ClassicGroup, settings: &GroupSettings) -> Result<(), &
         Err("online upgrade is disabled")
     } else if group.protocol_type.as_deref() != Some(CONSUMER) {
         Err("the group does not use the consumer embedded protocol")
-    } else if group.members().len() > usize::try_from(settings.group_consumer_max_size).unwrap_or(0) {
+    } else if group.members().count() > usize::try_from(settings.group_consumer_max_size).unwrap_or(0) {
         Err("the group size exceeds the consumer group maximum size")
     } else {
         Ok(())

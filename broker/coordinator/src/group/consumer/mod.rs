@@ -30,3 +30,4 @@ pub(super) use fence::{expire, fence_one, loaded};
 pub(super) use heartbeat::{heartbeat, refused};
 pub(super) use on_image::on_image;
 pub use state::ConsumerGroup;
+pub(super) use state::Subscriptions;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use milena_metadata::image::{MetadataDelta, TopicChange};
 
 use super::state::ConsumerGroup;
+use crate::group::readers::ANY_NEW_TOPIC;
 use crate::group::{At, Group, GroupShard, GroupSoft};
 
 /// What groups have to remember of a change.
@@ -27,9 +28,12 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
     }
 
     let has_new_topics = !delta.topics.created.is_empty();
+    let watched = topics.iter().map(|topic| &***topic).chain(has_new_topics.then_some(ANY_NEW_TOPIC));
+    let readers: BTreeSet<&Arc<str>> = watched.flat_map(|topic| shard.readers.of(topic)).collect();
+
     let mut soft = Vec::new();
-    for (name, group) in shard.groups.iter() {
-        let Group::Consumer(group) = group else { continue };
+    for name in readers {
+        let Some(Group::Consumer(group)) = shard.groups.get(name) else { continue };
         let reads_changed_topic = topics.iter().any(|topic| group.subscribes_to(topic));
         let may_match_more = has_new_topics && !group.subscribed_regexes().is_empty();
         if reads_changed_topic || may_match_more {

@@ -27,7 +27,7 @@ const REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 pub(super) type ResolvedRegexes = Weighed<Arc<RegularExpressionValue>>;
 
 /// What a topic takes that is subscribed to, beside its name.
-pub(super) const TOPIC_WEIGHT: usize = 100;
+pub(super) const TOPIC_WEIGHT: usize = 180;
 
 impl Weigh for RegularExpressionValue {
     fn weight(&self) -> usize {

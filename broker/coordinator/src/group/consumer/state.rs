@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use milena_protocol::Timestamp;
 use uuid::Uuid;
 
@@ -13,8 +12,10 @@ use super::assignor::MemberAssignment;
 use super::member::{LEAVE_EPOCH, Member};
 use super::regex::{Resolution, ResolvedRegexes};
 use super::target;
+use crate::group::readers::ANY_NEW_TOPIC;
 use crate::group::record::{ConsumerGroupMetadataValue, GroupRecord, RegularExpressionValue};
 use crate::shard::Millis;
+use crate::small_map::SmallMap;
 use crate::weight::{Weigh, Weighed};
 
 /// A consumer group.
@@ -34,13 +35,13 @@ pub struct ConsumerGroup {
 
     // What follows from the above.
     /// Instance id → member id.
-    static_members: OrdMap<Arc<str>, Arc<str>>,
+    static_members: SmallMap<Arc<str>, Arc<str>>,
     /// Who may still read a partition.
-    owners: OrdMap<(Uuid, i32), Arc<str>>,
+    owners: SmallMap<(Uuid, i32), Arc<str>>,
     /// Topic name → how many members name it, and how many regular expressions match it.
-    subscribed_topics: OrdMap<Arc<str>, Subscribers>,
+    subscribed_topics: SmallMap<Arc<str>, Subscribers>,
     /// Regular expression → how many members subscribe to it.
-    subscribed_regexes: OrdMap<Arc<str>, usize>,
+    subscribed_regexes: SmallMap<Arc<str>, usize>,
 
     /// What needs no record.
     pub(super) soft: Soft,
@@ -53,11 +54,25 @@ struct Subscribers {
     regexes: usize,
 }
 
+/// A copy of a group's subscriptions. It is cheap to make, and to compare with a later one.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::group) struct Subscriptions {
+    topics: SmallMap<Arc<str>, Subscribers>,
+    has_regex: bool,
+}
+
+impl Subscriptions {
+    /// The topics, and [`ANY_NEW_TOPIC`] if there is a regular expression.
+    pub(in crate::group) fn names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.topics.keys().cloned().chain(self.has_regex.then(|| ANY_NEW_TOPIC.into()))
+    }
+}
+
 /// What a new coordinator makes anew.
 #[derive(Clone, Debug)]
 pub(super) struct Soft {
     /// What members have to do by when.
-    pub(super) timers: OrdMap<Arc<str>, Timers>,
+    pub(super) timers: SmallMap<Arc<str>, Timers>,
     /// The metadata of the subscribed topics may have changed: the next heartbeat looks.
     pub(super) wants_refresh: bool,
     /// The group subscribes to other topics than when [`ConsumerGroup::metadata_hash`] was made.
@@ -71,7 +86,7 @@ pub(super) struct Soft {
 impl Default for Soft {
     fn default() -> Self {
         Self {
-            timers: OrdMap::new(),
+            timers: SmallMap::default(),
             wants_refresh: true,
             has_other_topics: true,
             newest_topics_version: 0,
@@ -100,8 +115,8 @@ impl Timers {
     }
 }
 
-/// What a group takes by itself; its maps are made for more than one member.
-const GROUP_WEIGHT: usize = 10_000;
+/// Bytes of a group without members, with its entries in the shard.
+const GROUP_WEIGHT: usize = 600;
 
 impl Weigh for ConsumerGroup {
     fn weight(&self) -> usize {
@@ -127,10 +142,10 @@ impl Default for ConsumerGroup {
             members: Weighed::default(),
             target_assignment: Weighed::default(),
             resolved_regexes: Weighed::default(),
-            static_members: OrdMap::new(),
-            owners: OrdMap::new(),
-            subscribed_topics: OrdMap::new(),
-            subscribed_regexes: OrdMap::new(),
+            static_members: SmallMap::default(),
+            owners: SmallMap::default(),
+            subscribed_topics: SmallMap::default(),
+            subscribed_regexes: SmallMap::default(),
             soft: Soft::default(),
         }
     }
@@ -182,7 +197,7 @@ impl ConsumerGroup {
     }
 
     /// The members by their ids.
-    pub(super) fn members(&self) -> &OrdMap<Arc<str>, Arc<Member>> {
+    pub(super) fn members(&self) -> &SmallMap<Arc<str>, Arc<Member>> {
         &self.members
     }
 
@@ -212,13 +227,17 @@ impl ConsumerGroup {
         self.subscribed_topics.keys()
     }
 
+    pub(in crate::group) fn subscriptions(&self) -> Subscriptions {
+        Subscriptions { topics: self.subscribed_topics.clone(), has_regex: !self.subscribed_regexes.is_empty() }
+    }
+
     /// Whether anybody subscribes to the topic.
     pub(super) fn subscribes_to(&self, topic: &str) -> bool {
         self.subscribed_topics.contains_key(topic)
     }
 
     /// The regular expressions that members subscribe to, with the number of members.
-    pub(super) fn subscribed_regexes(&self) -> &OrdMap<Arc<str>, usize> {
+    pub(super) fn subscribed_regexes(&self) -> &SmallMap<Arc<str>, usize> {
         &self.subscribed_regexes
     }
 
@@ -283,7 +302,7 @@ impl ConsumerGroup {
             self.count_subscribers(topic, |subscribers| subscribers.names += 1);
         }
         if let Some(regex) = member.regex() {
-            *self.subscribed_regexes.entry(Arc::clone(regex)).or_default() += 1;
+            *self.subscribed_regexes.or_default(regex) += 1;
         }
         if let Some(instance_id) = &member.metadata.instance_id {
             self.static_members.insert(Arc::clone(instance_id), Arc::clone(id));

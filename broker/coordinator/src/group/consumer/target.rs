@@ -36,7 +36,7 @@ pub(super) fn assignor(group: &ConsumerGroup, settings: &GroupSettings) -> Assig
 pub(super) fn compute(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Result<Vec<GroupRecord>, AssignorError> {
     let mut subscriptions = Subscriptions { group, at, known: BTreeMap::new(), topics: BTreeMap::new() };
     let mut members = BTreeMap::new();
-    for (id, member) in group.members() {
+    for (id, member) in group.members().iter() {
         let spec = MemberSpec {
             instance_id: member.metadata.instance_id.as_deref(),
             subscribed_topic_ids: subscriptions.topic_ids(member),

@@ -14,14 +14,15 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::small_map::SmallMap;
 use crate::weight::Weigh;
 
 /// Topic id → partitions; a topic without partitions is not there.
-pub type MemberAssignment = BTreeMap<Uuid, BTreeSet<i32>>;
+pub type MemberAssignment = SmallMap<Uuid, BTreeSet<i32>>;
 
 impl Weigh for MemberAssignment {
     fn weight(&self) -> usize {
-        self.values().map(|partitions| 100 + 10 * partitions.len()).sum()
+        self.values().map(|partitions| 130 + 10 * partitions.len()).sum()
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{AssignorError, GroupAssignment, GroupSpec, MemberSpec};
+use super::{AssignorError, GroupAssignment, GroupSpec, MemberAssignment, MemberSpec};
 
 /// How a topic is split while its subscribers come by.
 struct Split {
@@ -36,7 +36,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<GroupAssignment, AssignorE
 
     let mut assignment = GroupAssignment::new();
     for (member_id, member) in members {
-        let mut ranges = BTreeMap::new();
+        let mut ranges = MemberAssignment::default();
         for topic_id in &*member.subscribed_topic_ids {
             if let Some(range) = topics.get_mut(topic_id).map(Split::next_range)
                 && !range.is_empty()

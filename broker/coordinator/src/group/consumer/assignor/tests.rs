@@ -80,7 +80,8 @@ mod golden {
 fn group(is_homogeneous: bool) -> impl Strategy<Value = (BTreeMap<Uuid, i32>, Members)> {
     let ids = (0..5).map(|topic| Uuid::from_u128(7 << topic)).collect::<Vec<_>>();
     let subscription = subsequence(ids.clone(), 0..=5).prop_map(|ids| Arc::new(BTreeSet::from_iter(ids)));
-    let assignment = btree_map(proptest::sample::select(ids.clone()), btree_set(-1..20, 1..6), 0..4);
+    let assignment = btree_map(proptest::sample::select(ids.clone()), btree_set(-1..20, 1..6), 0..4)
+        .prop_map(MemberAssignment::from_iter);
     let instance_id = proptest::option::of("[a-z]{2}");
     let member = (instance_id, subscription.clone(), assignment);
     let member =

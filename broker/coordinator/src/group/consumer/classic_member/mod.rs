@@ -75,7 +75,7 @@ impl<'a> Asker<'a> {
     /// Other things are expected of the member than before.
     fn expect(&self, group_id: &str, expected: impl FnOnce(&mut Timers)) -> GroupSoft {
         let mut group = self.group.clone();
-        let timers = group.soft.timers.entry(Arc::clone(self.id)).or_default();
+        let timers = group.soft.timers.or_default(self.id);
         expected(timers);
         GroupSoft::Put(group_id.into(), Group::Consumer(Arc::new(group)))
     }

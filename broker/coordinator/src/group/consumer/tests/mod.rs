@@ -2,6 +2,7 @@
 
 mod epochs;
 mod histories;
+mod memory;
 mod model;
 mod regexes;
 mod static_members;

@@ -196,7 +196,7 @@ impl World {
         }
         let group = self.groups.group();
         let mut owners = BTreeMap::new();
-        for (id, member) in group.members() {
+        for (id, member) in group.members().iter() {
             for partition in member.partitions() {
                 assert_eq!(owners.insert(*partition, id), None, "two members own {partition:?}");
                 assert_eq!(group.owner(partition.0, partition.1), Some(id));

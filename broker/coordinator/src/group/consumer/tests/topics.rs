@@ -38,6 +38,18 @@ fn a_topic_that_nobody_reads_does_not_make_a_group_rebalance() {
     assert_eq!(groups.log.len(), records);
 }
 
+/// Each new topic visited every group of the broker.
+#[test]
+fn only_the_groups_that_read_a_topic_are_visited_for_it() {
+    let mut groups = groups(&[("a", 1)]);
+    for index in 0..30 {
+        let request = Consumer::new("1", &["a", &format!("b{index}")]).full_request();
+        groups.beat(request.with_group_id(crate::group::text::wire(&format!("group-{index}")).into()));
+    }
+    let visited = ["a", "b", "b1", "c"].map(|topic| groups.shard.readers.of(topic).count());
+    assert_eq!(visited, [30, 0, 1, 0]);
+}
+
 #[test]
 fn a_member_gives_back_a_topic_as_soon_as_it_does_not_subscribe_to_it_any_more() {
     let mut groups = groups(&[("a", 1), ("b", 1)]);

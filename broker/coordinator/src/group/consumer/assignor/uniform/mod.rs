@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{AssignorError, GroupAssignment, GroupSpec};
+use super::{AssignorError, GroupAssignment, GroupSpec, MemberAssignment};
 
 pub(super) fn assign(group: &GroupSpec<'_>) -> Result<GroupAssignment, AssignorError> {
     let mut draft = Draft::of(group)?;
@@ -87,6 +87,6 @@ impl Draft {
                 }
             }
         }
-        group.members.keys().cloned().zip(members).collect()
+        group.members.keys().cloned().zip(members.into_iter().map(MemberAssignment::from_iter)).collect()
     }
 }
