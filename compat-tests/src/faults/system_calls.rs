@@ -309,14 +309,15 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     let from = bench.random.random_range(2..5);
     let injection =
         Injection::attach(two.broker.pid()?, &format!("fdatasync:error=EIO:when={from}"), &frames, &scratch)?;
-    for number in 0..10 {
+    let mut refusals = Vec::new();
+    for number in (0..10).take_while(|_| injection.count() == 0) {
         let name = format!("created-{number}");
-        if two.broker.create_topic(&name, 1, &[]).is_err() {
-            break;
+        match two.broker.create_topic(&name, 1, &[]) {
+            Ok(()) => created.push(name),
+            Err(error) => refusals.push(error.to_string()),
         }
-        created.push(name);
     }
-    injection.until_failed(1)?;
+    injection.until_failed(1).map_err(|error| format!("{error}; created {created:?}, refused {refusals:?}"))?;
     let code = two.broker.wait()?;
     drop(injection);
     require(code != 0, || "a broker without its metadata log ended as if all were well".to_owned())?;
