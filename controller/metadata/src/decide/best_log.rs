@@ -105,8 +105,9 @@ impl<'a> Candidates<'a> {
         }
 
         let highest = ranks.iter().max()?;
-        let mut ranked = self.replicas.iter().zip(&ranks);
-        ranked.find(|(replica, rank)| *rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
+        let best = self.replicas.iter().zip(&ranks).filter(|(replica, rank)| *rank == highest && replica.may_lead());
+        // Of equal logs Kafka's choice leads.
+        best.map(|(replica, _)| replica.id).min_by_key(|id| Some(*id) != self.last_leader)
     }
 
     /// The best choice among the replicas that can lead now.

@@ -118,10 +118,11 @@ fn the_log_with_the_last_epoch_and_then_the_highest_end_leads_once_all_have_repo
         }
     };
     let old = &[(0, 0)][..];
-    check([(old, 10), (old, 10), (old, 10)], 1);
+    check([(old, 10), (old, 10), (old, 10)], 3);
+    check([(old, 10), (old, 10), (old, 9)], 1);
     check([(old, 10), (old, 12), (old, 11)], 2);
     check([(old, 20), (&[(0, 0), (1, 10)], 11), (old, 5)], 2);
-    check([NO_LOG, NO_LOG, NO_LOG], 1);
+    check([NO_LOG, NO_LOG, NO_LOG], 3);
     // Broker 2 has led for a moment. Then broker 3 has committed its own records up to 11, and has written none since.
     check([(old, 9), (&[(0, 0), (1, 10)], 15), (old, 11)], 3);
 }
@@ -187,7 +188,7 @@ fn a_report_ends_with_its_broker_epoch_its_leader_epoch_and_its_controller() {
             outage.0.run(late);
         }
         assert_eq!([outage.report(2, log), outage.report(3, log)], [NO_LEADER; 2], "{index}");
-        assert_eq!(outage.report(1, (&[(0, 0)], 5)), 2);
+        assert_eq!(outage.report(1, (&[(0, 0)], 5)), 3);
     }
 }
 

@@ -153,7 +153,7 @@ fn an_unclean_stop_ends_eligibility_and_the_next_election_is_marked_as_unclean()
     three.cluster.start_broker(c, 98, -1);
     three.check(NO_LEADER, &[], &[]);
     three.cluster.report_equal_logs("t");
-    three.check(b, &[b], &[]);
+    three.check(c, &[c], &[]);
     assert_eq!(three.cluster.topic("t").partitions[&0].leader_recovery_state, 1);
 }
 
