@@ -149,6 +149,17 @@ impl Node {
         }
     }
 
+    /// Tells the controller which log dirs take no new partitions, unless it knows. Returns whether it knows now.
+    pub async fn report_cordoned(&self, timeout: Duration) -> bool {
+        let (cordoned, image) = (self.replicas.directories().cordoned(), self.image());
+        let known = image.brokers.get(self.id).and_then(|broker| broker.cordoned_log_dirs.as_deref());
+        if known.unwrap_or_default() == cordoned {
+            return true;
+        }
+        let operation = Operation::CordonLogDirs { broker_id: self.id, broker_epoch: self.broker_epoch, cordoned };
+        self.submit(operation, timeout).await.is_ok()
+    }
+
     /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.
     fn complain(&self, topic: &AutoCreatedTopic) {
         let now = self.clock.monotonic().as_secs() as i64;

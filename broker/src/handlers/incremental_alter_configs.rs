@@ -67,6 +67,10 @@ pub(super) async fn handle(
                 rows.extend(resources.iter().map(|resource| (key(resource), row(resource, error.code(), None))));
             }
         }
+        // The client's next CreateTopics must respect a new `cordoned.log.dirs`. A report that fails is repeated later.
+        if !is_on_controller && resources.iter().any(|resource| resource.resource_type == BROKER) {
+            context.node.report_cordoned(ADMIN_TIMEOUT).await;
+        }
     }
     IncrementalAlterConfigsResponse::default().with_responses(in_order(&order, rows))
 }

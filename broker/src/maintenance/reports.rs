@@ -62,7 +62,7 @@ async fn keep_reporting(node: &Node) {
     loop {
         let failed = replicas.fail_what_lies_offline();
         let scope = Some(unreported.take()).filter(|_| !needs_all && failed.is_empty()).unwrap_or(Scope::ALL);
-        let mut told = told_where_all_lie(node, &scope).await && told_of_cordoned(node).await && {
+        let mut told = told_where_all_lie(node, &scope).await && node.report_cordoned(TIMEOUT).await && {
             let is_news = failed.iter().any(|id| !reported.contains(id));
             !is_news || told_of_failures(node, failed.clone()).await
         };
@@ -88,18 +88,6 @@ async fn told_of_failures(node: &Node, failed: Vec<Uuid>) -> bool {
         .with_current_metadata_offset(node.image().offset)
         .with_offline_log_dirs(failed);
     node.submit(Operation::BrokerHeartbeat { version: 1, request }, TIMEOUT).await.is_ok()
-}
-
-/// Whether the controller knows by now which log dirs take no new partitions.
-pub(crate) async fn told_of_cordoned(node: &Node) -> bool {
-    let cordoned = node.replicas.directories().cordoned();
-    let image = node.image();
-    let known = image.brokers.get(node.id).and_then(|broker| broker.cordoned_log_dirs.as_deref());
-    if known.unwrap_or_default() == cordoned {
-        return true;
-    }
-    let operation = Operation::CordonLogDirs { broker_id: node.id, broker_epoch: node.broker_epoch, cordoned };
-    node.submit(operation, TIMEOUT).await.is_ok()
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.

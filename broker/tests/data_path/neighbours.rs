@@ -108,10 +108,7 @@ fn cordoned_log_dirs_take_no_new_partitions() {
     let closed = node.log_dirs[1].to_str().unwrap();
     assert_eq!(client.set_broker_config("cordoned.log.dirs", "/elsewhere"), 42, "INVALID_REQUEST");
     assert_eq!(client.set_broker_config("cordoned.log.dirs", closed), 0);
-    // The controller is told of it later, as in Kafka.
-    while client.try_to_create_topic("t", 4, &[]) != 0 {
-        std::thread::yield_now();
-    }
+    assert_eq!(client.try_to_create_topic("t", 4, &[]), 0);
     let directories = node.directories("t-");
     assert_eq!(directories.len(), 4);
     assert!(directories.iter().all(|directory| directory.starts_with(&node.log_dirs[0])), "{directories:?}");
