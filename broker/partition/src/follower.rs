@@ -8,8 +8,12 @@
 //! before that may be others than it had. A follower therefore empties its log there, unless it has agreed with this leader
 //! on a record that the leader still had. Kafka keeps such records, and their producers: after the next election it would
 //! take a new batch for the duplicate of a record that was never committed.
+//!
+//! A replica that a reassignment adds may have a log from an earlier assignment. The other replicas did not keep their tombstones and
+//! markers for that log, so it is not continued across a gap: the follower empties it and copies everything.
 
 use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::Replicated;
 use milena_storage::leader_epochs::EpochEndOffset;
 
 use crate::planted::{Bug, Planted};
@@ -63,6 +67,16 @@ pub struct FetchedBatches {
     pub first_offset: Offset,
     /// The largest leader epoch.
     pub newest_epoch: LeaderEpoch,
+    /// Compaction has removed records among them.
+    pub has_gap: bool,
+}
+
+impl FetchedBatches {
+    /// `None` without a whole batch.
+    pub fn of(batches: &Replicated<'_>) -> Option<Self> {
+        let (first_offset, newest_epoch) = (batches.first_offset()?, batches.newest_epoch()?);
+        Some(Self { first_offset, newest_epoch, has_gap: batches.has_gap() })
+    }
 }
 
 /// What the answer does to the follower's log.
@@ -89,12 +103,21 @@ pub(crate) struct Follower {
     pub(crate) leader_log_start_offset: Offset,
     /// Whether the two logs were found to have a record in common: then they are equal up to the end of this one.
     has_common_record: bool,
+    /// The replica is being added, and its log is older than this leader epoch.
+    pub(crate) may_have_earlier_log: bool,
     planted: Planted,
 }
 
 impl Follower {
     pub(crate) fn new(leader: i32, planted: Planted) -> Follower {
-        Follower { leader, leader_high_watermark: -1, leader_log_start_offset: -1, has_common_record: false, planted }
+        Follower {
+            leader,
+            leader_high_watermark: -1,
+            leader_log_start_offset: -1,
+            has_common_record: false,
+            may_have_earlier_log: false,
+            planted,
+        }
     }
 
     pub(crate) fn on_answer(
@@ -105,6 +128,7 @@ impl Follower {
     ) -> FollowerAction {
         let log_end_offset = fetch.fetch_offset;
         let is_empty = fetch.log_start_offset == log_end_offset;
+        self.may_have_earlier_log &= !is_empty && !self.planted.is(Bug::ContinueEarlierLog);
         match *answer {
             // The leader was deposed, truncated and written again while it sent: these are not the records it promised (KAFKA-18723).
             FetchAnswer::Records { batches: Some(batches), .. } if batches.newest_epoch > fetch.leader_epoch => {
@@ -115,6 +139,11 @@ impl Follower {
                     && !is_empty
                     && !self.has_common_record
                     && !self.planted.is(Bug::DivergeBelowLogStart) =>
+            {
+                FollowerAction::StartAt(log_start_offset)
+            }
+            FetchAnswer::Records { batches: Some(batches), log_start_offset, .. }
+                if self.may_have_earlier_log && (batches.has_gap || batches.first_offset != log_end_offset) =>
             {
                 FollowerAction::StartAt(log_start_offset)
             }
@@ -194,7 +223,7 @@ mod tests {
     #[test]
     fn records_of_an_epoch_above_its_own_are_refused() {
         let records = |batches| FetchAnswer::Records { batches, high_watermark: 30, log_start_offset: 0 };
-        let batches = |newest_epoch| Some(FetchedBatches { first_offset: 30, newest_epoch });
+        let batches = |newest_epoch| Some(FetchedBatches { first_offset: 30, newest_epoch, has_gap: false });
         assert_eq!(answered(records(batches(6)), None), FollowerAction::None);
         assert_eq!(answered(records(batches(5)), None), FollowerAction::Append);
         assert_eq!(answered(records(None), None), FollowerAction::None);
@@ -202,7 +231,7 @@ mod tests {
 
     #[test]
     fn an_empty_log_begins_with_the_batch_in_which_the_leaders_log_starts() {
-        let batches = Some(FetchedBatches { first_offset: 28, newest_epoch: 4 });
+        let batches = Some(FetchedBatches { first_offset: 28, newest_epoch: 4, has_gap: false });
         let records = FetchAnswer::Records { batches, high_watermark: 40, log_start_offset: 30 };
         let fetch = FollowerFetch { log_start_offset: 30, ..FETCH };
         let action = Follower::new(1, Planted::none()).on_answer(&fetch, &records, |_| None);
@@ -221,6 +250,26 @@ mod tests {
             let action = follower.on_answer(&FETCH, &starts_at(log_start_offset), |_| None);
             assert_eq!(action, FollowerAction::None, "the logs had a record in common, deleted by now");
         }
+    }
+
+    #[test]
+    fn a_log_of_an_earlier_assignment_is_not_continued_across_a_gap() {
+        let mut follower = Follower { may_have_earlier_log: true, ..Follower::new(1, Planted::none()) };
+        let mut answer = |fetch: &FollowerFetch, first_offset, has_gap| {
+            let batches = Some(FetchedBatches { first_offset, newest_epoch: 4, has_gap });
+            follower.on_answer(
+                fetch,
+                &FetchAnswer::Records { batches, high_watermark: 50, log_start_offset: 2 },
+                |_| None,
+            )
+        };
+        assert_eq!(answer(&FETCH, 30, false), FollowerAction::Append);
+        assert_eq!(answer(&FETCH, 30, true), FollowerAction::StartAt(2));
+        assert_eq!(answer(&FETCH, 31, false), FollowerAction::StartAt(2));
+
+        let emptied = FollowerFetch { fetch_offset: 2, log_start_offset: 2, ..FETCH };
+        assert_eq!(answer(&emptied, 5, true), FollowerAction::Append);
+        assert_eq!(answer(&FETCH, 31, true), FollowerAction::Append);
     }
 
     #[test]

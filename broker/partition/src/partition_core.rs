@@ -155,8 +155,19 @@ impl PartitionCore {
                 effects.sync = self.is_sync_due();
             }
             self.advance(context, &mut effects);
-        } else if is_new_epoch || !matches!(self.role, Role::Followed(_)) {
-            self.role = Role::Followed(Follower::new(registration.leader, self.planted));
+            return effects;
+        }
+
+        let PartitionRegistration { adding_replicas, isr, elr, .. } = registration;
+        let is_copying = adding_replicas.contains(&self.local) && !isr.iter().chain(elr).any(|id| *id == self.local);
+        match &mut self.role {
+            Role::Followed(follower) if !is_new_epoch => follower.may_have_earlier_log &= is_copying,
+            role => {
+                let mut follower = Follower::new(registration.leader, self.planted);
+                // The removal of a replica begins a leader epoch, so this covers a removal that the broker has missed.
+                follower.may_have_earlier_log = is_copying;
+                *role = Role::Followed(follower);
+            }
         }
         effects
     }

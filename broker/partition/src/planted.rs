@@ -14,6 +14,8 @@ pub enum Bug {
     IgnoreBrokerEpoch,
     /// A follower keeps records from below the leader's log start, although they may be others.
     DivergeBelowLogStart,
+    /// A replica that is added again continues its earlier log across a gap.
+    ContinueEarlierLog,
 }
 
 /// The bug of this partition, if it has one.

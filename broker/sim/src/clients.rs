@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use milena_partition::Refusal;
-use milena_protocol::records::BatchBuilder;
+use milena_protocol::record_batch::batches;
+use milena_protocol::records::{BatchBuilder, Header};
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use rand::Rng;
@@ -85,8 +86,13 @@ impl Producer {
             builder = builder.producer(self.index as i64, 0, self.next_number as i32);
         }
         for number in self.next_number..self.next_number + count {
-            let value = Record::value(self.index as u64, number).to_be_bytes();
-            builder.append(world.now, None, Some(&value), []);
+            let value = Record::value(self.index as u64, number);
+            let (key, bytes) = (Record::key(value).to_be_bytes(), value.to_be_bytes());
+            if Record::is_tombstone(value) {
+                builder.append(world.now, Some(&key), None, [Header { key: b"value", value: Some(&bytes) }]);
+            } else {
+                builder.append(world.now, Some(&key), Some(&bytes), []);
+            }
         }
         self.next_number += count;
         self.next_batch += 1;
@@ -192,9 +198,14 @@ impl Consumer {
             }
             Err(_) => return,
         };
-        if let Some(offset) = answer.diverges_at {
-            let read = self.offset;
-            world.history.violations.push(format!("consumer: {read} records were read, the log diverges at {offset}"));
+        match answer.diverges_at {
+            // A copy of a compacted log may lack a whole epoch. Kafka's clients compare only the offset.
+            Some(offset) if world.profile.ages && offset >= self.offset => self.last_fetched_epoch = NO_LEADER_EPOCH,
+            Some(offset) => {
+                let violation = format!("consumer: {} records were read, the log diverges at {offset}", self.offset);
+                world.history.violations.push(violation);
+            }
+            None => {}
         }
         if let Some(latest) = answer.latest_offset {
             let before = world.history.latest_offset;
@@ -210,8 +221,10 @@ impl Consumer {
             if world.history.committed.get(offset as usize) != Some(&record) {
                 world.history.violations.push(format!("consumer: {record:?} at {offset} is not what was committed"));
             }
-            self.offset = self.offset.max(offset + 1);
-            self.last_fetched_epoch = record.leader_epoch;
+        }
+        if let Some(last) = batches(&answer.records.0).map_while(Result::ok).last() {
+            self.offset = self.offset.max(last.header().next_offset());
+            self.last_fetched_epoch = last.header().leader_epoch;
         }
     }
 }

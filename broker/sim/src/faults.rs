@@ -7,7 +7,7 @@
 use milena_metadata::PartitionRegistration;
 use milena_partition::Standing;
 use milena_protocol::Timestamp;
-use milena_storage::LogPosition;
+use milena_storage::{CleanupPolicy, LogPosition};
 use rand::Rng;
 use rand::seq::SliceRandom;
 
@@ -27,6 +27,9 @@ pub(crate) fn happen(brokers: &mut [Broker], controller: &mut Controller, world:
         && world.random.random_bool(0.5)
     {
         return lose_an_overtaken_leader(brokers, leader, world);
+    }
+    if controller.partition().is_some_and(|it| !it.is_reassigning()) && world.random.random_ratio(1, 25) {
+        return take_a_replica_and_give_it_back(brokers, controller, world);
     }
     // Trouble seldom comes alone: often it is the same broker again.
     let index = if world.random.random_bool(0.5) { world.victim } else { world.random.random_range(0..brokers.len()) };
@@ -59,9 +62,17 @@ pub(crate) fn happen(brokers: &mut [Broker], controller: &mut Controller, world:
             // What comes next may concern a leader that has only just begun.
             world.victim = controller.partition().map_or(0, |partition| partition.preferred_replica() as usize - 1);
         }
+        // Deleted records would hide what compaction does.
+        18..20 if world.profile.ages && world.random.random_bool(0.9) => change_policy(world),
         18..20 => delete_records(controller, world),
         _ => reassign(controller, world),
     }
+}
+
+fn change_policy(world: &mut World) {
+    let policy = CleanupPolicy { delete: world.random.random_bool(0.2), compact: world.random.random_bool(0.8) };
+    world.note(format_args!("{policy:?}"));
+    world.cleanup_policy = policy;
 }
 
 /// The partition moves to other brokers, in another order, or back to where it was.
@@ -75,6 +86,22 @@ fn reassign(controller: &mut Controller, world: &mut World) {
     ids.truncate(3);
     world.note(format_args!("the replicas are to be on {ids:?}"));
     controller.reassign(Some(ids), world);
+}
+
+/// A replica moves away and back. Its broker is down all the while, or is killed when it has just got the replica again.
+fn take_a_replica_and_give_it_back(brokers: &mut [Broker], controller: &mut Controller, world: &mut World) {
+    let Some(replicas) = controller.partition().map(|partition| partition.replicas.clone()) else { return };
+    let id = replicas[world.random.random_range(0..replicas.len())];
+    let absence_ms = world.random.random_range(100..1_500);
+    if world.random.random_bool(0.5) && crash(brokers, id as usize - 1, Stop::Killed, world) {
+        world.after(absence_ms + 20, Event::BrokerStarts(id));
+    } else {
+        let delay = world.random.random_range(0..20);
+        world.after(absence_ms + delay, Event::Killed(id));
+    }
+    world.note(format_args!("broker {id} loses its replica for {absence_ms} ms"));
+    controller.reassign(Some((1..=BROKERS as i32).filter(|other| *other != id).collect()), world);
+    world.after(absence_ms, Event::Reassigns(replicas));
 }
 
 /// Somebody deletes records from the start of the log.
@@ -129,7 +156,7 @@ fn lose_an_overtaken_leader(brokers: &mut [Broker], index: usize, world: &mut Wo
 }
 
 /// A broker crashes and is back after a while.
-fn stop(brokers: &mut [Broker], index: usize, stop: Stop, world: &mut World) {
+pub(crate) fn stop(brokers: &mut [Broker], index: usize, stop: Stop, world: &mut World) {
     if crash(brokers, index, stop, world) {
         world.soon(world.profile.absence_ms_max, Event::BrokerStarts(brokers[index].id));
     }

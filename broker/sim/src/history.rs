@@ -14,13 +14,17 @@ use crate::controller::TOPIC;
 pub(crate) struct History {
     /// Every record below some replica's high watermark, by offset: from then on it is final.
     pub(crate) committed: Vec<Record>,
+    /// The offset of each key's last committed record.
+    pub(crate) latest: BTreeMap<u64, Offset>,
+    /// Whether any broker has compacted its log.
+    pub(crate) is_compacted: bool,
     /// Records acknowledged with `acks=all` since the last step.
     pub(crate) acknowledged: Vec<(Offset, u64)>,
     /// First records of batches that a leader took without knowing their producer, with whatever number they have.
     taken_as_first: BTreeSet<(LeaderEpoch, u64)>,
     /// Who led in each leader epoch, as the controller decided.
     leaders: BTreeMap<LeaderEpoch, i32>,
-    /// DeleteRecords has reached this far.
+    /// DeleteRecords or retention has reached this far.
     pub(crate) deleted_up_to: Offset,
     /// The largest latest offset that a consumer was told.
     pub(crate) latest_offset: Offset,
@@ -29,6 +33,16 @@ pub(crate) struct History {
 }
 
 impl History {
+    pub(crate) fn commit(&mut self, record: Record) {
+        self.latest.insert(Record::key(record.value), self.committed.len() as Offset);
+        self.committed.push(record);
+    }
+
+    /// Whether compaction may have removed the committed record at `offset`.
+    pub(crate) fn may_be_compacted(&self, offset: Offset, record: &Record) -> bool {
+        self.is_compacted && (Record::is_tombstone(record.value) || self.latest[&Record::key(record.value)] > offset)
+    }
+
     /// Takes note of who leads.
     pub(crate) fn note_leader(&mut self, image: &MetadataImage) {
         if let Some(partition) = image.topics.partition(TOPIC, 0) {

@@ -31,11 +31,15 @@ pub enum Planted {
     ForgetCleanStop,
     /// The checkpoints go on listing a replica that has moved away.
     KeepCheckpointsOfRemoved,
+    /// The cleaner removes tombstones that another replica lacks.
+    ForgetAbsentReplicas,
+    /// A replica that is added again continues its earlier log across a gap.
+    ContinueEarlierLog,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 13] = [
+    pub const ALL: [Planted; 15] = [
         Planted::AcknowledgeWithoutEpoch,
         Planted::FlushedEndOnlyGrows,
         Planted::CountOvertakenSync,
@@ -49,6 +53,8 @@ impl Planted {
         Planted::DivergeBelowLogStart,
         Planted::ForgetCleanStop,
         Planted::KeepCheckpointsOfRemoved,
+        Planted::ForgetAbsentReplicas,
+        Planted::ContinueEarlierLog,
     ];
 
     /// The bug of that name, as `--planted` takes it.
@@ -63,6 +69,7 @@ impl Planted {
             Planted::CountCommittedInSyncOnly => Some(Bug::CountCommittedInSyncOnly),
             Planted::IgnoreBrokerEpoch => Some(Bug::IgnoreBrokerEpoch),
             Planted::DivergeBelowLogStart => Some(Bug::DivergeBelowLogStart),
+            Planted::ContinueEarlierLog => Some(Bug::ContinueEarlierLog),
             _ => None,
         }
     }

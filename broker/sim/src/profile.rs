@@ -29,6 +29,8 @@ pub struct Profile {
     pub absence_ms_max: i64,
     /// Largest number of records in a batch.
     pub batch_records_max: u64,
+    /// Whether logs are compacted and retention deletes, under a `cleanup.policy` that changes.
+    pub ages: bool,
 }
 
 impl Profile {
@@ -47,6 +49,7 @@ impl Profile {
             refuses_living_sessions: random.random_bool(0.3),
             absence_ms_max: [5, 50, 500][random.random_range(0..3)],
             batch_records_max: random.random_range(1..5),
+            ages: random.random(),
         }
     }
 

@@ -5,7 +5,7 @@ use milena_partition::PartitionCore;
 use milena_protocol::LeaderEpoch;
 use rand::Rng;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, Stop};
 use crate::clients::{Consumer, Producer};
 use crate::controller::{Controller, TOPIC};
 use crate::faults;
@@ -226,6 +226,8 @@ impl Simulation {
             }
             Event::Fault => self.trouble(),
             Event::DeletesRecords => faults::delete_records(&self.controller, &mut self.world),
+            Event::Killed(id) => faults::stop(&mut self.brokers, id as usize - 1, Stop::Killed, &mut self.world),
+            Event::Reassigns(replicas) => self.controller.reassign(Some(replicas), &mut self.world),
             Event::Heals => faults::heal(&mut self.world),
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use milena_protocol::Timestamp;
+use milena_storage::CleanupPolicy;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -43,6 +44,8 @@ pub(crate) enum Event {
     /// All links work again.
     Heals,
     DeletesRecords,
+    Killed(i32),
+    Reassigns(Vec<i32>),
 }
 
 pub(crate) struct World {
@@ -50,6 +53,8 @@ pub(crate) struct World {
     pub(crate) random: SmallRng,
     pub(crate) profile: Profile,
     pub(crate) planted: Option<Planted>,
+    /// As the operator has set it. Each broker takes it over at its own time.
+    pub(crate) cleanup_policy: CleanupPolicy,
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) trace: Trace,
@@ -70,6 +75,7 @@ impl World {
             random,
             profile,
             planted,
+            cleanup_policy: CleanupPolicy { delete: false, compact: profile.ages },
             network: Network::default(),
             history: History::default(),
             trace,

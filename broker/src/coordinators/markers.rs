@@ -17,6 +17,7 @@ use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
 use milena_storage::error::ProducerStateError;
+use milena_storage::planted::{self, Bug};
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
@@ -76,6 +77,11 @@ impl Markers {
     pub async fn write_all<'a>(&self, markers: impl Iterator<Item = Marker<'a>>) -> Vec<Result<(), ResponseError>> {
         let (mut appended, mut waiting) = (Vec::new(), Vec::new());
         for (row, marker) in markers.enumerate() {
+            if planted::is(Bug::WriteMarkersInTurn) {
+                let outcome = self.append(marker).await;
+                appended.push(committed(outcome, Instant::now() + COMMIT_TIMEOUT).await.map(|()| None));
+                continue;
+            }
             // Without its budget, tokio would put the append off before it stands at the lock.
             let mut append = Box::pin(unconstrained(self.append(marker)));
             appended.push((&mut append).now_or_never().unwrap_or_else(|| {
@@ -90,13 +96,7 @@ impl Markers {
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         let mut written = Vec::with_capacity(appended.len());
         for outcome in appended {
-            written.push(match outcome {
-                Ok(Some(wait)) => match timeout_at(deadline, unconstrained(wait.done())).await {
-                    Ok(committed) => committed.map_err(|error| code_of(&error.into())),
-                    Err(_) => Err(ResponseError::RequestTimedOut),
-                },
-                other => other.map(drop),
-            });
+            written.push(committed(outcome, deadline).await);
         }
         written
     }
@@ -121,6 +121,13 @@ impl Markers {
         };
         wait.map_err(|error| code_of(&error))
     }
+}
+
+/// Waits until an appended marker is on all in-sync replicas.
+async fn committed(appended: Result<Option<AckWait>, ResponseError>, deadline: Instant) -> Result<(), ResponseError> {
+    let Some(wait) = appended? else { return Ok(()) };
+    let outcome = timeout_at(deadline, unconstrained(wait.done())).await.map_err(|_| ResponseError::RequestTimedOut)?;
+    outcome.map_err(|error| code_of(&error.into()))
 }
 
 fn code_of(error: &AppendFailure) -> ResponseError {

@@ -306,6 +306,9 @@ impl Shared {
             partition.with_log_in_background(|log| log.cleaned_up_to(dirtiness.first_dirty_offset));
             self.write_checkpoints();
         }
+        // The holes of this round then lie below the recovery point, even if an operator removes the cleaner's checkpoint. A
+        // failure is reported where it happens, and a full disk must not stop the round that makes room.
+        _ = self.node.replicas.write_recovery_points(partition);
         let mut pace = |bytes: usize| {
             let wait = self.throttle.lock().wait_after(bytes, self.node.clock.monotonic());
             if !wait.is_zero() {

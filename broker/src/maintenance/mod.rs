@@ -14,6 +14,7 @@ use milena_protocol::Timestamp;
 use milena_storage::disk::Disk;
 use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -205,7 +206,9 @@ fn retain(node: &Node, partition: &Partition, now: Timestamp) {
                 "[UnifiedLog partition={}] Deleting segments below offset {} due to log retention",
                 partition.topic_partition, partition.reader().log_start_offset()
             );
-            partition.tell_of_log_start();
+            if !planted::is(Bug::RetainInSilence) {
+                partition.tell_of_log_start();
+            }
             node.replicas.schedule_deletion(partition.log_dir(), deletion);
         }
         // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.

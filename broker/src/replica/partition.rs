@@ -326,6 +326,15 @@ impl Partition {
         Ok((log, leader_epoch))
     }
 
+    /// The append lock. Cancel-safe.
+    async fn lock(&self) -> MutexGuard<'_, Log> {
+        // A task that has used up its budget would take a free lock and then yield with it.
+        match self.log.try_lock() {
+            Ok(log) => log,
+            Err(_) => self.log.lock().await,
+        }
+    }
+
     /// The append lock. The wait for it ends with the leadership, as a disk that hangs may hold it. Cancel-safe.
     async fn lock_while_leading(&self) -> Result<MutexGuard<'_, Log>, Refusal> {
         let refusal = async {
@@ -335,7 +344,7 @@ impl Partition {
         };
         tokio::select! {
             biased;
-            log = self.log.lock() => Ok(log),
+            log = self.lock() => Ok(log),
             refusal = refusal => Err(refusal),
         }
     }
@@ -389,7 +398,7 @@ impl Partition {
 
     /// Lends the log to an operation that changes it, off the connection threads.
     pub async fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
-        let mut log = self.log.lock().await;
+        let mut log = self.lock().await;
         let _thread = self.progress().thread().await;
         crate::env::blocking(|| self.lend(&mut log, change))
     }
@@ -401,7 +410,7 @@ impl Partition {
         result
     }
 
-    /// The append lock, for a thread outside of the runtime. On a simulated node it is free: nobody holds it while he waits.
+    /// The append lock, for a thread outside of the runtime. On a simulated node it is free: no task yields with it.
     fn lock_blocking(&self) -> MutexGuard<'_, Log> {
         self.log.try_lock().unwrap_or_else(|_| self.log.blocking_lock())
     }

@@ -98,6 +98,8 @@ pub struct Log {
     high_watermark: Offset,
     /// Everything below has been compacted; `None` if the log never was.
     first_dirty_offset: Option<Offset>,
+    /// The end of the last segment that was closed without a sync.
+    closed_unsynced: Offset,
     last_flush_time: Timestamp,
     unsynced: UnsyncedFiles,
     /// Grows when the log is cut: a sync that began before proves nothing about what was written behind the cut since.
@@ -143,6 +145,7 @@ impl Log {
             config: open.config,
             producer_id_expiration_ms: open.producer_id_expiration_ms,
             place,
+            closed_unsynced: segments.last().map_or(0, |active| active.base_offset()),
             segments,
             reader: Arc::new(LogReader::new(view)),
             log_start_offset: loaded.log_start_offset,
@@ -221,6 +224,8 @@ impl Log {
             closing
                 .sync(false)
                 .map_err(|error| if error.is_out_of_descriptors() { error } else { self.broken(error) })?;
+        } else {
+            self.closed_unsynced = self.log_end_offset;
         }
         self.active().seal()?;
         self.write_snapshot()?;

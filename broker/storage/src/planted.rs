@@ -59,6 +59,18 @@ pub enum Bug {
     LeadWithEmptyDisk,
     /// The cleaner removes tombstones and markers that another replica lacks.
     ForgetAbsentReplicas,
+    /// Each marker of a request waits for the replication of the one before.
+    WriteMarkersInTurn,
+    /// A compaction that begins inside a segment takes transactions that were aborted before for open.
+    ReopenAbortedTransactions,
+    /// A truncated log forgets its high watermark, and takes all its transactions for undecided.
+    ForgetHighWatermark,
+    /// Followers do not hear of the leader's retention.
+    RetainInSilence,
+    /// Gaps in a log that this broker has not compacted count as damage.
+    CallGapsDamage,
+    /// A follower names a segment after its log end, however wide the gap before the next batch is.
+    OverflowSegment,
 }
 
 /// Whether this process has this bug.
@@ -99,7 +111,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 23] = [
+const BUGS: [Bug; 29] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -123,4 +135,10 @@ const BUGS: [Bug; 23] = [
     Bug::LeadWithoutMetadata,
     Bug::LeadWithEmptyDisk,
     Bug::ForgetAbsentReplicas,
+    Bug::WriteMarkersInTurn,
+    Bug::ReopenAbortedTransactions,
+    Bug::ForgetHighWatermark,
+    Bug::RetainInSilence,
+    Bug::CallGapsDamage,
+    Bug::OverflowSegment,
 ];

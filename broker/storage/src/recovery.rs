@@ -32,7 +32,6 @@ use crate::segment::{INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_IN
 use crate::transaction_index::AbortedTransaction;
 
 use fits::epochs_fit;
-use rebuild::has_sound_indexes;
 use snapshots::snapshot_name;
 
 /// The state of a log as found on disk.
@@ -61,7 +60,7 @@ pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, Storage
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
     let (mut files, snapshots) = loader.files(&listing)?;
-    if loader.rename_overflowing_segments(&files)? {
+    if !planted::is(Bug::OverflowSegment) && loader.rename_overflowing_segments(&files)? {
         files = loader.files(&loader.list()?)?.0;
     }
     loader.load(&files, snapshots, &listing)
@@ -163,13 +162,8 @@ impl Loader<'_> {
         } else {
             segments.partition_point(|segment| segment.base_offset() <= open.recovery_point).saturating_sub(1)
         };
-        let mut unsynced = Vec::new();
-        for (segment, files) in segments.iter().zip(files.values()).take(first_unflushed) {
-            if !has_sound_indexes(files) {
-                self.rebuild_indexes(segment)?;
-                unsynced.push(Arc::clone(segment));
-            }
-        }
+        let flushed = segments.get(..first_unflushed).unwrap_or_default();
+        let mut unsynced = self.rebuild_unsound_indexes(flushed, files, &mut snapshots)?;
         let (mut leader_epochs, mut leader_epochs_changed) = self.leader_epochs(listing, &segments, first_unflushed)?;
         let mut producers = ProducerState::default();
         let mut log_end_offset = match segments.last() {
@@ -316,9 +310,11 @@ impl Loader<'_> {
         while let Some(segment) = tail.segments.get(index).map(Arc::clone) {
             // A power cut can take the end of a segment and leave the name of the next one. Compaction leaves such holes on purpose. A segment that
             // begins below the end is no part of this log: an offset would have two values.
-            let is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !self.open.may_have_holes();
+            let is_flushed = end < self.open.recovery_point;
+            let is_allowed = if is_flushed { self.open.may_have_holes() } else { self.open.may_have_unflushed_holes() };
+            let is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !is_allowed;
             if is_hole || segment.base_offset() < end {
-                if end < self.open.recovery_point {
+                if is_flushed {
                     let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());
                     return Err(CorruptFile { path: segment.path(LOG), position: 0, reason }.into());
                 }

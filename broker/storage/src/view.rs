@@ -15,6 +15,7 @@ use parking_lot::RwLock;
 
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
 use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
+use crate::planted::{self, Bug};
 use crate::segment::{LOG, Segment, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
 
@@ -215,6 +216,27 @@ impl LogReader {
         view.leader_epochs.end_offset_for(leader_epoch, view.log_end_offset)
     }
 
+    /// Where an epoch ends at the earliest, for a leader whose own epoch began at `epoch_start_offset`.
+    ///
+    /// If a gap lies before the next epoch, that one may have begun anywhere in the gap. A follower keeps there only what it knows
+    /// to be `committed`: it needs the markers among those records, which this log may have lost.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn certain_end_of_epoch(
+        &self,
+        epoch: LeaderEpoch,
+        committed: Offset,
+        epoch_start_offset: Offset,
+    ) -> Result<Option<EpochEndOffset>, ReadError> {
+        let Some(end) = self.end_offset_for_epoch(epoch) else { return Ok(None) };
+        if end.end_offset <= committed || end.end_offset >= epoch_start_offset {
+            return Ok(Some(end));
+        }
+        let end_offset = self.end_of_batches_below(end.end_offset)?.max(committed);
+        Ok(Some(EpochEndOffset { end_offset, ..end }))
+    }
+
     /// Where the last batch below `offset` ends: `offset` itself, unless a gap lies before it. At least the log start.
     ///
     /// # Errors
@@ -289,6 +311,14 @@ impl View {
                 }
                 continue;
             };
+            if planted::is(Bug::CallGapsDamage)
+                && !self.may_have_holes
+                && segment.header_at(first.position)?.is_some_and(|header| header.base_offset > start)
+            {
+                return Err(
+                    CorruptFile { path: segment.path(LOG), position: first.position, reason: "a gap".into() }.into()
+                );
+            }
             let end = self.position_in(index, upper_bound)?;
             let available = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
             let first_batch_bytes = first.size as usize;

@@ -202,6 +202,27 @@ fn a_follower_notes_the_same_aborts_as_its_leader() {
     assert_eq!(aborted(&follower), aborted(&leader));
 }
 
+/// An operator removed the indexes, or copied only the records. Aborted records were then served as committed.
+#[test]
+fn aborts_are_found_again_if_all_indexes_of_a_segment_are_missing() {
+    for kept in [".snapshot", ".log"] {
+        let disk = SimDisk::new(1);
+        let opener = Opener { clean_shutdown: true, ..Opener::sim(&disk) };
+        let mut log = opener.open();
+        for sequence in 0..3 {
+            append_batch(&mut log, in_transaction(7, sequence)).unwrap();
+            log.roll(NOW).unwrap();
+            end_transaction(&mut log, 7, TransactionResult::Abort);
+        }
+        let aborted = log.reader().aborted_transactions(0, 6).unwrap();
+        log.close(NOW).unwrap();
+
+        let is_kept = |path: &Path| [kept, ".log"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
+        disk.files().keys().filter(|path| !is_kept(path)).for_each(|path| disk.remove_file(path).unwrap());
+        assert_eq!((aborted.len(), opener.open().reader().aborted_transactions(0, 6).unwrap()), (3, aborted));
+    }
+}
+
 /// A closed log of so many aborted transactions, each a millisecond later. Every batch has index entries.
 fn indexed(aborts: i32, segments: i32) -> (SimDisk, Opener) {
     let disk = SimDisk::new(1);
@@ -312,6 +333,29 @@ fn a_power_cut_leaves_no_hole_in_a_compacted_log() {
         }
         disk.crash(Crash::Power(seed));
         let log = compacted(&disk).open();
+        assert_eq!(offsets(&log), (0..log.log_end_offset()).collect::<Vec<_>>(), "seed {seed}");
+    }
+}
+
+/// The same after a change of the policy: the segments had been closed without a sync.
+#[test]
+fn a_power_cut_leaves_no_hole_in_a_log_that_has_just_become_compacted() {
+    for seed in 0..50 {
+        let disk = SimDisk::new(seed);
+        let mut log = Opener::sim(&disk).open();
+        for offset in 0..5 {
+            copy(&mut log, &[offset]);
+            log.roll(NOW).unwrap();
+            if offset == 0 {
+                let synced = log.sync_handle().sync().unwrap();
+                log.on_synced(&synced, NOW);
+            }
+        }
+        log.set_config(compacted(&disk).config.into());
+        assert_eq!(log.cleanable().dirtiness(5, NOW).unwrap().cleanable_bytes, 0);
+
+        disk.crash(Crash::Power(seed));
+        let log = Opener { recovery_point: 1, ..compacted(&disk) }.open();
         assert_eq!(offsets(&log), (0..log.log_end_offset()).collect::<Vec<_>>(), "seed {seed}");
     }
 }

@@ -100,6 +100,27 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
     });
 }
 
+/// The others did not wait for a replica that was no longer assigned. Its broker was down meanwhile, and kept the value.
+#[test]
+fn a_deleted_key_does_not_return_with_a_replica_that_was_taken_and_given_back() {
+    let mut cluster = Cluster::start_with(COMPACTING);
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.put("key", Some("old"));
+    cluster.stop(3);
+    cluster.reassign(&[1, 2]);
+    cluster.put("key", None);
+    eventually("the tombstone is gone", || {
+        cluster.compact(2, 1);
+        cluster.values_of(1, "key").is_empty().then_some(())
+    });
+
+    cluster.reassign(&[1, 2, 3]);
+    cluster.run(3);
+    cluster.until_in_sync(&[1, 2, 3]);
+    assert_eq!(cluster.values_of(3, "key"), []);
+}
+
 /// The new replica had copied gaps. After its restart it called them damage, and went offline.
 #[test]
 fn a_topic_that_was_once_compacted_moves_and_is_served() {

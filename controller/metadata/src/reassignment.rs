@@ -33,9 +33,13 @@ impl Reassignment {
     }
 
     /// From the present replicas to `wanted`. What one under way has added still counts as added, so that it can be given up.
+    ///
+    /// An added replica that is out of sync and no longer wanted is in both lists. Otherwise the next request could make it a full
+    /// replica, and its broker would trust a log from an earlier assignment.
     pub fn to(partition: &PartitionRegistration, wanted: &[i32]) -> Reassignment {
         let before = without(&partition.replicas, &partition.adding_replicas);
         let (mut adding, mut removing) = (without(wanted, &before), without(&partition.replicas, wanted));
+        adding.extend(without(&partition.adding_replicas, &[wanted, &partition.isr].concat()));
         adding.sort_unstable();
         removing.sort_unstable();
         let replicas = [wanted, removing.as_slice()].concat();
@@ -67,10 +71,11 @@ impl Reassignment {
         let (replicas, isr) = (without(&self.replicas, &self.removing), without(isr, &self.removing));
         let all_in_sync = |some: &[i32]| some.iter().all(|replica| isr.contains(replica));
         // With fewer replicas than before, one that is not in sync would leave the partition with less than it has.
+        let adding = without(&self.adding, &self.removing);
         let is_complete = !isr.is_empty()
             && !replicas.is_empty()
-            && all_in_sync(&self.adding)
-            && (self.adding.len() >= self.removing.len() || all_in_sync(&replicas));
+            && all_in_sync(&adding)
+            && (adding.len() >= self.removing.len() || all_in_sync(&replicas));
         is_complete.then_some((replicas, isr))
     }
 

@@ -295,7 +295,7 @@ fn a_follower_fetches_from_its_log_end_and_follows_the_leaders_bounds() {
     let (leader, fetch) = test.run(|core, context| core.next_fetch(context)).expect("2 leads");
     assert_eq!((leader, fetch.leader_epoch, fetch.fetch_offset, fetch.last_fetched_epoch), (2, 3, 10, 1));
     let records = |first_offset: Option<Offset>| {
-        let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3 });
+        let batches = first_offset.map(|first_offset| FetchedBatches { first_offset, newest_epoch: 3, has_gap: false });
         FetchAnswer::Records { batches, high_watermark: 12, log_start_offset: 3 }
     };
     let answer = |test: &mut Test, fetch: &FollowerFetch, answer: &FetchAnswer| {

@@ -18,7 +18,7 @@ use crate::{produce, transactions};
 /// With their numbers of partitions.
 const TOPICS: [(&str, i32); 4] = [
     (produce::TOPIC, produce::PARTITIONS),
-    (transactions::ID, transactions::PARTITIONS),
+    (transactions::TOPIC, transactions::PARTITIONS),
     (OFFSETS_TOPIC, 3),
     (TRANSACTIONS_TOPIC, 3),
 ];
@@ -54,7 +54,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn assign(client: &mut Client, (name, partition): (&'static str, i32), replicas: &[BrokerId]) {
+pub(crate) async fn assign(client: &mut Client, (name, partition): (&'static str, i32), replicas: &[BrokerId]) {
     let row = ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas.to_vec()));
     let topic = ReassignableTopic::default().with_name(TopicName(name.into())).with_partitions(vec![row]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);

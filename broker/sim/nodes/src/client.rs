@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -205,16 +207,31 @@ impl Client {
         self.ask(self.next + 1, key, version, request).await
     }
 
-    /// Creates the topic, or finds that it is there.
+    /// Creates the topic with three replicas, or finds that it is there.
     pub(crate) async fn create_topic(&mut self, partitions: i32, configs: &[(&'static str, &'static str)]) {
+        self.create_topic_on(partitions, &[], configs).await;
+    }
+
+    /// The same with these replicas in every partition, if any are named.
+    pub(crate) async fn create_topic_on(
+        &mut self,
+        partitions: i32,
+        replicas: &[i32],
+        configs: &[(&'static str, &'static str)],
+    ) {
         let config = |&(key, value): &(&'static str, &'static str)| {
             CreatableTopicConfig::default().with_name(key.into()).with_value(Some(value.into()))
         };
-        let topic = CreatableTopic::default()
-            .with_configs(configs.iter().map(config).collect())
-            .with_name(self.topic_name())
-            .with_num_partitions(partitions)
-            .with_replication_factor(3);
+        let topic =
+            CreatableTopic::default().with_configs(configs.iter().map(config).collect()).with_name(self.topic_name());
+        let topic = if replicas.is_empty() {
+            topic.with_num_partitions(partitions).with_replication_factor(3)
+        } else {
+            let place =
+                CreatableReplicaAssignment::default().with_broker_ids(replicas.iter().map(|id| (*id).into()).collect());
+            let places = (0..partitions).map(|index| place.clone().with_partition_index(index));
+            topic.with_num_partitions(-1).with_replication_factor(-1).with_assignments(places.collect())
+        };
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
         loop {
             let answer: io::Result<CreateTopicsResponse> = self.ask_any(ApiKey::CreateTopics, 7, &request).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena::node::Node;
+use milena::replica::partition::Partition;
 use milena_metadata::image::MetadataImage;
 use milena_storage::disk::Crash;
 use parking_lot::Mutex;
@@ -12,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::history::History;
 use crate::node::Machine;
+use crate::trouble::{Lasting, Trouble};
 use crate::world::{Quorum, World};
 use crate::{checks, files, process};
 
@@ -66,6 +68,12 @@ impl Cluster {
         self.nodes().map(|node| node.image()).max_by_key(|image| image.offset)
     }
 
+    /// The replica of a partition on a broker that serves.
+    pub(crate) fn replica(&self, broker: i32, topic: &str, index: i32) -> Option<Arc<Partition>> {
+        let node = self.machine(broker).node()?;
+        node.replicas.get(node.image().topics.by_name(topic)?.id, index).ok()
+    }
+
     /// The active controller of the newest term.
     pub(crate) fn controller(&self) -> Option<i32> {
         let quorum = self.nodes().map(|node| node.controller.quorum()).max_by_key(|quorum| quorum.leader_epoch)?;
@@ -94,6 +102,16 @@ impl Cluster {
         let (topic, (index, partition)) = partitions
             .find(|(_, (_, it))| it.replicas.len() > 1 && it.replicas.contains(&id) && !it.isr.contains(&id))?;
         Some(format!("broker {id} is not in sync in {}-{index}: {partition:?}", topic.name))
+    }
+
+    /// Stops a node in order. It starts again when the result is dropped.
+    pub(crate) async fn stop(&self, id: i32) -> Lasting {
+        let down = Trouble::Down(id).begin();
+        self.machine(id).terminate();
+        while self.machine(id).is_running() {
+            sleep(LOOK_AGAIN).await;
+        }
+        down
     }
 
     /// Waits until a node has no [shortcoming](Cluster::shortcoming).

@@ -1,7 +1,7 @@
 //! What an operator writes: `server.properties`, and the `meta.properties` of `milena storage format`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use milena::config::INITIAL_CONTROLLERS;
 use milena_protocol::kafka_uuid;
@@ -18,10 +18,10 @@ pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
 pub(crate) const LOG_DIR: &str = "/data";
 pub(crate) const CLUSTER_ID: &str = "c2ltdWxhdGVkLW5vZGVzIQ";
 
-/// Days pass in seconds, and the cleaner's map holds some forty keys.
-const AGING: &str = "log.roll.ms=3000\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=3000\n\
-    log.initial.task.delay.ms=0\nlog.cleaner.backoff.ms=1000\nlog.cleaner.delete.retention.ms=1000\n\
-    log.cleaner.min.cleanable.ratio=0.01\nlog.cleaner.dedupe.buffer.size=2000000\nlog.cleaner.io.buffer.load.factor=0.0005\n";
+/// Segments, tombstones and markers live for seconds, and the cleaner's map holds about forty keys.
+const AGING: &str = "log.roll.ms=3000\nlog.segment.delete.delay.ms=1000\nlog.initial.task.delay.ms=0\n\
+    log.cleaner.backoff.ms=1000\nlog.cleaner.delete.retention.ms=1000\nlog.cleaner.min.cleanable.ratio=0.01\n\
+    log.cleaner.dedupe.buffer.size=2000000\nlog.cleaner.io.buffer.load.factor=0.0005\n";
 
 pub(crate) fn initial_voters(world: &World) -> BTreeSet<i32> {
     (world.nodes - world.voters + 1..=world.nodes).collect()
@@ -46,10 +46,12 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     };
     let flush = if world.crashes == Crashes::Synced { "log.flush.interval.messages=1" } else { "" };
     let aging = if world.has(Kind::Compaction) { AGING } else { "" };
+    // The other nodes delete only what their leaders have deleted.
+    let retention = if aging.is_empty() || id % 2 == 0 { "" } else { "log.retention.check.interval.ms=3000\n" };
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={LOG_DIR}\n{aging}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={LOG_DIR}\n{aging}{retention}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),
@@ -75,6 +77,11 @@ pub(crate) fn format(world: &World, id: i32, directory_id: Uuid, disk: &SimDisk)
     let dir = Path::new(LOG_DIR);
     disk.create_dir_all(dir).and_then(|()| disk.sync_dir(Path::new("/"))).expect("the disk works");
     disk.set_bytes(&dir.join("meta.properties"), text.as_bytes());
+}
+
+/// The directory of a replica.
+pub(crate) fn partition_dir(topic: &str, index: i32) -> PathBuf {
+    Path::new(LOG_DIR).join(format!("{topic}-{index}"))
 }
 
 fn controller(id: i32) -> String {

@@ -1,13 +1,13 @@
 //! What clients were told: whatever contradicts it later is a violation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_protocol::record_batch::BatchHeader;
 
 use crate::process;
 
-/// A record: who wrote it, and its number among those that he wrote to this partition.
+/// A record: its producer, and its number among that producer's records in the partition.
 pub(crate) type Value = (u32, u32);
 
 /// A batch at its place in a log.
@@ -27,8 +27,10 @@ pub(crate) struct History {
     pub(crate) batches: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
-    /// The numbers of the committed transactions, once their producer has ended.
-    pub(crate) committed: Option<BTreeSet<u32>>,
+    /// The records of committed transactions, with each key's in order. A producer adds its own when it ends.
+    pub(crate) committed: Vec<(String, Option<String>)>,
+    /// Where the logs of the transactions start.
+    pub(crate) first_offset: i64,
     /// When the last batch with `acks=all` was acknowledged.
     pub(crate) last_batch: Duration,
     /// When the last topic that probes the quorum was created.

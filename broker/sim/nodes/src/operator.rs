@@ -1,17 +1,20 @@
 //! An operator who replaces disks and changes voters as `docs/cluster.md` says, while other things break.
 //!
-//! The operator finishes one job before the next begins, and never asks for an unclean election.
+//! The operator finishes one job before the next begins, and asks for an unclean election only where no disk has a log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::add_raft_voter_request::Listener;
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, ApiKey, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, ApiKey, ElectLeadersRequest, ElectLeadersResponse,
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::kafka_uuid;
+use milena_storage::Disk;
 use rand::seq::{IndexedRandom, SliceRandom};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -27,6 +30,7 @@ use crate::{checks, network, produce};
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How long a machine is off for a new disk.
 const REPAIR_MAX: Duration = Duration::from_secs(25);
+const UNCLEAN: i8 = 1;
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 struct Operator {
@@ -140,27 +144,51 @@ impl Operator {
     }
 
     /// Waits until these nodes do their whole part.
-    async fn finish(&self, nodes: &[i32]) {
+    async fn finish(&mut self, nodes: &[i32]) {
         let is_recorded = |id: i32| self.recorded(id).is_some_and(|it| it.is_some() == self.voters.contains(&id));
         while !nodes.iter().copied().all(is_recorded) {
             sleep(LOOK_AGAIN).await;
         }
         *self.cluster.voters.lock() = Some(self.voters.clone());
-        for id in nodes {
-            self.cluster.until_whole(*id).await;
+        while nodes.iter().any(|id| self.cluster.shortcoming(*id).is_some()) {
+            self.elect_where_all_logs_are_lost().await;
+            sleep(LOOK_AGAIN).await;
         }
         tracing::info!("OPERATOR is done");
+    }
+
+    /// Such a partition waits in case the replaced disk returns. Only the operator knows that it does not.
+    async fn elect_where_all_logs_are_lost(&mut self) {
+        let Some(image) = self.cluster.image() else { return };
+        for topic in image.topics.iter() {
+            for (index, partition) in
+                topic.partitions.iter().filter(|(_, it)| !it.has_leader() && it.replicas.len() > 1)
+            {
+                let dir = files::partition_dir(&topic.name, *index);
+                let has_lost = |id: &i32| {
+                    let machine = self.cluster.machine(*id);
+                    machine.node().is_some() && machine.disk().metadata(&dir).is_err()
+                };
+                if !partition.replicas.iter().all(has_lost) {
+                    continue;
+                }
+                let name = TopicName(StrBytes::from_string(topic.name.to_string()));
+                let wanted = TopicPartitions::default().with_topic(name).with_partitions(vec![*index]);
+                let request = ElectLeadersRequest::default()
+                    .with_election_type(UNCLEAN)
+                    .with_topic_partitions(Some(vec![wanted]))
+                    .with_timeout_ms(2_000);
+                let answer = self.client.ask_any::<ElectLeadersResponse>(ApiKey::ElectLeaders, 2, &request).await;
+                tracing::info!("OPERATOR elects a leader of {}-{index}: {}", topic.name, answer.is_ok());
+            }
+        }
     }
 
     /// Restarts a node with a file for the wanted voters, and waits until it serves.
     async fn restart(&self, id: i32) {
         tracing::info!("OPERATOR restarts node {id}");
         let machine = self.cluster.machine(id);
-        let down = Trouble::Down(id).begin();
-        machine.terminate();
-        while machine.is_running() {
-            sleep(LOOK_AGAIN).await;
-        }
+        let down = self.cluster.stop(id).await;
         machine.set_properties(files::properties(&self.cluster.world, id, &self.voters));
         drop(down);
         while machine.node().is_none() {

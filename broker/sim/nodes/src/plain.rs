@@ -46,7 +46,8 @@ pub(crate) async fn to_all(cluster: Arc<Cluster>, partition: i32) {
     }
 }
 
-fn batch() -> Bytes {
+/// A batch that differs from all others.
+pub(crate) fn batch() -> Bytes {
     let mut batch = BatchBuilder::new();
     batch.append(process::wall_clock_ms(), None, Some(&rand::random::<[u8; 8]>()[..]), []);
     batch.build().expect("nothing is compressed").freeze()

@@ -19,7 +19,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 7] = [
+const BUGS: [Planted; 13] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 5, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 4, words: "is refused" },
@@ -32,6 +32,27 @@ const BUGS: [Planted; 7] = [
         words: "the last copy",
     },
     Planted { bug: "ForgetAbsentReplicas", kinds: &[Kind::Compaction, Kind::Stop], seed: 0, words: "the replica of" },
+    Planted {
+        bug: "WriteMarkersInTurn",
+        kinds: &[Kind::WideTransactions, Kind::SlowNetwork, Kind::SlowSyncs],
+        seed: 1,
+        words: "transaction",
+    },
+    Planted { bug: "ReopenAbortedTransactions", kinds: &[Kind::Compaction], seed: 0, words: "the replica of" },
+    Planted {
+        bug: "ForgetHighWatermark",
+        kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
+        seed: 5,
+        words: "fall on broker",
+    },
+    Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
+    Planted {
+        bug: "CallGapsDamage",
+        kinds: &[Kind::Compaction, Kind::Policies, Kind::Reassignments],
+        seed: 6,
+        words: "transactions-",
+    },
+    Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs, Kind::Kill], seed: 3, words: "transaction" },
 ];
 
 /// Whether each bug is found within so many seeds.

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, TransactionalId,
+    ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use milena_protocol::records::BatchBuilder;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::process;
+use crate::transactions::Version;
 
 /// Batches of one producer to one partition after the last fault.
 const CALM_BATCHES: u32 = 3;
@@ -91,25 +91,26 @@ pub(crate) async fn append(
     client: &mut Client,
     partition: i32,
     acks: Acks,
-    transactional_id: Option<&'static str>,
+    transaction: Option<Version>,
     batch: Bytes,
 ) -> Result<Option<i64>, ResponseError> {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(client.topic_name()).with_partition_data(vec![data]);
     let request = ProduceRequest::default()
-        .with_transactional_id(transactional_id.map(|id| TransactionalId(StrBytes::from_static_str(id))))
+        .with_transactional_id(transaction.map(Version::transactional_id))
         .with_acks(acks as i16)
         .with_timeout_ms(3_000)
         .with_topic_data(vec![topic]);
+    let version = if transaction == Some(Version::BumpsEpoch) { 12 } else { 9 };
     loop {
-        let answer: Option<ProduceResponse> = client.ask_leader(partition, ApiKey::Produce, 9, &request).await;
+        let answer: Option<ProduceResponse> = client.ask_leader(partition, ApiKey::Produce, version, &request).await;
         let Some(answer) = answer else { continue };
         let row = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let row = row.expect("an answer names the partition");
         match ResponseError::try_from_code(row.error_code) {
             None => return Ok((row.base_offset >= 0).then_some(row.base_offset)),
             Some(ResponseError::DuplicateSequenceNumber) => return Ok(None),
-            Some(error) if error.is_retriable() => {
+            Some(error) if error.is_retriable() || error == ResponseError::ConcurrentTransactions => {
                 tracing::info!("partition {partition}: {error}");
                 client.sent_away().await;
             }

@@ -11,8 +11,12 @@ use crate::history::History;
 use crate::host::{CLIENTS, Host};
 use crate::network::{self, Simulated};
 use crate::produce::PARTITIONS;
+use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
-use crate::{administrator, checks, consume, faults, offsets, operator, plain, process, produce, topics, transactions};
+use crate::{
+    administrator, checks, configs, consume, faults, offsets, operator, past, plain, process, produce, recreation,
+    topics, transactions,
+};
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
 const TICK: Duration = Duration::from_millis(2);
@@ -69,7 +73,12 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
 async fn outside(cluster: Arc<Cluster>) {
     let world = &cluster.world;
     let shared = || Arc::clone(&cluster);
+    let is_strict = world.crashes != Crashes::Unsynced;
+    if is_strict && world.has(Kind::OldLogs) {
+        past::prepare(&cluster).await;
+    }
     tokio::spawn(checks::stored::run(shared()));
+    tokio::spawn(checks::offsets::run(shared()));
     tokio::spawn(checks::progress::run(shared()));
     tokio::spawn(checks::deposed::run(shared()));
 
@@ -77,17 +86,28 @@ async fn outside(cluster: Arc<Cluster>) {
     clients.start("operator", operator::run(shared()));
     clients.start("topics", topics::run(shared()));
     (0..PARTITIONS).for_each(|partition| clients.start("acks=1", plain::to_leader(shared(), partition)));
-    if world.crashes == Crashes::Unsynced {
-        // The other clients rely on every acknowledgement.
-        (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
-    } else {
+    if is_strict {
         (0..PRODUCERS).for_each(|id| clients.start("producer", produce::run(id, shared())));
         clients.start("consumer", consume::run(shared()));
         clients.start("group", offsets::run(shared()));
-        clients.start("transactions", transactions::run(shared()));
+        for version in [Version::KeepsEpoch, Version::BumpsEpoch] {
+            clients.start("transactions", transactions::run(shared(), version));
+        }
         if world.has(Kind::Reassignments) {
             clients.start("administrator", administrator::run(shared()));
         }
+        if world.has(Kind::Policies) {
+            clients.start("policies", configs::change_policies(shared()));
+        }
+        if world.has(Kind::Throttles) {
+            clients.start("throttles", configs::change_throttles(shared()));
+        }
+        if world.has(Kind::Recreations) {
+            clients.start("recreations", recreation::run(shared()));
+        }
+    } else {
+        // The other clients rely on every acknowledgement.
+        (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
     }
 
     let faults = faults::run(shared()).await;
@@ -98,7 +118,12 @@ async fn outside(cluster: Arc<Cluster>) {
         cluster.until_whole(id).await;
     }
     checks::stored::check(&cluster);
-    checks::equal::check(&cluster).await;
+    if is_strict {
+        checks::equal::check(&cluster).await;
+    }
+    if world.has(Kind::Compaction) {
+        checks::offsets::check_retention(&cluster).await;
+    }
 }
 
 #[derive(Default)]

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey, EndTxnRequest, EndTxnResponse,
-    InitProducerIdRequest, InitProducerIdResponse, ProducerId, TransactionalId,
+    InitProducerIdRequest, InitProducerIdResponse, ProducerId, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_protocol::records::BatchBuilder;
@@ -17,14 +18,39 @@ use crate::cluster::Cluster;
 use crate::consume::{Isolation, Source, read};
 use crate::process;
 use crate::produce::{self, Acks};
+use crate::world::Kind;
 
-/// The transactional id, and the name of the topic.
-pub(crate) const ID: &str = "transactions";
+pub(crate) const TOPIC: &str = "transactions";
 pub(crate) const PARTITIONS: i32 = 2;
+pub(crate) const CONFIGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("retention.ms", "-1")];
+/// A wide transaction also has markers in all partitions of this topic, which one broker leads.
+const WIDE_TOPIC: &str = "many";
+const WIDE_PARTITIONS: i32 = 130;
+/// A wide transaction costs the simulation as much as many narrow ones.
+const WIDE_PAUSE: Duration = Duration::from_secs(4);
 const CALM_TRANSACTIONS: u32 = 3;
-const PAUSE_MS_MAX: u64 = 200;
+const PAUSE_MS_MAX: u64 = 300;
 /// Shorter than the longest outage, so that some are ended by their coordinator.
 const TIMEOUT_MS: i32 = 10_000;
+
+/// The two versions of the protocol of transactions (KIP-890). Each has one producer, with even or odd numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// The producer adds its partitions, and keeps its epoch from one transaction to the next.
+    KeepsEpoch = 0,
+    /// The brokers add the partitions, and each transaction has an epoch of its own.
+    BumpsEpoch = 1,
+}
+
+impl Version {
+    fn name(self) -> &'static str {
+        if self == Self::KeepsEpoch { "keeps-epoch" } else { "bumps-epoch" }
+    }
+
+    pub(crate) fn transactional_id(self) -> TransactionalId {
+        TransactionalId(StrBytes::from_static_str(self.name()))
+    }
+}
 
 /// How a transaction ended, as its producer knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,20 +64,27 @@ enum End {
 /// The producer as its coordinator knows it.
 struct Producer {
     client: Client,
+    version: Version,
+    is_wide: bool,
     id: i64,
     epoch: i16,
     sequences: [i32; PARTITIONS as usize],
 }
 
 /// Writes transactions until the last fault is over, and a few more. Then it reads what was committed.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
+pub(crate) async fn run(cluster: Arc<Cluster>, version: Version) {
     let (brokers, history) = (cluster.world.brokers, &cluster.history);
-    let mut client = Client::new(brokers, ID);
-    client.create_topic(PARTITIONS, &[("cleanup.policy", "compact")]).await;
-    let mut producer = Producer { client, id: -1, epoch: -1, sequences: [0; 2] };
+    let mut client = Client::new(brokers, TOPIC);
+    client.create_topic(PARTITIONS, &CONFIGS).await;
+    let is_wide = cluster.world.has(Kind::WideTransactions) && version == Version::KeepsEpoch;
+    if is_wide {
+        Client::new(brokers, WIDE_TOPIC).create_topic_on(WIDE_PARTITIONS, &[1, 2, 3], &[]).await;
+    }
+
+    let mut producer = Producer { client, version, is_wide, id: -1, epoch: -1, sequences: [0; 2] };
     producer.begin().await;
     let (mut ends, mut left) = (BTreeMap::new(), CALM_TRANSACTIONS);
-    for number in 0u32.. {
+    for number in (version as u32..).step_by(2) {
         let end = producer.transact(number, rand::random_ratio(3, 4)).await;
         tracing::info!("transaction {number}: {end:?}");
         ends.insert(number, end);
@@ -59,17 +92,20 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         if left == 0 {
             break;
         }
-        tokio::time::sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
+        let pauses_long = is_wide && rand::random_ratio(2, 3);
+        tokio::time::sleep(if pauses_long { WIDE_PAUSE } else { cluster.world.client_pause(PAUSE_MS_MAX) }).await;
     }
-    let mut found = Vec::new();
+
+    let (mut found, first_offset) = (Vec::new(), history.lock().first_offset);
     for partition in 0..PARTITIONS {
         // No transaction is open any more.
         let is_whole = |end, row: &kafka_protocol::messages::fetch_response::PartitionData| {
             end == row.high_watermark && end == row.last_stable_offset
         };
         let source = Source { partition, replica: None, isolation: Isolation::ReadCommitted };
-        let records = read(&mut producer.client, source, 0, is_whole).await;
-        let numbers: Vec<u32> = records.iter().filter_map(|found| found.key.parse().ok()).collect();
+        let records = read(&mut producer.client, source, first_offset, is_whole).await;
+        let numbers = records.iter().filter_map(|found| found.key.parse().ok());
+        let numbers: Vec<u32> = numbers.filter(|number| number % 2 == version as u32).collect();
         assert!(numbers.is_sorted_by(|one, next| one < next), "a duplicate, or another order: {numbers:?}");
         found.push(numbers.into_iter().collect::<BTreeSet<_>>());
     }
@@ -81,25 +117,27 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             "transaction {number}: {end:?}, {is_found}"
         );
     }
-    history.lock().committed = found.pop();
+    history.lock().committed.extend(found[0].iter().copied().flat_map(records_of));
 }
 
-/// The keys and values of a transaction: its number, which stays; a row, which a later one deletes; and a key that all write.
-pub(crate) fn records_of(number: u32) -> [(String, Option<String>); 4] {
-    let (value, deleted) = (Some(number.to_string()), i64::from(number) - 3);
+/// The keys and values of a transaction: its number, which stays; a row, which a later one deletes; and a key that its producer
+/// always writes.
+fn records_of(number: u32) -> [(String, Option<String>); 4] {
+    let (value, deleted) = (Some(number.to_string()), i64::from(number) - 6);
     [
         (number.to_string(), value.clone()),
         (format!("row {number}"), value.clone()),
         (format!("row {deleted}"), None),
-        ("last".to_owned(), value),
+        (format!("last {}", number % 2), value),
     ]
 }
 
 impl Producer {
     /// Asks for a producer id. The coordinator aborts the transaction that is still open.
     async fn begin(&mut self) {
-        let request =
-            InitProducerIdRequest::default().with_transactional_id(Some(id())).with_transaction_timeout_ms(TIMEOUT_MS);
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(self.version.transactional_id()))
+            .with_transaction_timeout_ms(TIMEOUT_MS);
         let answer: InitProducerIdResponse = self
             .ask(ApiKey::InitProducerId, 4, &request, |answer: &InitProducerIdResponse| answer.error_code)
             .await
@@ -117,13 +155,18 @@ impl Producer {
             }
         }
         let request = EndTxnRequest::default()
-            .with_transactional_id(id())
+            .with_transactional_id(self.version.transactional_id())
             .with_producer_id(ProducerId(self.id))
             .with_producer_epoch(self.epoch)
             .with_committed(commits);
-        match self.ask(ApiKey::EndTxn, 3, &request, |answer: &EndTxnResponse| answer.error_code).await {
-            Ok(_) if commits => End::Committed,
-            Ok(_) => End::Aborted,
+        let version = if self.version == Version::BumpsEpoch { 5 } else { 3 };
+        match self.ask(ApiKey::EndTxn, version, &request, |answer: &EndTxnResponse| answer.error_code).await {
+            Ok(answer) => {
+                if self.version == Version::BumpsEpoch {
+                    (self.id, self.epoch, self.sequences) = (answer.producer_id.0, answer.producer_epoch, [0; 2]);
+                }
+                if commits { End::Committed } else { End::Aborted }
+            }
             Err(error) => {
                 tracing::info!("transaction {number} cannot be ended: {error}");
                 self.begin().await;
@@ -132,20 +175,28 @@ impl Producer {
         }
     }
 
-    async fn write(&mut self, number: u32) -> Result<(), ResponseError> {
-        let topic = AddPartitionsToTxnTopic::default()
-            .with_name(self.client.topic_name())
-            .with_partitions((0..PARTITIONS).collect());
+    async fn add_partitions(&mut self) -> Result<(), ResponseError> {
+        let topic = |(name, count): (&'static str, i32)| {
+            AddPartitionsToTxnTopic::default().with_name(TopicName(name.into())).with_partitions((0..count).collect())
+        };
+        let topics = self.is_wide.then_some((WIDE_TOPIC, WIDE_PARTITIONS)).into_iter().chain([(TOPIC, PARTITIONS)]);
         let request = AddPartitionsToTxnRequest::default()
-            .with_v3_and_below_transactional_id(id())
+            .with_v3_and_below_transactional_id(self.version.transactional_id())
             .with_v3_and_below_producer_id(ProducerId(self.id))
             .with_v3_and_below_producer_epoch(self.epoch)
-            .with_v3_and_below_topics(vec![topic]);
+            .with_v3_and_below_topics(topics.map(topic).collect());
         let code = |answer: &AddPartitionsToTxnResponse| {
             let rows = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
-            rows.map(|row| row.partition_error_code).find(|code| *code != 0).unwrap_or(0)
+            let mut codes = rows.map(|row| row.partition_error_code);
+            codes.find(|code| ![0, ResponseError::OperationNotAttempted.code()].contains(code)).unwrap_or(0)
         };
-        self.ask(ApiKey::AddPartitionsToTxn, 3, &request, code).await?;
+        self.ask(ApiKey::AddPartitionsToTxn, 3, &request, code).await.map(drop)
+    }
+
+    async fn write(&mut self, number: u32) -> Result<(), ResponseError> {
+        if self.version == Version::KeepsEpoch {
+            self.add_partitions().await?;
+        }
         for partition in 0..PARTITIONS {
             let sequence = &mut self.sequences[partition as usize];
             let mut batch = BatchBuilder::new().producer(self.id, self.epoch, *sequence).transactional(true);
@@ -154,7 +205,7 @@ impl Producer {
                 *sequence += 1;
             }
             let batch = batch.build().expect("nothing is compressed").freeze();
-            produce::append(&mut self.client, partition, Acks::All, Some(ID), batch).await?;
+            produce::append(&mut self.client, partition, Acks::All, Some(self.version), batch).await?;
         }
         Ok(())
     }
@@ -168,7 +219,8 @@ impl Producer {
         code: impl Fn(&T) -> i16,
     ) -> Result<T, ResponseError> {
         loop {
-            let answer = self.client.ask_coordinator(Coordinator::Transaction, ID, key, version, request).await;
+            let answer =
+                self.client.ask_coordinator(Coordinator::Transaction, self.version.name(), key, version, request).await;
             let Some(answer): Option<T> = answer else { continue };
             match ResponseError::try_from_code(code(&answer)) {
                 None => return Ok(answer),
@@ -180,8 +232,4 @@ impl Producer {
             }
         }
     }
-}
-
-fn id() -> TransactionalId {
-    TransactionalId(StrBytes::from_static_str(ID))
 }

@@ -55,6 +55,16 @@ pub(crate) enum Kind {
     Reassignments,
     /// Segments are short-lived: logs are compacted, tombstones and markers expire, and retention deletes.
     Compaction,
+    /// An administrator changes `cleanup.policy`.
+    Policies,
+    /// An administrator throttles replication.
+    Throttles,
+    /// An administrator deletes a topic and creates it again.
+    Recreations,
+    /// A topic begins with old logs: offsets and gaps around 2^31 and 2^32, high leader epochs, many producers and aborts.
+    OldLogs,
+    /// Transactions span many partitions.
+    WideTransactions,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -118,9 +128,15 @@ impl Kind {
     fn share(self, breadth: f64) -> f64 {
         match self {
             Self::SlowNetwork | Self::SlowSyncs | Self::SlowNames | Self::UnsyncedPowerCuts => 0.2,
-            Self::Voters => 0.3,
+            Self::WideTransactions => 0.04,
+            Self::Voters | Self::Throttles | Self::Recreations | Self::OldLogs => 0.3,
             Self::Compaction => 0.4,
-            Self::UnevenNetwork | Self::Stop | Self::RefusingPort | Self::EmptyDisk | Self::Reassignments => 0.5,
+            Self::UnevenNetwork
+            | Self::Stop
+            | Self::RefusingPort
+            | Self::EmptyDisk
+            | Self::Reassignments
+            | Self::Policies => 0.5,
             Self::Kill | Self::PowerCut | Self::Cut => 0.7 * breadth,
             _ => 0.5 * breadth,
         }

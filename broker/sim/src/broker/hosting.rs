@@ -1,32 +1,25 @@
 //! A broker gets a replica and loses it: a reassignment has ended or was given up.
 
-use std::sync::Arc;
-
 use milena_metadata::PartitionRegistration;
 use milena_partition::{PartitionCore, Planted as PlantedInCore};
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::Offset;
+use milena_storage::Log;
 use milena_storage::log_dir::LoadLog;
-use milena_storage::{CleanupPolicy, Log, LogConfig};
 use uuid::Uuid;
 
-use super::{Process, SEGMENT_BYTES, topic_partition};
+use super::aging::log_config;
+use super::{Process, topic_partition};
 use crate::contents::Contents;
 use crate::planted::Planted;
 use crate::world::World;
 
 /// How the partition's log is opened or created.
-pub(super) fn load_log(now: Timestamp) -> LoadLog {
-    let config = LogConfig {
-        segment_bytes: SEGMENT_BYTES,
-        index_interval_bytes: 200,
-        cleanup_policy: CleanupPolicy { delete: false, compact: false },
-        ..LogConfig::default()
-    };
+pub(super) fn load_log(world: &World) -> LoadLog {
     LoadLog {
         topic_partition: topic_partition(),
         topic_id: Some(Uuid::from_u128(7)),
-        config: Arc::new(config),
-        now,
+        config: log_config(world),
+        now: world.now,
         producer_id_expiration_ms: i64::MAX / 2,
     }
 }
@@ -79,7 +72,7 @@ impl Process {
 
     fn take_replica(&mut self, world: &mut World) {
         world.note(format_args!("broker {} gets a replica", self.id));
-        let (log, _) = self.dir.create_one(load_log(world.now)).expect("the disk is sound");
+        let (log, _) = self.dir.create_one(load_log(world)).expect("the disk is sound");
         (self.log, self.core) = begin(self.id, log, 0, world);
         self.fetch_connection = world.next_connection();
     }

@@ -132,6 +132,9 @@ impl Process {
             _ => ProduceError::Storage,
         })?;
         append.first_offset = info.first_offset;
+        if info.segment_rolled {
+            self.begin_sync(world);
+        }
         if !info.duplicate {
             if !is_known && contents.has_record_of(producer, self.log.log_start_offset()) {
                 let violation = format!("sequences: broker {} has forgotten producer {producer}", self.id);
@@ -191,10 +194,18 @@ impl Process {
         });
     }
 
-    pub(super) fn on_fetch(&mut self, from: Address, connection: u64, fetch: &FollowerFetch, world: &mut World) {
+    pub(super) fn on_fetch(
+        &mut self,
+        from: Address,
+        connection: u64,
+        fetch: &FollowerFetch,
+        high_watermark: Offset,
+        world: &mut World,
+    ) {
         let checked = self.run(world, |core, log, context| {
-            let epoch_end = log.reader().end_offset_for_epoch(fetch.last_fetched_epoch);
-            match core.on_follower_fetch(fetch, epoch_end, context) {
+            let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), core.published().epoch_start_offset);
+            let epoch_end = log.reader().certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start);
+            match core.on_follower_fetch(fetch, epoch_end.expect("the disk is sound"), context) {
                 Ok((position, effects)) => (Ok(position), effects),
                 Err(refusal) => (Err(refusal), Default::default()),
             }
@@ -216,7 +227,9 @@ impl Process {
             }
             Err(refusal) => (Err(refusal), Payload::Nothing),
         };
-        world.send(Address::Broker(self.id), from, connection, Message::FetchAnswer { fetch: *fetch, answer, records });
+        let cleaned = self.core.published().cleaned_everywhere;
+        let answer = Message::FetchAnswer { fetch: *fetch, answer, records, cleaned };
+        world.send(Address::Broker(self.id), from, connection, answer);
     }
 
     fn read(&self, offset: Offset, upper_bound: Offset, world: &mut World) -> Payload {

@@ -114,10 +114,15 @@ impl Process {
         self.write_checkpoint(OffsetCheckpoint::RecoveryPoint, published.flushed);
         self.write_checkpoint(OffsetCheckpoint::LogStartOffset, self.log.log_start_offset());
         self.write_checkpoint(OffsetCheckpoint::HighWatermark, published.high_watermark);
+        self.write_cleaner_checkpoint();
     }
 
-    fn write_checkpoint(&self, which: OffsetCheckpoint, offset: Offset) {
-        let entries = BTreeMap::from_iter(self.is_replica.then(|| (topic_partition(), offset)));
+    pub(super) fn write_cleaner_checkpoint(&self) {
+        self.write_checkpoint(OffsetCheckpoint::Cleaner, self.log.reader().first_dirty_offset());
+    }
+
+    fn write_checkpoint(&self, which: OffsetCheckpoint, offset: impl Into<Option<Offset>>) {
+        let entries = BTreeMap::from_iter(offset.into().filter(|_| self.is_replica).map(|it| (topic_partition(), it)));
         self.dir.write_checkpoint(which, &entries).expect("the disk is sound");
     }
 

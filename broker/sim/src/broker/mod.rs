@@ -1,5 +1,6 @@
 //! One broker: a disk that outlives it, and a process that starts, registers, serves the partition and stops.
 
+mod aging;
 mod control;
 mod following;
 mod hosting;
@@ -130,7 +131,7 @@ impl Broker {
         let high_watermark = dir.checkpointed(OffsetCheckpoint::HighWatermark, &topic_partition()).unwrap_or(0);
         let has_log =
             dir.partitions().map_err(|error| text(&error))?.iter().any(|it| it.kind == PartitionDirKind::Current);
-        let load = hosting::load_log(world.now);
+        let load = hosting::load_log(world);
         let opened = if has_log { dir.load_one(load) } else { dir.create_one(load) };
         let (log, _) = opened.map_err(|error| text(&error))?;
         let found = self.contents.read_again(&log.reader())?;
@@ -202,6 +203,9 @@ impl Broker {
             return;
         }
         process.on_tick(world);
+        if world.profile.ages && process.is_replica && world.random.random_ratio(1, 10) {
+            process.age(&mut self.contents, world);
+        }
         let delay = world.random.random_range(1..=TICK_MS_MAX);
         world.after(delay, Event::BrokerTicks { broker: self.id, incarnation });
     }
@@ -234,9 +238,13 @@ impl Broker {
             Message::AlterPartitionAnswer { change, outcome } => {
                 process.on_alter_partition_answer(connection, &change, &outcome, world);
             }
-            Message::Fetch(fetch) => process.on_fetch(from, connection, &fetch, world),
-            Message::FetchAnswer { fetch, answer, records } => {
-                process.on_fetch_answer(connection, &fetch, answer, records, contents, world);
+            Message::Fetch { fetch, high_watermark } => {
+                process.on_fetch(from, connection, &fetch, high_watermark, world);
+            }
+            Message::FetchAnswer { fetch, answer, records, cleaned } if process.takes_answer(connection, &fetch) => {
+                // A refusal ends when newer metadata arrives here or there.
+                let Ok(answer) = answer else { return };
+                process.on_fetch_answer(&fetch, answer, records, cleaned, contents, world);
             }
             Message::Produce { batch, acks, records } => {
                 process.on_produce(from, connection, batch, acks, &records.0, contents, world);
@@ -249,6 +257,7 @@ impl Broker {
             | Message::Heartbeat { .. }
             | Message::AlterPartition { .. }
             | Message::ReportLog { .. }
+            | Message::FetchAnswer { .. }
             | Message::ProduceAnswer { .. }
             | Message::ReadAnswer { .. } => {}
         }

@@ -1,7 +1,7 @@
 //! One offset has one value for ever: below their high watermarks all replicas are equal, leader epochs included, and an
 //! idempotent producer's records stand there once, without a gap and in order.
 //!
-//! Deleted records may be gone or still there, but they are never others. A leader whose log begins after the last record of a
+//! Deleted, replaced and deleting records may be gone or still there, but they are never others. A leader whose log begins after the last record of a
 //! producer does not know it, and takes any number as its first.
 
 use std::collections::BTreeMap;
@@ -49,13 +49,14 @@ impl Committed {
             match history.committed.get(at as usize) {
                 Some(_) if at < history.deleted_up_to.min(broker.contents.start()) => {}
                 Some(committed) if here == Some(committed) => {}
+                Some(committed) if broker.contents.has_gap_at(at) && history.may_be_compacted(at, committed) => {}
                 Some(committed) if at < high_watermark => {
                     return Err(format!("broker {}: {here:?} at {at}, {committed:?} was committed", broker.id));
                 }
                 None if at < high_watermark => {
                     let record = *here.ok_or_else(|| format!("broker {}: nothing at {at}", broker.id))?;
                     self.follow(&record, history).map_err(|error| format!("at {at}: {error}"))?;
-                    history.committed.push(record);
+                    history.commit(record);
                 }
                 _ => return Ok(()),
             }

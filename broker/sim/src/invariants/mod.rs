@@ -4,6 +4,7 @@
 
 mod committed;
 mod consumer;
+mod deleted;
 mod elections;
 mod flushed;
 mod maximal;
@@ -40,11 +41,16 @@ impl Invariants {
         brokers: &mut [Broker],
     ) -> Result<(), Violation> {
         let named = |invariant| move |text| Violation { invariant, text };
+        let has_news = !controller.news.is_empty();
         for image in std::mem::take(&mut controller.news) {
             self.elections.check(&image, brokers).map_err(named("elections"))?;
             world.history.note_leader(&image);
         }
         self.committed.check(&mut world.history, brokers, &mut self.agreed).map_err(named("committed"))?;
+        // It reads whole logs, so it runs only when a replica may have joined the in-sync ones or become the leader.
+        if has_news {
+            deleted::check(&world.history, brokers, &self.agreed).map_err(named("deleted"))?;
+        }
         survives::check(&mut world.history, controller, brokers, &self.agreed).map_err(named("survives"))?;
         maximal::check(controller, brokers).map_err(named("maximal"))?;
         terms::check(&world.history, brokers).map_err(named("terms"))?;

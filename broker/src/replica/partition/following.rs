@@ -64,12 +64,11 @@ impl Partition {
                     self.core.lock().on_cleaned_everywhere(cleaned_everywhere);
                 }
                 let replicated = self.checks.run(|| Replicated::new(records)).map_err(AppendError::from)?;
-                let batches = replicated.first_offset().zip(replicated.newest_epoch());
-                let batches = batches.map(|(first_offset, newest_epoch)| FetchedBatches { first_offset, newest_epoch });
+                let batches = FetchedBatches::of(&replicated);
                 (FetchAnswer::Records { batches, high_watermark, log_start_offset }, Some(replicated))
             }
         };
-        let mut log = self.log.lock().await;
+        let mut log = self.lock().await;
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }

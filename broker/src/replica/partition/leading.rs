@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use milena_partition::{AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::leader_epochs::EpochEndOffset;
 
 use super::reading::{Fetched, JUST_WRITTEN_MS};
 use super::{Partition, PartitionError, Refusal};
@@ -30,7 +29,9 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
-        let epoch_end = self.certain_end_of_epoch(fetch.last_fetched_epoch, high_watermark.max(fetch.cleaned))?;
+        let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
+        let epoch_end =
+            self.read(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;
         let mut position = Err(Refusal::NotLeader);
         self.decide(&mut log, |core, context| match core.on_follower_fetch(fetch, epoch_end, context) {
             Ok((found, effects)) => {
@@ -44,21 +45,6 @@ impl Partition {
         });
         self.follower_heard.notify_waiters();
         Ok(position?)
-    }
-
-    /// Where an epoch ends at the earliest. If a gap lies before the next one, that may have begun anywhere in the gap: a follower
-    /// keeps there only what it knows to be `committed`. It needs the markers among that, which this log may have lost.
-    fn certain_end_of_epoch(
-        &self,
-        epoch: LeaderEpoch,
-        committed: Offset,
-    ) -> Result<Option<EpochEndOffset>, PartitionError> {
-        let Some(end) = self.reader.end_offset_for_epoch(epoch) else { return Ok(None) };
-        if end.end_offset <= committed || end.end_offset >= self.published.borrow().epoch_start_offset {
-            return Ok(Some(end));
-        }
-        let end_offset = self.read(|reader| reader.end_of_batches_below(end.end_offset))?.max(committed);
-        Ok(Some(EpochEndOffset { end_offset, ..end }))
     }
 
     /// The newest leader epoch of the log, while it keeps this broker from leading.
@@ -111,13 +97,13 @@ impl Partition {
 
     /// The same however long the log is busy: a change of the in-sync replicas waits for it. Cancel-safe.
     pub async fn ask_again(&self) {
-        let mut log = self.log.lock().await;
+        let mut log = self.lock().await;
         self.decide(&mut log, PartitionCore::on_tick);
     }
 
     /// The controller has answered a change of the in-sync replicas, or nobody has.
     pub async fn on_alter_partition(&self, change: &AlterPartition, outcome: &AlterPartitionOutcome) {
-        let mut log = self.log.lock().await;
+        let mut log = self.lock().await;
         self.decide(&mut log, |core, context| core.on_alter_partition(change, outcome, context));
     }
 }

@@ -15,6 +15,7 @@ use super::Log;
 use crate::append_origin::AppendOrigin;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
 use crate::log_config::LogConfig;
+use crate::planted::{self, Bug};
 use crate::producer_state::{BATCHES_RETAINED, BatchMetadata, Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
 use crate::segment::WIDE_GAP;
@@ -65,6 +66,13 @@ impl<'a> Replicated<'a> {
     /// The largest leader epoch; `None` without a whole batch.
     pub fn newest_epoch(&self) -> Option<LeaderEpoch> {
         self.headers.iter().map(|header| header.leader_epoch).max()
+    }
+
+    /// Whether an offset between the first batch's first and the last batch's last has no record.
+    pub fn has_gap(&self) -> bool {
+        let (Some(first), Some(last)) = (self.headers.first(), self.headers.last()) else { return false };
+        let records: i64 = self.headers.iter().map(|header| i64::from(header.records_count)).sum();
+        records < last.next_offset().saturating_sub(first.base_offset)
     }
 }
 
@@ -223,7 +231,9 @@ impl Log {
         }
         let max_timestamp = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(NO_TIMESTAMP);
         let mut segment_rolled = self.roll_if_needed(records.len(), max_timestamp, last.last_offset(), now)?;
-        if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err() {
+        if i32::try_from(last.last_offset().saturating_sub(self.log_end_offset)).is_err()
+            && !planted::is(Bug::OverflowSegment)
+        {
             self.jump_to(first.base_offset, now)?;
             segment_rolled = true;
         }

@@ -30,6 +30,8 @@ pub enum Replacement {
 impl Log {
     /// What a cleaner needs to know, as it is now.
     pub fn cleanable(&self) -> Cleanable {
+        // From the first compaction on, a start takes every hole for its work. So no power cut may leave another one.
+        let may_tear = self.recovery_point < self.closed_unsynced.min(self.log_end_offset);
         Cleanable {
             place: Arc::clone(&self.place),
             segments: Arc::clone(&self.segments),
@@ -37,7 +39,7 @@ impl Log {
             first_dirty_offset: self.first_dirty_offset,
             log_start_offset: self.log_start_offset,
             log_end_offset: self.log_end_offset,
-            recovery_point: self.recovery_point,
+            recovery_point: if may_tear && self.first_dirty_offset.is_none() { 0 } else { self.recovery_point },
             truncations: self.truncations,
             cleaned_everywhere: Offset::MAX,
         }

@@ -15,6 +15,7 @@ use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
 use crate::partition_dir::unique_dir_name;
+use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::replay;
 use crate::retention::{self, SegmentSummary};
@@ -260,7 +261,7 @@ impl Log {
         self.recovery_point = self.recovery_point.min(end);
         self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
-        self.high_watermark = self.high_watermark.min(end);
+        self.high_watermark = if planted::is(Bug::ForgetHighWatermark) { 0 } else { self.high_watermark.min(end) };
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;
         }

@@ -2,6 +2,7 @@
 //!
 //! Where a batch is bad the reading ends; whether the segment is then cut or the log refused is the caller's to say. Source: `LogSegment.recover`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,19 +13,73 @@ use super::Loader;
 use crate::disk::Open;
 use crate::error::{CorruptFile, DiskError, StorageError};
 use crate::offset_index::{self, OffsetIndexEntry};
-use crate::producer_state::EndTxn;
-use crate::replay::end_txn_of;
+use crate::producer_state::{EndTxn, ProducerState};
+use crate::replay::{apply, end_txn_of, replay};
 use crate::scan::{BatchScan, ScanError, ScannedBatch};
-use crate::segment::{INDEX, LOG, Recovered, Segment, SegmentFiles, TIME_INDEX};
+use crate::segment::{INDEX, LOG, Recovered, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX};
 use crate::time_index::{self, TimeIndexEntry};
+use crate::transaction_index::AbortedTransaction;
 
 impl Loader<'_> {
+    /// Builds the indexes that are missing or cut, and returns their segments.
+    ///
+    /// A segment without aborts has no `.txnindex`. If `.index` is missing too, somebody has removed indexes or copied only the
+    /// records, so the aborts are searched.
+    pub(super) fn rebuild_unsound_indexes(
+        &mut self,
+        segments: &[Arc<Segment>],
+        files: &BTreeMap<Offset, SegmentFiles>,
+        snapshots: &mut BTreeSet<Offset>,
+    ) -> Result<Vec<Arc<Segment>>, StorageError> {
+        let (mut rebuilt, mut producers, mut known_up_to) = (Vec::new(), ProducerState::default(), 0);
+        for (index, (segment, files)) in segments.iter().zip(files.values()).enumerate() {
+            if has_sound_indexes(files) {
+                continue;
+            }
+            rebuilt.push(Arc::clone(segment));
+            if files.offset_index_bytes.is_some() || files.has_transaction_index {
+                self.rebuild_indexes(segment)?;
+                continue;
+            }
+
+            let (earlier, base_offset) = (segments.get(..index).unwrap_or_default(), segment.base_offset());
+            let (state, from) = self.newest_snapshot(snapshots, base_offset, earlier)?;
+            if from > known_up_to {
+                (producers, known_up_to) = (state, from);
+            }
+            replay(earlier, known_up_to, base_offset, |header, marker| apply(&mut producers, header, marker))?;
+            known_up_to = self.rebuild_with_aborts(segment, Some(&mut producers))?;
+        }
+        Ok(rebuilt)
+    }
+
     /// Make the indexes of a segment anew whose bytes must all be good. Answers the segment's end.
     pub(super) fn rebuild_indexes(&mut self, segment: &Arc<Segment>) -> Result<Offset, StorageError> {
-        let mut end = segment.base_offset();
-        let scanned = self.scan(segment, |header, _| end = header.next_offset())?;
+        self.rebuild_with_aborts(segment, None)
+    }
+
+    /// With the `producers` at the segment's start, it builds `.txnindex` too, and moves them to its end.
+    fn rebuild_with_aborts(
+        &mut self,
+        segment: &Arc<Segment>,
+        mut producers: Option<&mut ProducerState>,
+    ) -> Result<Offset, StorageError> {
+        let (mut end, mut aborts) = (segment.base_offset(), Vec::new());
+        let scanned = self.scan(segment, |header, marker| {
+            end = header.next_offset();
+            let aborted = producers.as_mut().and_then(|producers| apply(producers, header, marker));
+            aborts.extend(aborted.iter().flat_map(AbortedTransaction::encode));
+        })?;
         if let Some((position, reason)) = scanned.bad {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
+        }
+
+        // It must be on stable storage before `.index`, or the next start would not search again.
+        if !aborts.is_empty() {
+            let path = segment.path(TRANSACTION_INDEX);
+            self.place.disk().replace(&path, &aborts).map_err(DiskError::new("write", &path))?;
+            self.sync_dir()?;
+            segment.set_transaction_index(true);
         }
         self.write_indexes(segment, scanned.recovered)?;
         Ok(end)
@@ -156,7 +211,7 @@ impl IndexBuilder {
     }
 }
 
-pub(super) fn has_sound_indexes(files: &SegmentFiles) -> bool {
+fn has_sound_indexes(files: &SegmentFiles) -> bool {
     let is_whole = |bytes: Option<u64>, entry_bytes: usize| bytes.is_some_and(|bytes| bytes % entry_bytes as u64 == 0);
     is_whole(files.offset_index_bytes, offset_index::ENTRY_BYTES)
         && is_whole(files.time_index_bytes, time_index::ENTRY_BYTES)

@@ -75,6 +75,20 @@ fn a_move_that_is_given_up_leaves_the_replicas_as_they_were() {
 }
 
 #[test]
+fn a_replica_that_was_never_in_sync_is_always_one_that_is_being_added() {
+    let mut cluster = cluster();
+    reassign(&mut cluster, Some(&[1, 3]));
+    reassign(&mut cluster, Some(&[1, 4]));
+    let moving = partition(&cluster);
+    assert_eq!((moving.adding_replicas, moving.removing_replicas), (vec![3, 4], vec![2, 3]));
+
+    reassign(&mut cluster, Some(&[1, 3]));
+    assert_eq!(partition(&cluster).adding_replicas, [3, 4]);
+    in_sync(&mut cluster, &[1, 2, 3]);
+    assert_eq!(partition(&cluster).replicas, [1, 3]);
+}
+
+#[test]
 fn unknown_and_repeated_brokers_are_refused() {
     let mut cluster = cluster();
     for replicas in [&[1, 9][..], &[1, 1], &[]] {

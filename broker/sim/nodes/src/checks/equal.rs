@@ -8,13 +8,13 @@ use tokio::time::sleep;
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::consume::{Isolation, Source, read};
-use crate::transactions::{ID, PARTITIONS, records_of};
+use crate::transactions::{PARTITIONS, TOPIC};
 
 /// Checks once all clients have ended.
 pub(crate) async fn check(cluster: &Cluster) {
-    let Some(committed) = cluster.history.lock().committed.clone() else { return };
-    let expected = table(committed.into_iter().flat_map(records_of));
-    let mut client = Client::new(cluster.world.brokers, ID);
+    let expected = table(cluster.history.lock().committed.iter().cloned());
+    let first_offset = cluster.history.lock().first_offset;
+    let mut client = Client::new(cluster.world.brokers, TOPIC);
     for partition in 0..PARTITIONS {
         let (replicas, end) = loop {
             match settled(cluster, partition) {
@@ -25,12 +25,12 @@ pub(crate) async fn check(cluster: &Cluster) {
 
         for replica in replicas {
             let source = Source { partition, replica: Some(replica), isolation: Isolation::ReadCommitted };
-            let records = read(&mut client, source, 0, |_, row| row.high_watermark >= end).await;
+            let records = read(&mut client, source, first_offset, |_, row| row.high_watermark >= end).await;
             let found = table(records.into_iter().map(|found| (found.key, found.value)));
             if let Some(key) = found.keys().chain(expected.keys()).find(|key| found.get(*key) != expected.get(*key)) {
                 let (found, expected) = (found.get(key), expected.get(key));
                 panic!(
-                    "the replica of {ID}-{partition} on broker {replica} has {found:?} for {key:?}, not {expected:?}"
+                    "the replica of {TOPIC}-{partition} on broker {replica} has {found:?} for {key:?}, not {expected:?}"
                 );
             }
         }
@@ -40,9 +40,8 @@ pub(crate) async fn check(cluster: &Cluster) {
 /// The replicas of a partition and the end of its leader's log, unless it is being moved.
 fn settled(cluster: &Cluster, partition: i32) -> Option<(Vec<i32>, i64)> {
     let image = cluster.image()?;
-    let topic = image.topics.by_name(ID)?;
-    let registration = topic.partitions.get(&partition).filter(|it| it.has_leader() && !it.is_reassigning())?;
-    let leader = cluster.machine(registration.leader).node()?.replicas.get(topic.id, partition).ok()?;
+    let registration = image.topics.partition(TOPIC, partition).filter(|it| it.has_leader() && !it.is_reassigning())?;
+    let leader = cluster.replica(registration.leader, TOPIC, partition)?;
     Some((registration.replicas.clone(), leader.reader().log_end_offset()))
 }
 

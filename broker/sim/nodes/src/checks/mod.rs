@@ -2,5 +2,6 @@
 
 pub(crate) mod deposed;
 pub(crate) mod equal;
+pub(crate) mod offsets;
 pub(crate) mod progress;
 pub(crate) mod stored;

@@ -18,7 +18,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     tokio::spawn(probe(Arc::clone(&cluster)));
     let patience = cluster.world.patience();
     let mut well_since = BTreeMap::new();
-    let mut writable_since = Duration::ZERO;
+    let mut writable_since = process::now();
     while !cluster.trouble_left().is_zero() {
         sleep(LOOK_AGAIN).await;
         let now = process::now();

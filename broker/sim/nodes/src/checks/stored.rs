@@ -3,16 +3,15 @@
 //! Only a power cut or the operator may take it. This holds beyond `min.insync.replicas`: a record that one disk has kept
 //! through the loss of all power stays.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_protocol::record_batch::{BatchView, batches};
+use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
 use milena_storage::disk::{Disk, SimDisk};
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
-use crate::files::LOG_DIR;
+use crate::files::partition_dir;
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
 
@@ -48,23 +47,29 @@ fn missing(cluster: &Cluster) -> Vec<Batch> {
     let mut missing = cluster.history.lock().batches.clone();
     for machine in &cluster.machines {
         if !missing.is_empty() {
-            let stored: Vec<Batch> = (0..PARTITIONS).flat_map(|partition| log(&machine.disk(), partition)).collect();
+            let stored: Vec<Batch> =
+                (0..PARTITIONS).flat_map(|partition| log(&machine.disk(), TOPIC, partition)).collect();
             missing.retain(|batch| stored.binary_search(batch).is_err());
         }
     }
     missing
 }
 
-/// The batches of a replica, in order; of each segment those up to the first damage.
-fn log(disk: &SimDisk, partition: i32) -> Vec<Batch> {
-    let dir = Path::new(LOG_DIR).join(format!("{TOPIC}-{partition}"));
+/// The batches of a replica, in order.
+pub(crate) fn log(disk: &SimDisk, topic: &str, partition: i32) -> Vec<Batch> {
+    headers(disk, topic, partition).iter().map(|it| Batch { partition, offset: it.base_offset, crc: it.crc }).collect()
+}
+
+/// The same as headers; of each segment those up to the first damage.
+pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchHeader> {
+    let dir = partition_dir(topic, partition);
     let paths = disk.read_dir(&dir).unwrap_or_default().into_iter().map(|entry| dir.join(entry.name));
     let mut found = Vec::new();
     for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
         let bytes = disk.read(&path).unwrap_or_default();
         let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
-        found.extend(whole.map(|it| Batch { partition, offset: it.header().base_offset, crc: it.header().crc }));
+        found.extend(whole.map(|batch| *batch.header()));
     }
-    found.sort_unstable();
+    found.sort_unstable_by_key(|header| (header.base_offset, header.crc));
     found
 }

@@ -1,0 +1,104 @@
+//! Creates a topic, writes to it, deletes it, and begins again. Each life of the topic keeps its own records and has no others.
+//!
+//! Requests name the topic by its id, so that a late one cannot act on the next life.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, ProduceRequest, ProduceResponse};
+use milena_protocol::record_batch::BatchHeader;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use crate::checks::stored;
+use crate::client::Client;
+use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::history::Batch;
+use crate::plain;
+
+const TOPIC: &str = "recreated";
+const BATCHES_MAX: usize = 12;
+const PAUSE_MS_MAX: u64 = 200;
+
+/// One life of the topic.
+struct Life {
+    id: Uuid,
+    /// Checksums of all batches that were sent.
+    sent: BTreeSet<u32>,
+    acknowledged: Vec<Batch>,
+}
+
+/// Goes on until nothing breaks any more.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut client = Client::new(cluster.world.brokers, TOPIC);
+    let mut deleted = BTreeSet::new();
+    loop {
+        let is_last = cluster.history.lock().is_calm;
+        let id = loop {
+            client.create_topic(1, &[]).await;
+            sleep(LOOK_AGAIN).await;
+            if let Some(id) = topic_id(&cluster).filter(|id| !deleted.contains(id)) {
+                break id;
+            }
+        };
+
+        let mut life = Life { id, sent: BTreeSet::new(), acknowledged: Vec::new() };
+        for _ in 0..rand::random_range(1..=BATCHES_MAX) {
+            while life.write(&cluster, &mut client).await.is_none() {
+                sleep(LOOK_AGAIN).await;
+            }
+            sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
+        }
+        life.check(&cluster);
+        if is_last {
+            return;
+        }
+
+        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
+        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+        while cluster.image().is_none_or(|image| image.topics.by_id(id).is_some()) {
+            let answer: io::Result<DeleteTopicsResponse> = client.ask_any(ApiKey::DeleteTopics, 6, &request).await;
+            tracing::info!("{TOPIC} is deleted: {}", answer.is_ok());
+            sleep(LOOK_AGAIN).await;
+        }
+        deleted.insert(id);
+    }
+}
+
+fn topic_id(cluster: &Cluster) -> Option<Uuid> {
+    Some(cluster.image()?.topics.by_name(TOPIC)?.id)
+}
+
+impl Life {
+    /// Sends one batch with `acks=all`; `None` unless it is acknowledged.
+    async fn write(&mut self, cluster: &Cluster, client: &mut Client) -> Option<()> {
+        let leader = cluster.image()?.topics.partition_by_id(self.id, 0).filter(|it| it.has_leader())?.leader;
+        let batch = plain::batch();
+        let crc = BatchHeader::parse(&batch).expect("it was just built").crc;
+        self.sent.insert(crc);
+
+        let data = PartitionProduceData::default().with_records(Some(batch));
+        let topic = TopicProduceData::default().with_topic_id(self.id).with_partition_data(vec![data]);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(3_000).with_topic_data(vec![topic]);
+        let answer: ProduceResponse = client.ask(leader, ApiKey::Produce, 13, &request).await.ok()?;
+        let row = answer.responses.first()?.partition_responses.first().filter(|row| row.error_code == 0)?;
+        self.acknowledged.push(Batch { partition: 0, offset: row.base_offset, crc });
+        Some(())
+    }
+
+    fn check(&self, cluster: &Cluster) {
+        let mut missing = self.acknowledged.clone();
+        for machine in &cluster.machines {
+            let log = stored::log(&machine.disk(), TOPIC, 0);
+            missing.retain(|batch| !log.contains(batch));
+            if machine.node().is_some_and(|node| node.replicas.get(self.id, 0).is_ok()) {
+                let foreign = log.iter().find(|batch| !self.sent.contains(&batch.crc));
+                assert_eq!(foreign, None, "broker {} has a batch of a deleted topic in {TOPIC}", machine.id);
+            }
+        }
+        assert_eq!(missing, [], "acknowledged batches of {TOPIC} are gone");
+    }
+}
