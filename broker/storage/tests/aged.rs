@@ -359,3 +359,28 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_has_just_become_compacted() {
         assert_eq!(offsets(&log), (0..log.log_end_offset()).collect::<Vec<_>>(), "seed {seed}");
     }
 }
+
+/// The segment of the first run came back, and that of the second did not.
+#[test]
+fn a_power_cut_after_two_runs_of_retention_leaves_no_hole() {
+    for seed in 0..50 {
+        let disk = SimDisk::new(seed);
+        let mut log = Opener::sim(&disk).open();
+        for offset in 0..3 {
+            log.roll(NOW).unwrap();
+            copy(&mut log, &[offset]);
+        }
+        log.close(NOW).unwrap();
+        ["/", "/data"].into_iter().for_each(|dir| disk.sync_dir(Path::new(dir)).unwrap());
+        let opener = Opener { recovery_point: 3, ..Opener::sim(&disk) };
+        let mut log = opener.open();
+        for start in [1, 2] {
+            log.delete_records(start, 3).unwrap();
+            log.run_retention(NOW, 3).unwrap().unwrap();
+        }
+
+        disk.crash(Crash::Power(seed));
+        let log = opener.open();
+        assert_eq!(offsets(&log), (log.log_start_offset()..3).collect::<Vec<_>>(), "seed {seed}");
+    }
+}

@@ -135,7 +135,7 @@ impl Log {
         self.publish();
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
         for (index, segment) in removed.iter().enumerate() {
-            if index > 0 {
+            if index > 0 || self.unsynced.has_names() {
                 self.sync_dir().map_err(|error| self.broken(error))?;
             }
             match segment.mark_deleted() {
