@@ -2,18 +2,21 @@
 //!
 //! A batch gets its sequence number from its place in the queue, so a retry carries the same number and the broker
 //! recognises a duplicate. A batch that fails for good leaves a gap: the queue then continues under a new producer id.
+//! A batch that is too large for its topic is sent again in halves.
 
 use std::{collections::VecDeque, mem};
 
 use bytes::Bytes;
 use milena_protocol::{
-    record_batch::increment_sequence,
-    records::{BatchBuilder, Header},
+    compression::Codec,
+    record_batch::{BatchView, increment_sequence},
+    records::{BatchBuilder, Header, records},
 };
 
 use super::{Outcome, Record, Sent, config::Config, identity::Identity};
 use crate::client::{Error, error::code};
 
+const MESSAGE_TOO_LARGE: i16 = 10;
 const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 const UNKNOWN_PRODUCER_ID: i16 = 59;
 
@@ -34,6 +37,33 @@ struct Batch {
     failures: u32,
 }
 
+impl Batch {
+    fn new(config: &Config) -> Self {
+        let builder = BatchBuilder::new().compression(config.codec, config.level);
+        Self {
+            builder: builder.transactional(config.transactional_id.is_some()),
+            records: Vec::new(),
+            bytes: 0,
+            failures: 0,
+        }
+    }
+
+    /// Keeps the first half of the records, and returns the others.
+    fn split(&mut self, config: &Config) -> Self {
+        let Self { builder, records: mut sent, bytes, .. } = mem::replace(self, Self::new(config));
+        let mut second = Self { records: sent.split_off(sent.len() / 2), bytes: bytes / 2, ..Self::new(config) };
+        (self.records, self.bytes) = (sent, bytes / 2);
+
+        let plain = builder.compression(Codec::None, config.level).build().expect("nothing is compressed");
+        let batch = BatchView::parse(&plain).expect("it was just built");
+        for (index, record) in records(batch.record_bytes(), batch.header().records_count).flatten().enumerate() {
+            let half = if index < self.records.len() { &mut self.builder } else { &mut second.builder };
+            half.append_view(batch.header().base_timestamp.wrapping_add(record.timestamp_delta), &record);
+        }
+        second
+    }
+}
+
 impl Queue {
     pub(super) fn len(&self) -> usize {
         self.batches.len()
@@ -46,9 +76,7 @@ impl Queue {
     /// Adds a record. No batch of the queue may have been sent yet.
     pub(super) fn append(&mut self, record: &Record, config: &Config) {
         if self.batches.back().is_none_or(|batch| batch.bytes + record.bytes() > config.batch_bytes) {
-            let builder = BatchBuilder::new().compression(config.codec, config.level);
-            let builder = builder.transactional(config.transactional_id.is_some());
-            self.batches.push_back(Batch { builder, records: Vec::new(), bytes: 0, failures: 0 });
+            self.batches.push_back(Batch::new(config));
         }
         let batch = self.batches.back_mut().expect("there is a batch with room");
         let headers = record.headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() });
@@ -80,6 +108,12 @@ impl Queue {
             let batch = &mut self.batches[kept];
             let stays = match &result {
                 Ok(()) => false,
+                Err(error) if error.is(MESSAGE_TOO_LARGE) && batch.records.len() > 1 => {
+                    let second = batch.split(config);
+                    kept += 1;
+                    self.batches.insert(kept, second);
+                    true
+                }
                 Err(error) if error.is(OUT_OF_ORDER_SEQUENCE_NUMBER) || error.is(UNKNOWN_PRODUCER_ID) => {
                     if kept == 0 && !has_gap {
                         batch.failures += 1;
@@ -155,6 +189,29 @@ mod tests {
     fn batches_behind_a_refused_one_get_a_new_producer_id() {
         let sent = vec![(1, 0), (1, 1), (1, 2), (1, 3), (2, 0), (2, 1)];
         assert_eq!(play(&[&[0], &[10, 45, 45], &[0], &[0]]), (sent, vec![0, 10, 0, 0]));
+    }
+
+    /// The console producer dropped every batch above the topic's `max.message.bytes`.
+    #[test]
+    fn a_batch_that_is_too_large_is_halved_until_only_a_single_record_fails() {
+        let config = Config::read(&Properties::of(&["retries=1"])).unwrap();
+        let (mut queue, mut outcomes, mut delivered) = (Queue::default(), Vec::new(), Vec::new());
+        let lengths = [1, 2, 3, 500, 60, 70, 80];
+        lengths.into_iter().for_each(|length| queue.append(&Record::new(None, Some(vec![0; length])), &config));
+        while queue.len() > 0 {
+            let answer = |bytes: Bytes| {
+                check(if bytes.len() > 200 { MESSAGE_TOO_LARGE } else { 0 }, None)?;
+                let batch = BatchView::parse(&bytes).unwrap();
+                let all = records(batch.record_bytes(), batch.header().records_count).flatten();
+                delivered.extend(all.map(|record| record.value.unwrap().len()));
+                Ok(())
+            };
+            let answers = queue.window(&config).into_iter().take(1).map(answer).collect();
+            queue.settle(answers, &config, &mut outcomes);
+        }
+        assert_eq!(delivered, [1, 2, 3, 60, 70, 80]);
+        let failed = outcomes.iter().filter(|outcome| outcome.result.is_err());
+        assert_eq!(failed.map(|outcome| outcome.records.len()).collect::<Vec<_>>(), [1]);
     }
 
     #[test]
