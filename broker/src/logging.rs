@@ -148,7 +148,16 @@ fn line(now: Timestamp, time_zone: &TimeZone, level: Level, event: &Event<'_>) -
     let _ = write!(line, "[{}] {} ", time.strftime("%Y-%m-%d %H:%M:%S,%3f"), name_of(level));
     let mut fields = Fields { message: String::new(), others: String::new() };
     event.record(&mut fields);
-    let _ = writeln!(line, "{}{} ({})", fields.message, fields.others, metadata.target().replace("::", "."));
+
+    // Names come from clients. A line break in one must not begin a line of its own.
+    for character in fields.message.chars().chain(fields.others.chars()) {
+        if character.is_control() && character != '\t' {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    let _ = writeln!(line, " ({})", metadata.target().replace("::", "."));
     line
 }
 
@@ -229,6 +238,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(target: "kafka.server.KafkaRaftServer", "[KafkaRaftServer nodeId={}] Kafka Server started", 1);
             tracing::warn!(topic = "a", partition = 3, "truncated");
+            tracing::info!(member = "\u{1b}[2J\r", "group {}", "g\n[2026-01-01 00:00:00,000] ERROR x");
         });
         assert_eq!(
             *lines.lock().unwrap(),
@@ -236,6 +246,8 @@ mod tests {
                 "[2026-08-22 10:00:00,123] INFO [KafkaRaftServer nodeId=1] Kafka Server started \
                  (kafka.server.KafkaRaftServer)\n",
                 "[2026-08-22 10:00:00,123] WARN truncated topic=a partition=3 (milena.logging.tests)\n",
+                "[2026-08-22 10:00:00,123] INFO group g\\n[2026-01-01 00:00:00,000] ERROR x member=\\u{1b}[2J\\r \
+                 (milena.logging.tests)\n",
             ]
         );
     }
