@@ -138,6 +138,14 @@ fn a_listener_without_a_mechanism_does_not_start_open() {
     assert!(error.0.starts_with("listener SASL_PLAINTEXT: the SASL mechanism GSSAPI"), "{error}");
 }
 
+/// librdkafka's tests of the admin client set this key.
+#[test]
+fn a_key_without_effect_may_change_while_the_broker_runs() {
+    let config = configure(tempfile::tempdir().unwrap().path(), PLAIN);
+    let entries = [("sasl.kerberos.min.time.before.relogin", "58000")];
+    assert_eq!(validate_broker_replace(&config, &MetadataImage::empty(), BrokerScope::ThisBroker, &entries), Ok(()));
+}
+
 #[test]
 fn cve_2025_27817_and_cve_2025_27818_no_request_sets_an_address_or_a_login_module() {
     let config = configure(tempfile::tempdir().unwrap().path(), PLAIN);

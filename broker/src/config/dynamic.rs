@@ -11,7 +11,7 @@ use super::{
     broker_keys::{UpdateMode, base_name, broker_key, replication_rate},
     describe::synonym_names,
     listeners, log_config, readvertised, rules,
-    sasl_keys::sasl_key,
+    sasl_keys::{self, sasl_key},
     settings::is_listener_limit,
     shipped::Unset,
     tls::{self, TlsListeners},
@@ -300,7 +300,8 @@ fn validate<'a>(
     })?;
     listed("SASL cannot be changed while this broker runs; set these configs in its file and restart it", &|name| {
         let is_new = scope.stored(config, image).get(name) != resulting.get(name);
-        is_new && sasl_key(name).is_some() && config.sasl_listeners().next().is_some()
+        let has_effect = sasl_key(name).is_some_and(|key| sasl_keys::reason(key).is_none());
+        is_new && has_effect && config.sasl_listeners().next().is_some()
     })?;
     for (name, value) in resulting {
         check_type(base_name(name), value)?;
