@@ -127,6 +127,20 @@ fn the_log_with_the_last_epoch_and_then_the_highest_end_leads_once_all_have_repo
     check([(old, 9), (&[(0, 0), (1, 10)], 15), (old, 11)], 3);
 }
 
+#[test]
+fn the_last_known_leader_that_starts_with_an_equal_log_leads_unless_it_stays_fenced() {
+    let log = (&[(0, 0)][..], 10);
+    for (is_unfenced, expected) in [(true, 3), (false, 1)] {
+        let mut outage = Outage::new();
+        outage.fence(3);
+        assert_eq!([1, 2, 3].map(|id| outage.report(id, log)), [NO_LEADER; 3]);
+        if is_unfenced {
+            outage.0.heartbeat(3, false, false);
+        }
+        assert_eq!(outage.report(1, log), expected);
+    }
+}
+
 /// The last known leader was elected with an empty log.
 #[test]
 fn a_replica_that_has_lost_its_log_does_not_lead_while_another_has_one() {
