@@ -1,6 +1,7 @@
 //! What is committed, and so whatever was acknowledged with `acks=all`, is in the log of every broker that the controller may
 //! elect without a loss: the in-sync and the eligible replicas.
 
+use milena_metadata::record::LEADER_RECOVERING;
 use milena_protocol::Offset;
 use uuid::Uuid;
 
@@ -25,6 +26,9 @@ pub(super) fn check(
     for (broker, agreed) in brokers.iter_mut().zip(agreed) {
         let registration = controller.image.brokers.get(broker.id);
         let is_registered = registration.is_some_and(|now| now.incarnation_id == Uuid::from_u128(broker.incarnation()));
+        // The best log may end with records that are not flushed here. They are on the other replicas, and the next election finds them.
+        let is_elected_by_log = partition.leader == broker.id && partition.leader_recovery_state == LEADER_RECOVERING;
+        broker.has_lost_records |= is_elected_by_log && broker.process.is_none();
         // Until it registers again, the controller cannot know that its disk has forgotten something.
         if broker.has_lost_records && !(is_registered && broker.process.is_some()) {
             continue;
