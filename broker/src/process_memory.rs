@@ -15,17 +15,41 @@ pub(crate) fn memory_of_this_process() -> u64 {
     of_cgroups.chain(address_space).fold(total, u64::min)
 }
 
+/// Limits the arenas of glibc's allocator. Call it before the first thread starts.
+///
+/// By default each thread gets an arena, up to eight for each core, and each arena keeps some memory for good. More threads than
+/// cores cannot allocate at one time, so more arenas gain nothing. The operator's own setting comes first.
+#[cfg(target_env = "gnu")]
+pub(crate) fn limit_arenas(cores: usize) {
+    /// An arena reserves 64 MiB of addresses, which `ulimit -v` counts.
+    const MEMORY_PER_ARENA: u64 = 256 << 20;
+
+    let is_tuned = std::env::var("GLIBC_TUNABLES").is_ok_and(|tunables| tunables.contains("arena_max"));
+    if is_tuned || std::env::var_os("MALLOC_ARENA_MAX").is_some() {
+        return;
+    }
+    let arenas = (memory_of_this_process() / MEMORY_PER_ARENA).min(cores as u64).max(1);
+    glibc::mallopt(glibc::M_ARENA_MAX, i32::try_from(arenas).unwrap_or(i32::MAX));
+}
+
 /// Gives the free pages of the heap back to the system. glibc keeps them in the arena of the thread that allocated them, where
 /// other threads cannot use them: without this, each wave of groups or producers would add to the memory of the process.
 pub(crate) fn release_freed() {
     #[cfg(target_env = "gnu")]
-    {
-        #[expect(unsafe_code, reason = "the standard library has no such function")]
-        // SAFETY: this is glibc's declaration. The function takes no pointer and may be called from any thread.
-        unsafe extern "C" {
-            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
-        }
-        malloc_trim(0);
+    glibc::malloc_trim(0);
+}
+
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "the standard library has no such functions")]
+mod glibc {
+    use std::ffi::c_int;
+
+    pub(super) const M_ARENA_MAX: c_int = -8;
+
+    // SAFETY: these are glibc's declarations. The functions take no pointer, and lock the arenas themselves.
+    unsafe extern "C" {
+        pub(super) safe fn malloc_trim(pad: usize) -> c_int;
+        pub(super) safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
 }
 

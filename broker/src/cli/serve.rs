@@ -43,8 +43,11 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
         tracing::info!(target: "kafka.server.KafkaConfig", "{note}");
     }
     descriptors::raise_limit();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    #[cfg(target_env = "gnu")]
+    crate::process_memory::limit_arenas(cores);
     // One thread is always kept from writing: it serves while a disk hangs.
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) + 1;
+    let threads = cores + 1;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = match builder.worker_threads(threads).enable_all().thread_name("milena").build() {
         Ok(runtime) => runtime,

@@ -12,8 +12,7 @@ use milena_protocol::records::BatchBuilder;
 use super::client::{frame, topic_name};
 use super::{Broker, Client};
 
-/// The allocator would reserve 64 MB of addresses for each thread.
-const LIMIT: &str = "export MALLOC_ARENA_MAX=2; ulimit -v 524288";
+const LIMIT: &str = "ulimit -v 524288";
 /// The records are old, and a slow machine is still busy with them when retention looks for the first time.
 const KEPT: &str = "log.retention.ms=-1";
 

@@ -7,10 +7,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::{
+    ApiKey, FindCoordinatorRequest, GroupId, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+};
 
 use super::client::large_question;
-use super::{Broker, Client, Flag};
+use super::{Broker, Client, Flag, PATIENCE};
 
 const LIMIT_BYTES: usize = 512 * 1024 * 1024;
 const ANNOUNCED_BYTES: u32 = 100 * 1024 * 1024;
@@ -40,8 +45,7 @@ impl Limit {
         {
             println!("no memory cgroup can be made here: the address space is limited instead");
         }
-        // The allocator would reserve 64 MB of addresses for each thread.
-        let shell = format!("export MALLOC_ARENA_MAX=2; ulimit -v {}", LIMIT_BYTES / 1024);
+        let shell = format!("ulimit -v {}", LIMIT_BYTES / 1024);
         Self { shell, cgroup: None }
     }
 }
@@ -189,4 +193,66 @@ fn an_idle_connection_and_a_stalled_one_cost_little() {
         println!("{what}: {each} bytes for each connection");
         assert!(each < EACH_MAX, "{what}: {each}");
     }
+}
+
+/// Each thread had an arena of its own that kept what was freed in it, so every wave of groups added to the process.
+#[cfg(target_env = "gnu")]
+#[test]
+fn the_memory_of_a_wave_of_groups_returns_to_the_system() {
+    const GROUPS: usize = 1000;
+    const METADATA_BYTES: usize = 40_000;
+    let broker = Broker::start("", &["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2"]);
+    let mut client = broker.connect();
+    let first = join(&mut client, "first", 0);
+    let before = broker.status("RssAnon");
+
+    let members: Vec<_> = (0..GROUPS).map(|index| join(&mut client, &format!("{index}"), METADATA_BYTES)).collect();
+    assert!(broker.status("RssAnon") > before + GROUPS * METADATA_BYTES / 2);
+    // Some stay, so that the heap cannot simply shrink at its end.
+    let leaving = members.iter().enumerate().filter(|(index, _)| index % 50 != 49).map(|(_, member)| member);
+    for member in leaving.chain([&first]) {
+        client.send(ApiKey::LeaveGroup, 1, member);
+        assert_eq!(client.receive::<LeaveGroupResponse>(ApiKey::LeaveGroup, 1).error_code, 0);
+    }
+
+    assert!(arenas(&broker) <= thread::available_parallelism().unwrap().get(), "{} arenas", arenas(&broker));
+    let deadline = Instant::now() + PATIENCE;
+    while broker.status("RssAnon") > before + GROUPS * METADATA_BYTES / 3 {
+        assert!(Instant::now() < deadline, "{} bytes, and {before} before the wave", broker.status("RssAnon"));
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// Joins a group as soon as it has a coordinator. Returns the request that leaves it.
+fn join(client: &mut Client, group: &str, metadata_bytes: usize) -> LeaveGroupRequest {
+    let group = GroupId(group.to_owned().into());
+    let protocol = JoinGroupRequestProtocol::default().with_name("any".into());
+    let request = JoinGroupRequest::default()
+        .with_group_id(group.clone())
+        .with_session_timeout_ms(1_800_000)
+        .with_rebalance_timeout_ms(1_800_000)
+        .with_protocol_type("any".into())
+        .with_protocols(vec![protocol.with_metadata(vec![1; metadata_bytes].into())]);
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        client.send(ApiKey::JoinGroup, 3, &request);
+        let joined: JoinGroupResponse = client.receive(ApiKey::JoinGroup, 3);
+        if joined.error_code == 0 {
+            return LeaveGroupRequest::default().with_group_id(group).with_member_id(joined.member_id);
+        }
+        assert!(Instant::now() < deadline, "{joined:?}");
+        client.send(ApiKey::FindCoordinator, 2, &FindCoordinatorRequest::default().with_key(group.0.clone()));
+        client.receive_bytes();
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Each arena but the first ends in reserved addresses, at a multiple of 64 MiB.
+fn arenas(broker: &Broker) -> usize {
+    let maps = fs::read_to_string(format!("/proc/{}/maps", broker.child.id())).unwrap();
+    let reserved = maps.lines().filter_map(|line| line.split_once(" ---p ")?.0.split_once('-'));
+    let address = |text| u64::from_str_radix(text, 16).unwrap();
+    1 + reserved
+        .filter(|(start, end)| address(end) % (64 << 20) == 0 && address(end) - address(start) > 1 << 20)
+        .count()
 }
