@@ -283,6 +283,34 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     assert!(fetch(2).unwrap().diverging.is_some());
 }
 
+/// A consumer that caught up on 1,000 partitions got records of 50 in an answer, and the indexes of all were searched.
+#[test]
+fn a_fetch_without_room_for_records_reads_nothing_from_the_disk() {
+    let Fixture { disk, partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, LOCAL, 1, &[LOCAL]);
+    for _ in 0..200 {
+        append(partition, "value", 1);
+    }
+    for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
+        let reads = |fetch_offset, max_bytes| {
+            let (current_leader_epoch, last_fetched_epoch, min_one_batch) = (1, -1, false);
+            let spec = FetchSpec {
+                current_leader_epoch,
+                fetch_offset,
+                last_fetched_epoch,
+                max_bytes,
+                isolation,
+                min_one_batch,
+                now: NOW,
+            };
+            let before = disk.reads();
+            partition.fetch(spec).map(|fetched| (fetched.range.is_some(), disk.reads() > before))
+        };
+        assert_eq!((reads(5, 0).unwrap(), reads(5, 1_000).unwrap()), ((false, false), (true, true)));
+        assert!(matches!(reads(201, 0), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
+    }
+}
+
 /// The next leader refused the batch that came during the handover, and accepted the producer's next one.
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_appends_a_batch_that_came_during_the_handover() {

@@ -106,6 +106,8 @@ impl Partition {
         };
         let max_bytes = spec.max_bytes.max(0) as usize;
         let (start, min_one_batch) = (spec.fetch_offset, spec.min_one_batch);
+        // The answer is full. Only the offset is checked: a search in each further partition would cost more than the records.
+        let upper_bound = if max_bytes == 0 && !min_one_batch { start } else { upper_bound };
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
                 self.read(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;
