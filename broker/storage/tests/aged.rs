@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
 
+#[path = "../../../protocol/tests/guard/allocations.rs"]
+mod allocations;
 mod support;
 
 use std::path::Path;
@@ -221,6 +223,30 @@ fn aborts_are_found_again_if_all_indexes_of_a_segment_are_missing() {
         disk.files().keys().filter(|path| !is_kept(path)).for_each(|path| disk.remove_file(path).unwrap());
         assert_eq!((aborted.len(), opener.open().reader().aborted_transactions(0, 6).unwrap()), (3, aborted));
     }
+}
+
+/// A follower copied all producers for a marker that came together with other batches.
+#[test]
+fn a_follower_copies_no_other_producers_for_a_marker() {
+    let allocated = |old_producers: i64| {
+        let (mut leader, mut follower) = (Opener::sim(&SimDisk::new(1)).open(), Opener::sim(&SimDisk::new(2)).open());
+        for producer_id in 1..=old_producers {
+            let mut builder = BatchBuilder::new().producer(producer_id, 0, 0);
+            append_batch(&mut leader, builder.append(NOW, None, Some(b"value"), []).build().unwrap()).unwrap();
+        }
+        follower.append_as_follower(&read_bytes(&leader.reader(), 0), NOW).unwrap();
+
+        // Some appends also make a buffer grow.
+        let transaction = |sequence| {
+            append_batch(&mut leader, in_transaction(0, sequence)).unwrap();
+            end_transaction(&mut leader, 0, TransactionResult::Abort);
+            let records = read_bytes(&leader.reader(), follower.log_end_offset());
+            allocations::allocated_by(|| follower.append_as_follower(&records, NOW).unwrap()).1
+        };
+        (0..5).map(transaction).min().unwrap()
+    };
+    let (usual, large) = (allocated(200), allocated(2_000));
+    assert!(large < usual * 13 / 10, "{usual} and {large} bytes");
 }
 
 /// A closed log of so many aborted transactions, each a millisecond later. Every batch has index entries.

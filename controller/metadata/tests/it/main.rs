@@ -1,6 +1,9 @@
 //! The metadata crate as the controller and the handlers see it.
 
 #[cfg(test)]
+#[path = "../../../../protocol/tests/guard/allocations.rs"]
+mod allocations;
+#[cfg(test)]
 mod alter_partition;
 #[cfg(test)]
 mod authorizer;

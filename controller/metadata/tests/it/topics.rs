@@ -427,3 +427,19 @@ fn the_file_of_the_broker_that_asks_describes_topics_created_on_demand() {
     let topic = cluster.topic("other");
     assert_eq!((topic.partition_count(), topic.partitions[&0].replicas.len()), (3, 2));
 }
+
+/// Each creation copied the names of all topics to look for a collision.
+#[test]
+fn one_more_topic_copies_as_little_beside_ten_times_as_many() {
+    let topic =
+        |index: i32| with_configs(new_topic(&format!("team.topic-{index}"), 1, 1), &[("retention.ms", Some("1"))]);
+    let allocated = |topics: i32| {
+        let mut cluster = Cluster::with_brokers(1);
+        create(&mut cluster, (0..topics).map(topic).collect());
+        let (created, bytes) = crate::allocations::allocated_by(|| create(&mut cluster, vec![topic(topics)]));
+        assert_eq!(created.topics[0].error_code, 0);
+        bytes
+    };
+    let (usual, large) = (allocated(200), allocated(2_000));
+    assert!(large < usual * 13 / 10, "{usual} and {large} bytes");
+}
