@@ -108,7 +108,7 @@ pub(crate) fn answer_of<R: Request>(version: i16, connection: &mut Connection) -
 }
 
 /// The first question about any group creates `__consumer_offsets`.
-fn until_coordinated(broker: &str, group: &str) -> Outcome {
+pub(super) fn until_coordinated(broker: &str, group: &str) -> Outcome {
     let mut connection = Connection::open(broker)?;
     let nobody = Identity { group: group.to_owned(), ..Identity::default() };
     let started = Instant::now();

@@ -134,10 +134,7 @@ impl Broker {
             Program::Milena { .. } => None,
             Program::Kafka { .. } => Some(format(program, &properties, ports.len())?),
         };
-        let log = File::create(dir.join("broker.log"))?;
-        let mut command = program.command("kafka.Kafka");
-        command.arg(&properties).current_dir(dir).env("CLUSTER_ID", CLUSTER_ID);
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        let child = spawn(program, dir)?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
         Ok((
             Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster },
@@ -174,6 +171,12 @@ impl Broker {
 
     /// Ends the broker as an operator would, and removes its directory.
     pub(crate) fn stop(mut self) -> Outcome {
+        self.terminate()?;
+        Ok(fs::remove_dir_all(&self.dir)?)
+    }
+
+    /// Ends the broker as an operator would.
+    pub(crate) fn terminate(&mut self) -> Outcome {
         pinned::signal(self.pid(), "TERM")?;
         // A paused process hears of it only when it goes on.
         pinned::signal(self.pid(), "CONT")?;
@@ -184,8 +187,20 @@ impl Broker {
             }
             sleep(Duration::from_millis(10));
         }
-        fs::remove_dir_all(&self.dir)?;
         Ok(())
+    }
+
+    /// Starts a broker that has ended, with these lines added to its properties.
+    pub(crate) fn start_again(&mut self, program: &Program, properties: &str) -> Outcome {
+        let file = self.dir.join("server.properties");
+        fs::write(&file, fs::read_to_string(&file)? + properties)?;
+        self.child = spawn(program, &self.dir)?;
+        self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
+    }
+
+    /// Its log dir.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.dir.join("data")
     }
 
     /// Kills the broker and removes its directory. The last nodes of a cluster would wait for a quorum to let them stop.
@@ -225,6 +240,13 @@ impl Drop for Broker {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+fn spawn(program: &Program, dir: &Path) -> Outcome<Child> {
+    let log = File::create(dir.join("broker.log"))?;
+    let mut command = program.command("kafka.Kafka");
+    command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", CLUSTER_ID);
+    Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }
 
 fn format(program: &Program, properties: &Path, nodes: usize) -> Outcome<Duration> {

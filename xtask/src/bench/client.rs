@@ -23,6 +23,7 @@ use crate::{
 
 /// How often the client tells its counters.
 const STATISTICS_INTERVAL_MS: &str = "100";
+const STATISTICS_PARTITIONS_MAX: i32 = 16;
 
 /// The compiled clients.
 pub(crate) struct Client {
@@ -88,11 +89,22 @@ impl Client {
         version.and_then(|version| version.split(' ').next()).unwrap_or("unknown").to_owned()
     }
 
-    /// Does `job` on `topic`. `amount` is that of messages if it produces, and of seconds if it coordinates.
+    /// Takes a step of `compat-tests/src/bench/growth.rs` so many times.
+    pub(crate) fn step(&self, broker: &Broker, step: &str, topic: &str, count: u32) -> Outcome {
+        let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);
+        command.args(["transactions", "--step", step, "--broker", &broker.address().to_string()]);
+        run(command.args(["--topic", topic, "--count", &count.to_string()]))
+    }
+
+    /// Does `job` on `topic`. `amount` is that of messages, or of seconds if it coordinates. A consumer reads everything if it is 0.
     pub(crate) fn run(&self, broker: &Broker, topic: &str, partitions: i32, job: &Job, amount: u64) -> Outcome<Run> {
         let latencies = self.dir.join("latencies");
         let mut command = self.command(broker);
-        command.args(["-t", topic, "-T", STATISTICS_INTERVAL_MS]);
+        command.args(["-t", topic]);
+        // The statistics list every partition: those of many cost more than the workload.
+        if partitions <= STATISTICS_PARTITIONS_MAX {
+            command.args(["-T", STATISTICS_INTERVAL_MS]);
+        }
         match job {
             Job::Produce { message_bytes, rate, acks, settings, .. } => {
                 command.args(["-P", "-s", &message_bytes.to_string(), "-c", &amount.to_string(), "-a", acks]);
@@ -108,6 +120,10 @@ impl Client {
             }
             Job::ReadBack { .. } => {
                 command.args(["-C", "-o", "beginning", "-e"]);
+                if amount > 0 {
+                    // By default a client whose queue is full fetches nothing for a second.
+                    command.args(["-c", &amount.to_string(), "-X", "fetch.queue.backoff.ms=10"]);
+                }
                 for partition in 0..partitions {
                     command.args(["-p", &partition.to_string()]);
                 }

@@ -1,4 +1,4 @@
-//! What Linux says about a process: `/proc/<pid>/stat` and `status`.
+//! What Linux says about a process: `/proc/<pid>/stat`, `status` and `io`.
 
 use std::{fs, time::Duration};
 
@@ -17,6 +17,11 @@ pub(crate) fn cpu_of(pid: u32) -> Outcome<Duration> {
 pub(crate) fn cpu_of_ended_children() -> Outcome<Duration> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     cpu_in(&stat, Fields::Children).ok_or_else(|| "cannot read the CPU time of ended children".into())
+}
+
+/// The bytes that a process has read with system calls. Those of mapped files are not among them.
+pub(crate) fn bytes_read_by(pid: u32) -> Outcome<f64> {
+    Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "rchar").ok_or("no rchar")?)
 }
 
 /// Which of the two pairs of CPU times.

@@ -9,6 +9,7 @@
 mod brokers;
 mod client;
 mod coordinators;
+mod growth;
 mod machine;
 mod measure;
 mod pinned;
@@ -51,7 +52,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`).
+    /// Only these workloads, by their ids (`W1,W8`). W30 to W34 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.
@@ -68,12 +69,8 @@ pub(crate) struct Options {
 /// Runs the benchmark, prints the table and writes `target/bench/<time>.json`.
 pub(crate) fn run(options: &Options) -> Outcome<bool> {
     let ids = || {
-        workload::ALL.iter().map(|workload| workload.id).chain([
-            IDLE_ID,
-            START_ID,
-            workload::REPLICATED.id,
-            workload::ENCRYPTED[0].id,
-        ])
+        let apart = [IDLE_ID, START_ID, workload::REPLICATED.id, workload::ENCRYPTED[0].id];
+        workload::ALL.iter().map(|workload| workload.id).chain(apart).chain(growth::ALL.map(|(id, ..)| id))
     };
     if let Some(unknown) = options.only.iter().find(|only| !ids().any(|id| id == *only)) {
         return Err(format!("no workload {unknown}; there are {}", ids().collect::<Vec<_>>().join(", ")).into());

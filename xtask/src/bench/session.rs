@@ -5,6 +5,7 @@ use std::{path::PathBuf, thread::sleep, time::Duration};
 use super::{
     IDLE_ID, Options, START_ID,
     brokers::{Broker, Program},
+    growth::{self, Growth},
     machine::{self, Calibration},
     replication,
     report::Contender,
@@ -45,14 +46,25 @@ impl Session<'_> {
         self.starts()?;
         self.idle()?;
         self.rounds()?;
-        self.apart(&workload::REPLICATED, replication::run)?;
-        self.apart(workload::ENCRYPTED[0], tls::run)
+        self.apart(workload::REPLICATED.id, workload::REPLICATED.title, replication::run)?;
+        self.apart(workload::ENCRYPTED[0].id, workload::ENCRYPTED[0].title, tls::run)?;
+        if self.options.only.is_empty() {
+            return Ok(());
+        }
+        growth::ALL.into_iter().try_for_each(|(id, title, run)| {
+            self.apart(id, title, |runs, programs, rounds| {
+                programs
+                    .iter()
+                    .try_for_each(|&(contender, program)| run(&mut Growth { runs, contender, program, rounds }))
+            })
+        })
     }
 
     /// A workload that starts brokers of its own. A smoke run saves the time that their JVMs take to start.
     fn apart(
         &mut self,
-        Workload { id, title, .. }: &Workload,
+        id: &str,
+        title: &str,
         run: impl FnOnce(&mut Runs, &[(Contender, &Program)], u32) -> Outcome,
     ) -> Outcome {
         if !self.wants(id) {

@@ -31,22 +31,34 @@ pub(crate) fn brokers_known(address: SocketAddr) -> Outcome<i32> {
 
 /// Creates a topic with a replica on each node and waits until all of it is served. It may be there already.
 pub(crate) fn create_topic(nodes: &[SocketAddr], name: &str, partitions: i32, configs: &[(&str, &str)]) -> Outcome {
+    create_topics(nodes, &[name.to_owned()], partitions, configs)
+}
+
+/// The same for several topics in one request.
+pub(crate) fn create_topics(
+    nodes: &[SocketAddr],
+    names: &[String],
+    partitions: i32,
+    configs: &[(&str, &str)],
+) -> Outcome {
     let no_assignments = 0;
-    let mut body = Body::default().count(1).string(name).i32(partitions).i16(nodes.len() as i16).count(no_assignments);
-    body = body.count(configs.len());
-    for (key, value) in configs {
-        body = body.string(key).string(value);
+    let mut body = Body::default().count(names.len());
+    for name in names {
+        body = body.string(name).i32(partitions).i16(nodes.len() as i16).count(no_assignments).count(configs.len());
+        for (key, value) in configs {
+            body = body.string(key).string(value);
+        }
     }
     let answer = call(nodes[0], CREATE_TOPICS, &body.i32(OPERATION_TIMEOUT_MS).bool(false))?;
     match error_code(&answer)? {
-        0 | TOPIC_ALREADY_EXISTS => await_leaders(nodes, name, partitions),
-        code => Err(format!("cannot create topic {name}: error code {code}").into()),
+        0 | TOPIC_ALREADY_EXISTS => names.iter().try_for_each(|name| await_leaders(nodes, name, partitions)),
+        code => Err(format!("cannot create topic {}: error code {code}", names[0]).into()),
     }
 }
 
 /// Waits until every partition tells where it ends: Kafka's controller answers before the broker has made the logs, and
 /// before it has deleted those that went before.
-fn await_leaders(nodes: &[SocketAddr], topic: &str, partitions: i32) -> Outcome {
+pub(crate) fn await_leaders(nodes: &[SocketAddr], topic: &str, partitions: i32) -> Outcome {
     let (a_consumer, the_end) = (-1, -1);
     let mut body = Body::default().i32(a_consumer).count(1).string(topic).i32(partitions);
     for partition in 0..partitions {
