@@ -476,6 +476,18 @@ fn a_full_disk_leaves_the_log_its_reserve_and_what_was_written_is_there() {
     }
 }
 
+/// The first write that found no room released the whole reserve. Partitions took it, and the next such write ended the node.
+#[test]
+fn the_reserve_serves_many_writes_while_others_take_all_free_room() {
+    let disk = disk_with_data_dir();
+    let mut log = log_on(&disk, 1 << 20, 3);
+    for index in 3..9 {
+        disk.fail_after(0, Fault::FullOnce);
+        log.write(&[entry(1, index)]).unwrap();
+    }
+    assert!(log.room().is_short());
+}
+
 /// The write that finds no room succeeds with what the reserve gives back.
 #[test]
 fn a_write_that_finds_no_room_once_succeeds_on_the_reserve() {
@@ -485,7 +497,6 @@ fn a_write_that_finds_no_room_once_succeeds_on_the_reserve() {
     log.write(&[entry(1, 3)]).unwrap();
     log.sync().unwrap();
     assert!(log.room().is_short());
-    assert!(disk.bytes(&Path::new(DIR).join("reserve")).is_none());
     log.refill_reserve();
     assert!(!log.room().is_short());
     disk.crash(Crash::Power(1));

@@ -139,9 +139,7 @@ impl Shared {
 
 /// Writes the requests in order; one sync covers all of them.
 fn write_batch(segments: &mut Segments, batch: &[Request]) -> Result<(), MetadataLogError> {
-    if batch.iter().all(|request| request.frames.is_empty()) {
-        segments.refill_reserve();
-    }
+    segments.refill_reserve();
     for request in batch {
         segments.write(&request.frames)?;
     }

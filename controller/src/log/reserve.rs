@@ -1,9 +1,11 @@
 //! Room that the metadata log keeps for itself, so that a full disk can still be emptied: deleting a topic is a record, too.
 //!
-//! A file that holds nothing. When a write finds no room it is removed and the write tried again; while it is gone the controller refuses whatever makes the
-//! metadata larger, and each refusal is an occasion to take the room back. It is not synced: after a crash it is filled again.
+//! A file that holds nothing. When a write finds no room, a piece is cut off and the write is tried again. Partitions on the same disk
+//! take all room that is left over, so the rest of the file stays for later writes. Until it is whole again the controller refuses
+//! whatever makes the metadata larger. It is not synced: after a crash it is filled again.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -15,9 +17,11 @@ use milena_storage::disk::{Disk, Open};
 
 const FILE: &str = "reserve";
 /// Deletions of some ten thousand topics.
-const RESERVE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
+const RESERVE_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 1 << 20 };
+/// A block of most file systems.
+const PIECE_BYTES: u64 = RESERVE_BYTES / 256;
 
-/// Whether the reserve is gone: shared with whoever decides what may still be written.
+/// Whether the reserve is in use: shared with whoever decides what may still be written.
 #[derive(Debug, Default)]
 pub(crate) struct Room(AtomicBool);
 
@@ -31,51 +35,73 @@ impl Room {
 pub(super) struct Reserve {
     path: PathBuf,
     room: Arc<Room>,
-    is_there: bool,
+    /// Length of the file.
+    bytes: u64,
 }
 
 impl Reserve {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { path: dir.join(FILE), room: Arc::default(), is_there: false }
+        Self { path: dir.join(FILE), room: Arc::default(), bytes: 0 }
     }
 
     pub(super) fn room(&self) -> Arc<Room> {
         Arc::clone(&self.room)
     }
 
-    /// Sets the room aside unless it is; where there is none, nothing of it stays.
+    /// Makes the reserve whole if the disk has room for another one. Otherwise it stays as it is.
     pub(super) fn refill(&mut self, disk: &dyn Disk) {
-        if self.is_there {
+        if self.bytes == RESERVE_BYTES {
             return;
         }
-        let fill = || {
-            let file = disk.open(&self.path, Open::Create)?;
-            if file.len()? == RESERVE_BYTES as u64 { Ok(()) } else { file.write_all_at(&incompressible(), 0) }
-        };
-        let filled = fill();
-        self.is_there = filled.is_ok();
-        if let Err(error) = filled {
-            // It was not there before, or not whole: the room it took in part is given back.
-            let _ = disk.remove_file(&self.path);
+        let filled = self.fill(disk);
+
+        if let Err(error) = &filled {
             if !self.room.is_short() {
                 tracing::warn!("No room for the metadata log's reserve {}: {error}", self.path.display());
             }
+            self.cut(disk, self.bytes);
         } else if self.room.is_short() {
             tracing::info!("The metadata log has its reserve again: topics may be created");
         }
-        self.room.0.store(!self.is_there, Ordering::Release);
+        self.room.0.store(filled.is_err(), Ordering::Release);
     }
 
-    /// Gives the room back to the disk; false if there is none to give.
-    pub(super) fn release(&mut self, disk: &dyn Disk) -> bool {
-        if !std::mem::take(&mut self.is_there) {
+    /// Gives at least so many bytes back to the disk, or all that are left. False if none are left.
+    pub(super) fn release(&mut self, disk: &dyn Disk, bytes: u64) -> bool {
+        if self.bytes == 0 {
             return false;
         }
-        self.room.0.store(true, Ordering::Release);
-        tracing::error!(
-            "The disk of the metadata log is full: it lives on its reserve, and only what makes no metadata or makes room is done"
-        );
-        disk.remove_file(&self.path).is_ok()
+        if !self.room.0.swap(true, Ordering::AcqRel) {
+            tracing::error!(
+                "The disk of the metadata log is full: it lives on its reserve, and only what makes no metadata or makes room is done"
+            );
+        }
+        self.cut(disk, self.bytes.saturating_sub(bytes.next_multiple_of(PIECE_BYTES)));
+        true
+    }
+
+    fn fill(&mut self, disk: &dyn Disk) -> io::Result<()> {
+        let file = disk.open(&self.path, Open::Create)?;
+        self.bytes = file.len()?.min(RESERVE_BYTES);
+        if self.bytes < RESERVE_BYTES {
+            // Room for the missing piece alone does not show that the disk is no longer full.
+            file.write_all_at(&incompressible(), self.bytes)?;
+        }
+        if file.len()? > RESERVE_BYTES {
+            file.truncate(RESERVE_BYTES)?;
+        }
+        self.bytes = RESERVE_BYTES;
+        Ok(())
+    }
+
+    /// Shortens the file. Removes it if that fails: some file systems need room for a truncation.
+    fn cut(&mut self, disk: &dyn Disk, bytes: u64) {
+        let is_cut = bytes > 0 && disk.open(&self.path, Open::Write).and_then(|file| file.truncate(bytes)).is_ok();
+        self.bytes = if is_cut { bytes } else { 0 };
+        if !is_cut {
+            // The next write of the log reports a disk that has failed.
+            let _ = disk.remove_file(&self.path);
+        }
     }
 }
 

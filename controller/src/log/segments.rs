@@ -262,12 +262,14 @@ impl Segments {
             }
         }
         let path = self.active_path();
-        if let Err(error) = self.file.write_all_at(&buffer, self.position).map_err(failed("write", &path)) {
-            // What the reserve gives back is what this write needs; the part that was written is written over.
-            if !error.is_full() || !self.reserve.release(&*self.disk) {
+        let mut wanted = buffer.len() as u64;
+        // The part that was written is written over.
+        while let Err(error) = self.file.write_all_at(&buffer, self.position).map_err(failed("write", &path)) {
+            if !error.is_full() || !self.reserve.release(&*self.disk, wanted) {
                 return Err(error);
             }
-            self.file.write_all_at(&buffer, self.position).map_err(failed("write", &path))?;
+            // A partition may take the room first, and the file system may need some for itself.
+            wanted = wanted.saturating_mul(2);
         }
         self.position += buffer.len() as u64;
         Ok(())
@@ -294,7 +296,9 @@ impl Segments {
                     }
                     _ => {}
                 }
-                self.reserve.release(&*self.disk);
+                if !self.room().is_short() {
+                    self.reserve.release(&*self.disk, 1);
+                }
                 return Err(error);
             }
             created => created?,
