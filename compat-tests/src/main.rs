@@ -118,6 +118,14 @@ enum Task {
     Distant(cluster_faults::distant::Options),
     /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
     Soak(cluster_faults::soak::Options),
+    /// Two exactly-once copiers with librdkafka's defaults, while the internal topics move and brokers are killed.
+    Copiers(cluster_faults::copiers::Options),
+    /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
+    FullCluster {
+        /// Only the cures with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Roll a cluster under load from an earlier binary to the present one, and back.
     Upgrade(cluster_faults::upgrade::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
@@ -238,6 +246,8 @@ fn run(task: Task) -> Outcome<bool> {
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
         Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
+        Task::Copiers(options) => Ok(cluster_faults::copiers::run(&options, &tools)),
+        Task::FullCluster { only } => Ok(cluster_faults::full::run(&tools, only.as_deref())),
         Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),

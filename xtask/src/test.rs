@@ -129,10 +129,12 @@ pub(crate) fn test() -> Outcome<bool> {
     // Not beside the disk trouble: their copies of the mounts would keep a disk that has lost its power.
     let jobs = vec![
         job("three nodes that break", compat(&["cluster-faults"])),
+        job("compacted tables on nodes that break", compat(&["cluster-faults", "--tables", "--seed", "1"])),
         job("the image and the package", container_tests(&built, &broker())?),
         job("meetings in ZooKeeper", compat(&["zookeeper"])),
         job("guides", compat(&["guides"])),
         job("two waves of the soak", compat(&["soak"])),
+        job("copiers while the internal topics move", compat(&["copiers"])),
         job("three distant nodes", compat(&["distant", "--seconds", "10"])),
     ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);
@@ -141,6 +143,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("disk trouble", compat(&["faults"])),
         job("kill -9 of groups and transactions", compat(&["crash-groups", "--rounds", GATE_CRASH_GROUPS_ROUNDS])),
         job("planted bugs", compat(&["planted"])),
+        job("cures for three full disks", compat(&["full-cluster"])),
         job("kill -9 under load", compat(&["crash", "--rounds", GATE_CRASH_ROUNDS])),
     ];
     // The first one needs a core, the next two mostly wait.

@@ -20,6 +20,7 @@ use crate::{
 
 /// A topic that is deleted and created again.
 const COMES_AND_GOES: &str = "comes-and-goes";
+const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const ELECTION_NOT_NEEDED: i16 = 84;
@@ -37,14 +38,23 @@ pub(crate) fn make(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) ->
 /// Makes one broker the leader of all partitions of these topics.
 pub(super) fn let_lead(nodes: &Nodes<'_>, topics: &[&str], leader: NodeId) -> Outcome {
     let [second, third] = others(leader);
-    assign(nodes, topics, &[leader, second, third].map(|id| id as i32))?;
+    assign(nodes, topics, &[leader, second, third])?;
     elect_preferred(nodes)
 }
 
 /// Sets a dynamic config of all brokers.
 pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value: &str) -> Outcome {
+    set(nodes, asked, AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE), key, value)
+}
+
+pub(super) fn set_for_topic(nodes: &Nodes<'_>, topic: &str, key: &str, value: &str) -> Outcome {
+    let resource = AlterConfigsResource::default().with_resource_type(TOPIC_RESOURCE).with_resource_name(text(topic));
+    set(nodes, 1, resource, key, value)
+}
+
+fn set(nodes: &Nodes<'_>, asked: NodeId, resource: AlterConfigsResource, key: &str, value: &str) -> Outcome {
     let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-    let resource = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configs(vec![config]);
+    let resource = resource.with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     until(&format!("{key} is set"), || match &nodes.ask(asked, 1, &request)?.responses[..] {
         [row] if row.error_code == 0 => Ok(()),
@@ -54,32 +64,45 @@ pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value
 
 /// Takes one replica of each partition away, and gives a new one to the node that lost it.
 pub(super) fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) -> Outcome {
-    let mut all: Vec<i32> = ids().map(|id| id as i32).collect();
+    let mut all: Vec<NodeId> = ids().collect();
     all.shuffle(random);
     assign(nodes, topics, &all[1..])?;
-    until("a replica is gone", || {
-        for topic in topics {
-            let partitions = nodes.partitions(1, topic)?;
-            if let Some(row) = partitions.iter().find(|row| row.replica_nodes.len() >= all.len()) {
-                return Err(format!("{topic} still has {row:?}").into());
-            }
-        }
-        Ok(())
-    })?;
+    until_assigned(nodes, topics, &all[1..])?;
     all.shuffle(random);
     assign(nodes, topics, &all)
 }
 
-fn assign(nodes: &Nodes<'_>, topics: &[&str], replicas: &[i32]) -> Outcome {
-    let replicas: Vec<BrokerId> = replicas.iter().map(|id| BrokerId(*id)).collect();
+/// Waits until every node sees these replicas, in sync, and no others.
+pub(super) fn until_assigned(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
+    let replicas = broker_ids(replicas);
+    until("partitions have moved", || {
+        for (id, topic) in ids().flat_map(|id| topics.iter().map(move |topic| (id, topic))) {
+            let mut partitions = nodes.partitions(id, topic)?.into_iter();
+            if let Some(row) =
+                partitions.find(|row| row.replica_nodes != replicas || row.isr_nodes.len() < replicas.len())
+            {
+                return Err(format!("node {id} sees {topic} as {row:?}").into());
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Begins to move all partitions of these topics.
+pub(super) fn assign(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
     let partition =
-        |index| ReassignablePartition::default().with_partition_index(index).with_replicas(Some(replicas.clone()));
+        |index| ReassignablePartition::default().with_partition_index(index).with_replicas(Some(broker_ids(replicas)));
     let topics = topics.iter().map(|topic| {
-        ReassignableTopic::default()
+        let count = until("a topic is known", || match nodes.partitions(1, topic)?.len() {
+            0 => Err(format!("node 1 does not know {topic}").into()),
+            count => Ok(count as i32),
+        })?;
+        Ok(ReassignableTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions((0..PARTITIONS).map(partition).collect())
+            .with_partitions((0..count).map(partition).collect()))
     });
-    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(30_000).with_topics(topics.collect());
+    let topics = topics.collect::<Outcome<_>>()?;
+    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(30_000).with_topics(topics);
     until("partitions are assigned", || {
         let response = nodes.ask(1, 0, &request)?;
         let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -90,7 +113,11 @@ fn assign(nodes: &Nodes<'_>, topics: &[&str], replicas: &[i32]) -> Outcome {
     })
 }
 
-fn elect_preferred(nodes: &Nodes<'_>) -> Outcome {
+fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
+    nodes.iter().map(|id| BrokerId(*id as i32)).collect()
+}
+
+pub(super) fn elect_preferred(nodes: &Nodes<'_>) -> Outcome {
     let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(30_000);
     until("preferred replicas lead", || {
         let response = nodes.ask(1, 2, &request)?;
@@ -103,14 +130,18 @@ fn elect_preferred(nodes: &Nodes<'_>) -> Outcome {
 }
 
 fn create_again(nodes: &Nodes<'_>) -> Outcome {
-    let request =
-        DeleteTopicsRequest::default().with_topic_names(vec![topic_name(COMES_AND_GOES)]).with_timeout_ms(30_000);
+    delete_topic(nodes, COMES_AND_GOES)?;
+    nodes.create_topic(COMES_AND_GOES, PARTITIONS)
+}
+
+/// Deletes a topic, if it exists.
+pub(super) fn delete_topic(nodes: &Nodes<'_>, name: &str) -> Outcome {
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]).with_timeout_ms(30_000);
     until("a topic is deleted", || {
         let response = nodes.ask(1, 5, &request)?;
         match response.responses.first().map(|row| row.error_code) {
             Some(0 | UNKNOWN_TOPIC_OR_PARTITION) => Ok(()),
             _ => Err(format!("{response:?}").into()),
         }
-    })?;
-    nodes.create_topic(COMES_AND_GOES, PARTITIONS)
+    })
 }

@@ -3,11 +3,15 @@
 //! Each round has a cluster of its own, so that `--seed` runs one again. Clients produce and consume all the while. At the
 //! end everything must be whole again, and the checkers of `compat crash` and `compat crash-groups` judge what the clients
 //! saw and what is there. Whatever the faults are, no acknowledged record may be missing, doubled or out of order.
+//!
+//! Compaction and retention run in every round. With `--tables`, further clients check what these leave.
 
 mod changes;
 mod clients;
+pub(crate) mod copiers;
 pub(crate) mod distant;
 mod fault;
+pub(crate) mod full;
 mod java;
 mod leaders;
 pub(crate) mod network;
@@ -19,6 +23,7 @@ mod quorum;
 mod records;
 mod scratch;
 pub(crate) mod soak;
+mod tables;
 pub(crate) mod upgrade;
 
 use std::{
@@ -34,7 +39,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,
-    cluster::{Program, Tools},
+    cluster::{Config, Program, Tools},
     crash_groups,
     logged_errors::LoggedErrors,
     print_line,
@@ -45,9 +50,24 @@ use network::Network;
 use nodes::{NODES, Nodes, SYNCED};
 use progress::Progress;
 use scratch::Scratch;
+use tables::Tables;
 
 /// Of each topic.
 const PARTITIONS: i32 = crash_groups::PARTITIONS;
+const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+/// Gives logs a past within seconds: segments roll, retention deletes, and tombstones and markers expire.
+const PAST: Config = &[
+    ("log.initial.task.delay.ms", "0"),
+    ("log.retention.check.interval.ms", "500"),
+    ("log.roll.ms", "2000"),
+    ("log.segment.delete.delay.ms", "1000"),
+    ("log.cleaner.backoff.ms", "300"),
+    ("log.cleaner.delete.retention.ms", "1000"),
+    ("log.cleaner.min.cleanable.ratio", "0.01"),
+    // The cleaner's map holds some forty keys.
+    ("log.cleaner.dedupe.buffer.size", "2000000"),
+    ("log.cleaner.io.buffer.load.factor", "0.0005"),
+];
 /// How many faults there are in a round.
 const FAULTS: std::ops::Range<usize> = 2..4;
 
@@ -66,6 +86,9 @@ pub(crate) struct Options {
     /// With groups and transactions instead of plain producers and consumers.
     #[arg(long)]
     groups: bool,
+    /// Also with transactions on topics with compaction and retention, whose replicas must equal a model.
+    #[arg(long)]
+    tables: bool,
     /// Run the round with this seed in this very process. Some clients of a round never end.
     #[arg(long, hide = true)]
     round: Option<u64>,
@@ -104,6 +127,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         round.args(["--pdeathsig", "KILL", "--"]).args(may_be_apart.then_some(APART).into_iter().flatten());
         round.arg(std::env::current_exe()?).args(["cluster-faults", "--round", &progress.next_seed.to_string()]);
         round.args(may_be_apart.then_some("--apart")).args(options.groups.then_some("--groups"));
+        round.args(options.tables.then_some("--tables"));
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
     }
@@ -139,7 +163,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let first = kinds[seed as usize % kinds.len()];
     let voters = first.voters().unwrap_or(NODES);
     let network = if options.apart { Network::cuttable(voters) } else { Network::loopback(voters) }?;
-    let mut config = crash_groups::CONFIG.to_vec();
+    let mut config = [crash_groups::CONFIG, PAST].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
     config.extend((voters > NODES).then_some(quorum::FREQUENT_SNAPSHOTS));
     let mut nodes = Nodes::start(&network, Program::milena(tools), &config)?;
@@ -148,7 +172,10 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     } else {
         Clients::records(&nodes, tools, &mut random)
     };
-    let outcome = clients.and_then(|clients| live(&mut nodes, &network, clients, first, &mut random, story));
+    let outcome = clients.and_then(|clients| {
+        let tables = options.tables.then(|| Tables::start(&nodes, tools, &mut random)).transpose()?;
+        live(&mut nodes, &network, clients, tables, first, &mut random, story)
+    });
     keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}"))
 }
 
@@ -167,6 +194,7 @@ fn live(
     nodes: &mut Nodes<'_>,
     network: &Network,
     mut clients: Clients,
+    mut tables: Option<Tables>,
     first: Fault,
     random: &mut SmallRng,
     story: &mut Vec<String>,
@@ -177,8 +205,12 @@ fn live(
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
         let fault = first.take().unwrap_or_else(|| Fault::choose(random, nodes, network));
         story.extend(changes::make(nodes, clients.topics(), random)?.map(str::to_owned));
+        if let Some(tables) = &mut tables {
+            story.push(tables.operate(nodes, random)?);
+        }
         // Most come before all has recovered from the one before.
         if fault.needs_whole() || random.random_range(0..3) == 0 {
+            tables.iter_mut().try_for_each(|tables| tables.until_whole(nodes))?;
             nodes.until_whole(clients.all_topics())?;
         }
         story.push(fault.to_string());
@@ -186,8 +218,17 @@ fn live(
         fault.strike(nodes, network, clients.topics(), random)?;
         clients.change(random)?;
     }
+    story.extend(tables.map(|tables| tables.finish(nodes)).transpose()?);
     story.push(judge(nodes, clients, random)?);
-    network.nodes().try_for_each(|id| errors.check(&nodes.node(id).log()))
+
+    network.nodes().try_for_each(|id| {
+        let log = nodes.node(id).log();
+        // No fault damages a file, whatever other errors it may cause.
+        match log.lines().find(|line| line.contains("] ERROR ") && line.contains(" is corrupt")) {
+            Some(line) => Err(format!("node {id} calls a log corrupt: {line}").into()),
+            None => errors.check(&log),
+        }
+    })
 }
 
 /// Stops clients and nodes once all is whole, and checks what they saw and what the replicas hold. Returns a summary.

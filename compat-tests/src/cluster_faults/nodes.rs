@@ -12,7 +12,7 @@ use std::{
 use kafka_protocol::{
     messages::{
         CreateTopicsRequest, DescribeQuorumRequest,
-        create_topics_request::CreatableTopic,
+        create_topics_request::{CreatableTopic, CreatableTopicConfig},
         describe_quorum_request::{PartitionData, TopicData},
         metadata_response::MetadataResponsePartition,
     },
@@ -25,7 +25,7 @@ use crate::{
     cluster::{Node, Program},
     faults::loop_disk::LoopDisk,
     print_line,
-    raw::{Connection, requests::metadata, topic_name},
+    raw::{Connection, requests::metadata, text, topic_name},
 };
 
 pub(crate) const NODES: usize = 3;
@@ -88,16 +88,27 @@ impl<'a> Nodes<'a> {
                 "process.roles=controller\nlisteners={listener}\nadvertised.listeners={listener}\n"
             ))?;
         }
-        let disks = if network.is_cuttable() { disks()? } else { Vec::new() };
-        for (node, disk) in all.iter().zip(&disks) {
-            node.add_settings(&format!("log.dirs={}\n", disk.log_dir()?.display()))?;
+        let is_synced = config.contains(&SYNCED);
+        let mut nodes = Self { network, words: program.broker(), all, disks: Vec::new(), is_synced };
+        if network.is_cuttable()
+            && let Err(error) = nodes.give_disks(DISK_MIB)
+        {
+            print_line(&format!("the disks stay whole: {error}"));
         }
         if matches!(program, Program::Kafka(_)) {
             // Milena needs no formatting.
-            all.iter().try_for_each(|node| program.format(node, &[]))?;
+            nodes.all.iter().try_for_each(|node| program.format(node, &[]))?;
         }
-        let is_synced = config.contains(&SYNCED);
-        Ok(Self { network, words: program.broker(), all, disks, is_synced })
+        Ok(nodes)
+    }
+
+    /// Gives each broker a disk of this size, before its first start.
+    pub(crate) fn give_disks(&mut self, mebibytes: u64) -> Outcome {
+        self.disks = ids().map(|_| LoopDisk::create(mebibytes)).collect::<Outcome<_>>()?;
+        for (node, disk) in self.all.iter().zip(&self.disks) {
+            node.add_settings(&format!("log.dirs={}\n", disk.log_dir()?.display()))?;
+        }
+        Ok(())
     }
 
     /// Nodes that start from now on run this command, followed by their file.
@@ -118,7 +129,7 @@ impl<'a> Nodes<'a> {
         &mut self.all[id - 1]
     }
 
-    /// A node's disk. Only nodes with networks of their own have one.
+    /// A node's disk, if it has one of its own.
     pub(crate) fn disk(&mut self, id: NodeId) -> Outcome<&mut LoopDisk> {
         self.disks.get_mut(id - 1).ok_or_else(|| "the nodes have no disks of their own".into())
     }
@@ -210,7 +221,16 @@ impl<'a> Nodes<'a> {
 
     /// Creates a topic with a replica on every node.
     pub(crate) fn create_topic(&self, name: &str, partitions: i32) -> Outcome {
+        self.create_topic_with(name, partitions, &[])
+    }
+
+    /// The same with configs.
+    pub(crate) fn create_topic_with(&self, name: &str, partitions: i32, config: &[(&str, &str)]) -> Outcome {
+        let configs = config
+            .iter()
+            .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
         let topic = CreatableTopic::default()
+            .with_configs(configs.collect())
             .with_name(topic_name(name))
             .with_num_partitions(partitions)
             .with_replication_factor(NODES as i16);
@@ -295,17 +315,6 @@ impl<'a> Nodes<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// A disk for each node, unless this machine has none to give.
-fn disks() -> Outcome<Vec<LoopDisk>> {
-    match LoopDisk::create(DISK_MIB) {
-        Ok(first) => std::iter::once(Ok(first)).chain(ids().skip(1).map(|_| LoopDisk::create(DISK_MIB))).collect(),
-        Err(error) => {
-            print_line(&format!("the disks stay whole: {error}"));
-            Ok(Vec::new())
-        }
     }
 }
 

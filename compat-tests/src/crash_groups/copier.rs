@@ -8,16 +8,18 @@ use std::{
 
 use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
+    config::RDKafkaLogLevel,
     consumer::Consumer,
     error::{KafkaError, KafkaResult},
     producer::{BaseRecord, Producer, ThreadedProducer},
 };
 
 use super::{
-    PARTITIONS, PATIENCE, SINK, client,
+    PARTITIONS, PATIENCE, SINK,
     event::{End, Event, Place},
     history::History,
-    member::{Group, Member, as_list, assign_again, join, leave, poll},
+    member::{Group, Member, Settings, as_list, assign_again, join, leave, poll},
+    trace::Trace,
 };
 use crate::Outcome;
 
@@ -38,9 +40,10 @@ pub(crate) struct Copier {
     bootstrap: String,
     history: History,
     transactional_id: String,
+    settings: Settings,
     random: SmallRng,
     consumer: Member,
-    producer: ThreadedProducer<rdkafka::producer::DefaultProducerContext>,
+    producer: ThreadedProducer<Trace>,
     /// The producer's name in the history.
     name: usize,
 }
@@ -54,11 +57,12 @@ impl Copier {
         transactional_id: String,
         random: SmallRng,
     ) -> Outcome<Self> {
-        let (producer, name) = producer(bootstrap, &transactional_id, history)?;
+        let (producer, name) = producer(bootstrap, &transactional_id, history, group.settings)?;
         Ok(Self {
             bootstrap: bootstrap.to_owned(),
             history: history.clone(),
             transactional_id,
+            settings: group.settings,
             random,
             consumer: join(bootstrap, history, group)?,
             producer,
@@ -71,7 +75,9 @@ impl Copier {
         while !stop.load(Ordering::Acquire) {
             let read = self.read()?;
             if !read.is_empty() {
+                self.producer.context().begin();
                 self.copy_in_a_transaction(&read)?;
+                self.note_timeout();
             }
         }
         leave(self.consumer)
@@ -115,7 +121,7 @@ impl Copier {
         }
         match self.random.random_range(0..100) {
             0..=9 => self.abort(transaction, read.len()),
-            10..=12 => self.commit_as_a_zombie(transaction, read),
+            10..=12 if self.settings == Settings::Quick => self.commit_as_a_zombie(transaction, read),
             _ => self.commit(transaction, read),
         }
     }
@@ -129,7 +135,7 @@ impl Copier {
         }
         self.history.record_all(next.iter().map(|&next| Event::Committing { group, next }));
         self.history.record(Event::Ending { transaction, end: End::Commit, copies });
-        match repeat(|| self.producer.commit_transaction(CALL))? {
+        match repeat(self.settings, || self.producer.commit_transaction(CALL))? {
             Called::Done => {}
             Called::MustAbort => return self.abort(transaction, copies),
             Called::Dead => return self.start_anew(),
@@ -141,7 +147,7 @@ impl Copier {
 
     fn abort(&mut self, transaction: usize, copies: usize) -> Outcome {
         self.history.record(Event::Ending { transaction, end: End::Abort, copies });
-        match repeat(|| self.producer.abort_transaction(CALL))? {
+        match repeat(self.settings, || self.producer.abort_transaction(CALL))? {
             Called::Done => self.history.record(Event::Ended { transaction, end: End::Abort }),
             Called::MustAbort | Called::Dead => return self.start_anew(),
         }
@@ -150,11 +156,13 @@ impl Copier {
 
     /// Another producer takes the transactional id while the transaction is open; only then it is to be committed.
     fn commit_as_a_zombie(&mut self, transaction: usize, read: &[Place]) -> Outcome {
-        let successor = producer(&self.bootstrap, &self.transactional_id, &self.history)?;
+        let successor = producer(&self.bootstrap, &self.transactional_id, &self.history, self.settings)?;
         self.history.record(Event::Replaced { producer: self.name });
         self.history.record(Event::Ending { transaction, end: End::Commit, copies: read.len() });
         let sent = self.send_offsets(&behind(read))?;
-        if matches!(sent, Called::Done) && matches!(repeat(|| self.producer.commit_transaction(CALL))?, Called::Done) {
+        if matches!(sent, Called::Done)
+            && matches!(repeat(self.settings, || self.producer.commit_transaction(CALL))?, Called::Done)
+        {
             self.history.record(Event::Ended { transaction, end: End::Commit });
         }
         (self.producer, self.name) = successor;
@@ -163,17 +171,22 @@ impl Copier {
 
     fn send_offsets(&self, next: &[Place]) -> Outcome<Called> {
         let offsets = as_list(next)?;
-        let sent = self
-            .consumer
-            .context()
-            .with_metadata(|metadata| repeat(|| self.producer.send_offsets_to_transaction(&offsets, metadata, CALL)));
+        let sent = self.consumer.context().with_metadata(|metadata| {
+            repeat(self.settings, || self.producer.send_offsets_to_transaction(&offsets, metadata, CALL))
+        });
         sent.unwrap_or_else(|| Err("records came before a generation".into()))
     }
 
     /// With a new producer in the place of one that can do nothing any more.
     fn start_anew(&mut self) -> Outcome {
-        (self.producer, self.name) = producer(&self.bootstrap, &self.transactional_id, &self.history)?;
+        self.note_timeout();
+        (self.producer, self.name) = producer(&self.bootstrap, &self.transactional_id, &self.history, self.settings)?;
+        self.producer.context().begin();
         assign_again(&self.consumer)
+    }
+
+    fn note_timeout(&self) {
+        self.history.timeouts().extend(self.producer.context().end());
     }
 }
 
@@ -184,24 +197,28 @@ fn behind(read: &[Place]) -> Vec<Place> {
     next.into_iter().map(|(partition, offset)| Place { partition, offset }).collect()
 }
 
-type Named = (ThreadedProducer<rdkafka::producer::DefaultProducerContext>, usize);
+type Named = (ThreadedProducer<Trace>, usize);
 
 /// A producer that owns this transactional id from now on.
-fn producer(bootstrap: &str, transactional_id: &str, history: &History) -> Outcome<Named> {
-    let mut config = client(bootstrap);
-    config.set("transactional.id", transactional_id).set("linger.ms", "2");
-    // After the group's coordinator has left the metadata, librdkafka looks for the new one only when some connection
-    // changes, also with Apache Kafka (librdkafka issue 5511). Closing idle ones is a change.
-    config.set("connections.max.idle.ms", "2000");
-    let producer: ThreadedProducer<_> = config.create()?;
-    match repeat(|| producer.init_transactions(CALL))? {
+fn producer(bootstrap: &str, transactional_id: &str, history: &History, settings: Settings) -> Outcome<Named> {
+    let mut config = settings.client(bootstrap);
+    config.set("transactional.id", transactional_id);
+    match settings {
+        // After the group's coordinator has left the metadata, librdkafka looks for the new one only when some connection
+        // changes, also with Apache Kafka (librdkafka issue 5511). Closing idle ones is a change.
+        Settings::Quick => config.set("linger.ms", "2").set("connections.max.idle.ms", "2000"),
+        Settings::Default => config.set("debug", "eos,broker,protocol").set_log_level(RDKafkaLogLevel::Debug),
+    };
+    let producer: ThreadedProducer<_> = config.create_with_context(Trace::new())?;
+    match repeat(settings, || producer.init_transactions(CALL))? {
         Called::Done => Ok((producer, history.new_name())),
         Called::MustAbort | Called::Dead => Err(format!("{transactional_id} could not be taken").into()),
     }
 }
 
-/// Calls until it is done or cannot be done.
-fn repeat(mut call: impl FnMut() -> KafkaResult<()>) -> Outcome<Called> {
+/// Calls until it is done or cannot be done. With default settings, a call that hangs beyond the transaction's timeout costs
+/// the producer; otherwise it fails the test.
+fn repeat(settings: Settings, mut call: impl FnMut() -> KafkaResult<()>) -> Outcome<Called> {
     let give_up = Instant::now() + PATIENCE;
     loop {
         let error = match call() {
@@ -217,7 +234,10 @@ fn repeat(mut call: impl FnMut() -> KafkaResult<()>) -> Outcome<Called> {
             _ => return Err(format!("a transaction: {error}").into()),
         }
         if Instant::now() > give_up {
-            return Err(format!("a transaction came to no end in {PATIENCE:?}: {error}").into());
+            return match settings {
+                Settings::Quick => Err(format!("a transaction came to no end in {PATIENCE:?}: {error}").into()),
+                Settings::Default => Ok(Called::Dead),
+            };
         }
     }
 }

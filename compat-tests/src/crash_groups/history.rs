@@ -5,13 +5,14 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use super::event::Event;
+use super::{event::Event, trace::Lines};
 
 /// The history of one run, shared by all its clients.
 #[derive(Clone, Default)]
 pub(crate) struct History {
     events: Arc<Mutex<Vec<Event>>>,
     names: Arc<AtomicUsize>,
+    timeouts: Arc<Mutex<Vec<Lines>>>,
 }
 
 impl History {
@@ -38,6 +39,11 @@ impl History {
     /// The events from this one on.
     pub(crate) fn since(&self, first: usize) -> Vec<Event> {
         self.events()[first..].to_vec()
+    }
+
+    /// The producers' logs of the transactions that have timed out.
+    pub(crate) fn timeouts(&self) -> MutexGuard<'_, Vec<Lines>> {
+        self.timeouts.lock().expect("no thread panics with this lock")
     }
 
     fn events(&self) -> MutexGuard<'_, Vec<Event>> {

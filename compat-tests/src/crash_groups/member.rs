@@ -13,7 +13,7 @@ use std::{
 
 use rand::{Rng, rngs::SmallRng};
 use rdkafka::{
-    ClientContext, Message, Offset, TopicPartitionList,
+    ClientConfig, ClientContext, Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, ConsumerGroupMetadata, Rebalance},
     error::{KafkaError, KafkaResult, RDKafkaErrorCode},
     message::BorrowedMessage,
@@ -41,11 +41,30 @@ pub(crate) enum Protocol {
     Consumer,
 }
 
+/// How the clients of a group are configured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Settings {
+    /// They notice soon that a broker is back or that a member is gone.
+    Quick,
+    /// The defaults of librdkafka.
+    Default,
+}
+
+impl Settings {
+    pub(crate) fn client(self, bootstrap: &str) -> ClientConfig {
+        match self {
+            Self::Quick => client(bootstrap),
+            Self::Default => ClientConfig::new().set("bootstrap.servers", bootstrap).clone(),
+        }
+    }
+}
+
 /// A group of these tests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Group {
     pub(crate) name: &'static str,
     pub(crate) protocol: Protocol,
+    pub(crate) settings: Settings,
 }
 
 /// A member's place in its group, as its rebalances told it.
@@ -138,10 +157,13 @@ pub(crate) type Member = ManuallyDrop<BaseConsumer<Membership>>;
 
 /// A new member, subscribed to the source.
 pub(crate) fn join(bootstrap: &str, history: &History, group: Group) -> KafkaResult<Member> {
-    let mut config = client(bootstrap);
+    let mut config = group.settings.client(bootstrap);
     config.set("group.id", group.name).set("auto.offset.reset", "earliest").set("enable.auto.commit", "false");
-    config.set("fetch.wait.max.ms", "50");
+    if group.settings == Settings::Quick {
+        config.set("fetch.wait.max.ms", "50");
+    }
     match group.protocol {
+        Protocol::Classic if group.settings == Settings::Default => &mut config,
         Protocol::Classic => config
             .set("session.timeout.ms", SESSION_TIMEOUT.as_millis().to_string())
             .set("heartbeat.interval.ms", HEARTBEAT.as_millis().to_string()),

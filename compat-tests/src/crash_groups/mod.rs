@@ -12,9 +12,11 @@ mod history;
 mod member;
 mod outsider;
 mod source;
+pub(crate) mod trace;
 mod violation;
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -39,9 +41,9 @@ use crate::{
 };
 use checker::Checker;
 use copier::Copier;
-use event::Event;
+use event::{End, Event};
 use history::History;
-use member::{Group, Protocol};
+use member::{Group, Protocol, Settings};
 
 const SOURCE: &str = "source";
 const SINK: &str = "sink";
@@ -51,10 +53,10 @@ pub(crate) const TOPICS: [&str; 2] = [SOURCE, SINK];
 pub(crate) const PARTITIONS: i32 = 3;
 
 /// The group that copies, and those that only read.
-const COPIERS: Group = Group { name: "copiers", protocol: Protocol::Classic };
+const COPIERS: Group = Group { name: "copiers", protocol: Protocol::Classic, settings: Settings::Quick };
 const READERS: [Group; 2] = [
-    Group { name: "readers-classic", protocol: Protocol::Classic },
-    Group { name: "readers-consumer", protocol: Protocol::Consumer },
+    Group { name: "readers-classic", protocol: Protocol::Classic, settings: Settings::Quick },
+    Group { name: "readers-consumer", protocol: Protocol::Consumer, settings: Settings::Quick },
 ];
 const MEMBERS: usize = 2;
 
@@ -198,6 +200,8 @@ pub(crate) struct World {
     bootstrap: String,
     history: History,
     checker: Checker,
+    /// All groups that read the source. The first one copies.
+    groups: Vec<Group>,
     /// How much of the history was judged.
     checked: usize,
     /// None while all come to rest.
@@ -212,11 +216,21 @@ pub(crate) struct World {
 impl World {
     /// Starts all clients.
     pub(crate) fn start(bootstrap: &str, random: &mut SmallRng) -> Self {
+        Self::of_groups(bootstrap, vec![COPIERS, READERS[0], READERS[1]], random)
+    }
+
+    /// Starts copiers with librdkafka's default settings, and no other group.
+    pub(crate) fn of_default_copiers(bootstrap: &str, random: &mut SmallRng) -> Self {
+        Self::of_groups(bootstrap, vec![Group { settings: Settings::Default, ..COPIERS }], random)
+    }
+
+    fn of_groups(bootstrap: &str, groups: Vec<Group>, random: &mut SmallRng) -> Self {
         let history = History::default();
-        let (told, seen) = ((bootstrap.to_owned(), history.clone()), (bootstrap.to_owned(), history.clone()));
+        let (told, seen) =
+            ((bootstrap.to_owned(), history.clone(), groups.clone()), (bootstrap.to_owned(), history.clone()));
         let outsiders = vec![
             Client::start(move |stop| {
-                outsider::watch_offsets(&told.0, &told.1, &groups(), stop);
+                outsider::watch_offsets(&told.0, &told.1, &told.2, stop);
                 Ok(())
             }),
             Client::start(move |stop| outsider::watch_sink(&seen.0, &seen.1, stop)),
@@ -225,6 +239,7 @@ impl World {
             bootstrap: bootstrap.to_owned(),
             source: None,
             checker: Checker::new(STABLE_WITHIN),
+            groups,
             checked: 0,
             copiers: Vec::new(),
             readers: Vec::new(),
@@ -234,7 +249,7 @@ impl World {
         };
         world.source = Some(world.new_source(random));
         world.copiers = (0..MEMBERS).map(|index| world.new_copier(index, random)).collect();
-        let groups = READERS.into_iter().flat_map(|group| [group; MEMBERS]);
+        let groups = world.groups[1..].iter().flat_map(|group| [*group; MEMBERS]);
         world.readers = groups.map(|group| (group, world.new_reader(group, random))).collect();
         world
     }
@@ -246,8 +261,8 @@ impl World {
 
     fn new_copier(&self, index: usize, random: &mut SmallRng) -> Client {
         let (bootstrap, history, random) = self.for_a_client(random);
-        let transactional_id = format!("copier-{index}");
-        Client::start(move |stop| Copier::start(&bootstrap, &history, COPIERS, transactional_id, random)?.copy(stop))
+        let (group, transactional_id) = (self.groups[0], format!("copier-{index}"));
+        Client::start(move |stop| Copier::start(&bootstrap, &history, group, transactional_id, random)?.copy(stop))
     }
 
     fn new_reader(&self, group: Group, random: &mut SmallRng) -> Client {
@@ -287,7 +302,7 @@ impl World {
     /// Waits for all groups; how long it took.
     pub(crate) fn until_stable(&self) -> Outcome<Duration> {
         let restarted = Instant::now();
-        let mut waiting = groups().to_vec();
+        let mut waiting = self.groups.clone();
         while !waiting.is_empty() {
             let mut unstable = Vec::new();
             for group in waiting {
@@ -304,6 +319,33 @@ impl World {
             thread::sleep(Duration::from_millis(10));
         }
         Ok(restarted.elapsed())
+    }
+
+    /// Waits until every copier has ended its present transaction and reads on, and a transaction has been committed.
+    /// False if that takes longer than `time`.
+    pub(crate) fn all_copy_within(&mut self, time: Duration) -> Outcome<bool> {
+        let (since, give_up) = (self.history.len(), Instant::now() + time);
+        loop {
+            self.check()?;
+            let events = self.history.since(since);
+            let reading = events.iter().filter_map(|event| match event {
+                Event::Read { group, member, .. } if *group == COPIERS.name => Some(member),
+                _ => None,
+            });
+            let reading = reading.collect::<BTreeSet<_>>().len();
+            if reading == MEMBERS && events.iter().any(|event| matches!(event, Event::Ended { end: End::Commit, .. })) {
+                return Ok(true);
+            }
+            if Instant::now() > give_up {
+                return Ok(false);
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+    }
+
+    /// The producers' logs of the transactions that have timed out since the last call.
+    pub(crate) fn take_timeouts(&self) -> Vec<trace::Lines> {
+        std::mem::take(&mut self.history.timeouts())
     }
 
     fn replace_a_copier(&mut self, random: &mut SmallRng) -> Outcome {
@@ -358,7 +400,7 @@ impl World {
     /// What is still to be done when nothing new comes.
     fn unfinished(&self) -> Outcome<Option<String>> {
         let ends = outsider::ends(&self.bootstrap, SOURCE, 0)?;
-        for group in groups() {
+        for group in &self.groups {
             let committed = outsider::committed(&mut to_coordinator(&self.bootstrap, group.name)?, group.name)?;
             let is_done = |partition: usize, end: i64| {
                 end == 0 || committed.iter().any(|next| next.partition == partition as i32 && next.offset == end)
@@ -388,9 +430,4 @@ impl World {
         clients.iter().for_each(Client::tell_to_stop);
         clients.into_iter().try_for_each(Client::finish)
     }
-}
-
-/// All groups that read the source.
-fn groups() -> [Group; 3] {
-    [COPIERS, READERS[0], READERS[1]]
 }

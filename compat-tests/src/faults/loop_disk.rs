@@ -90,6 +90,11 @@ impl LoopDisk {
         Ok(())
     }
 
+    /// Takes this much room, until [`make_room`](Self::make_room).
+    pub(crate) fn reserve(&self, mebibytes: u64) -> Outcome {
+        Ok(fallocate(File::create(self.ballast())?, FallocateFlags::empty(), 0, mebibytes << 20)?)
+    }
+
     pub(crate) fn make_room(&self) -> Outcome {
         Ok(fs::remove_file(self.ballast())?)
     }

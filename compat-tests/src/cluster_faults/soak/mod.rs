@@ -13,14 +13,11 @@ use std::{
 };
 
 use clap::Args;
-use kafka_protocol::messages::{
-    DeleteTopicsRequest, ListGroupsRequest, ListTransactionsRequest,
-    create_topics_request::{CreatableTopic, CreatableTopicConfig},
-};
+use kafka_protocol::messages::{ListGroupsRequest, ListTransactionsRequest};
 use rand::{SeedableRng, rngs::SmallRng};
 
 use super::{
-    PARTITIONS, changes, keep_if_failed,
+    INTERNAL_TOPICS, PARTITIONS, changes, keep_if_failed,
     network::{Network, NodeId},
     nodes::{NODES, Nodes, ids, until},
     results,
@@ -29,9 +26,7 @@ use crate::{
     Outcome,
     cluster::{Program, Tools},
     logged_errors::LoggedErrors,
-    print_line,
-    raw::{text, topic_name},
-    side_by_side,
+    print_line, side_by_side,
 };
 use team::{EVENTS, TABLE, Team};
 use usage::Usage;
@@ -43,7 +38,6 @@ const RESTARTED: NodeId = 3;
 const WARM_WAVE: usize = 5;
 
 const SHORT_EXPIRIES: &[(&str, &str)] = &[
-    // As many as `move_partitions` moves.
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
     ("log.initial.task.delay.ms", "0"),
@@ -80,9 +74,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
 
 fn live(nodes: &mut Nodes<'_>, time: Duration) -> Outcome {
     for (topic, key, value) in [(EVENTS, "retention.ms", "3000"), (TABLE, "cleanup.policy", "compact")] {
-        let config = CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
-        let topic = CreatableTopic::default().with_name(topic_name(topic)).with_configs(vec![config]);
-        nodes.create(topic.with_num_partitions(PARTITIONS).with_replication_factor(NODES as i16))?;
+        nodes.create_topic_with(topic, PARTITIONS, &[(key, value)])?;
     }
     fs::create_dir_all(results())?;
     let (end, chart) = (Instant::now() + time, results().join("soak.svg"));
@@ -117,7 +109,7 @@ fn wave(nodes: &mut Nodes<'_>, number: usize) -> Outcome<usize> {
             teams.iter().map(|team| scope.spawn(|| team.work().map_err(|error| error.to_string()))).collect();
         let mut moved = [&topics[..], &[EVENTS, TABLE]].concat();
         // The first wave creates these.
-        moved.extend(["__consumer_offsets", "__transaction_state"].into_iter().filter(|_| number > 1));
+        moved.extend(INTERNAL_TOPICS.into_iter().filter(|_| number > 1));
         changes::move_partitions(nodes, &moved, &mut SmallRng::seed_from_u64(number as u64))?;
         nodes.until_whole(&moved)?;
         if number.is_multiple_of(2) { nodes.kill(RESTARTED) } else { nodes.stop(RESTARTED) }?;
@@ -126,13 +118,7 @@ fn wave(nodes: &mut Nodes<'_>, number: usize) -> Outcome<usize> {
         working.into_iter().map(|team| Ok(team.join().map_err(|_| "a team has panicked")??)).sum()
     })?;
 
-    let names = topics.iter().map(|topic| topic_name(topic)).collect();
-    let deletion = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(30_000);
-    until("the topics are deleted", || {
-        let rows = nodes.ask(1, 5, &deletion)?.responses;
-        // Unknown by now, if an answer was lost.
-        if rows.iter().all(|row| matches!(row.error_code, 0 | 3)) { Ok(()) } else { Err(format!("{rows:?}").into()) }
-    })?;
+    topics.iter().try_for_each(|topic| changes::delete_topic(nodes, topic))?;
     ids().try_for_each(|id| until("groups and transactional ids expire", || has_no_clients(nodes, id)))?;
     Ok(records)
 }
