@@ -86,11 +86,21 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
             None => {}
         }
         if said.is_none_or(|said| said.elapsed() >= SAY_AGAIN) {
-            tracing::info!("Waiting for the other voters of the metadata quorum; not reached: {}", silent.join(", "));
+            tracing::info!("Waiting for the other voters of the metadata quorum; {}", awaited(&silent, &heard));
             said = Some(Instant::now());
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
+}
+
+/// Why the quorum is not formed yet, for the log.
+fn awaited(silent: &[String], heard: &BTreeMap<i32, Standing>) -> String {
+    let starting = heard.iter().filter(|(_, standing)| **standing == Standing::Starting);
+    let starting: Vec<String> = starting.map(|(id, _)| id.to_string()).collect();
+    let lists = [("not reached", silent), ("still starting", &starting)];
+    let named = lists.iter().filter(|(_, nodes)| !nodes.is_empty());
+    let reasons: Vec<String> = named.map(|(state, nodes)| format!("{state}: {}", nodes.join(", "))).collect();
+    if reasons.is_empty() { "none of them has the metadata log".to_owned() } else { reasons.join("; ") }
 }
 
 /// Tells the others of this start, and hears from them if this disk is an older copy. A node that does not answer hears of it when it starts itself.
@@ -129,6 +139,14 @@ mod tests {
         assert_eq!(decide(3, &one, GRACE), Some(Beginning::Form));
         assert_eq!(decide(3, &BTreeMap::new(), GRACE), None);
         assert_eq!(decide(4, &one, GRACE), None);
+    }
+
+    #[test]
+    fn the_log_names_the_awaited_nodes_and_has_no_empty_list() {
+        let heard = BTreeMap::from([(2, Standing::New), (3, Standing::Starting)]);
+        assert_eq!(awaited(&[], &heard), "still starting: 3");
+        assert_eq!(awaited(&["4 (refused)".to_owned()], &heard), "not reached: 4 (refused); still starting: 3");
+        assert_eq!(awaited(&[], &BTreeMap::from([(2, Standing::New)])), "none of them has the metadata log");
     }
 
     #[test]
