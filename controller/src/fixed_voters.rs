@@ -63,6 +63,7 @@ mod tests {
                 is_controller: list.contains(&id),
                 voters: list.iter().copied().collect(),
                 endpoints: crate::Endpoints::default(),
+                reads_progress: true,
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)

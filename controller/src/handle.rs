@@ -213,6 +213,11 @@ impl Controller {
         self.inner.peers.refusals.oldest()
     }
 
+    /// Whether a large message, such as a snapshot, has been arriving slowly after `since`.
+    pub fn was_receiving(&self, since: Instant) -> bool {
+        *self.inner.peers.last_part.lock() > Some(since)
+    }
+
     /// Tells the other nodes that this node's broker acts on the metadata up to `offset`: their clients' next requests here see it.
     pub fn put_in_force(&self, offset: i64) {
         self.inner.published.put_in_force(offset);

@@ -12,9 +12,13 @@ use openraft::{
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
+use tokio::time::sleep;
 
 use crate::{
-    log::{frame::LogId, snapshot::Snapshot},
+    log::{
+        frame::{LogId, Vote},
+        snapshot::Snapshot,
+    },
     node::NodeId,
     older_copy::{Acknowledged, Start},
     peers::{
@@ -26,10 +30,12 @@ use crate::{
     raft_log::{from_raft_entry, from_raft_id, from_raft_vote, to_raft_id, to_raft_vote},
 };
 
-/// How long a peer may take to receive and write entries.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Large entries get more time, for a network of this speed.
+/// How long a peer that is sent entries or a snapshot may be silent.
+const APPEND_SILENCE: Duration = Duration::from_secs(10);
+/// A large message allows a longer silence: the peer checks and writes it, and earlier releases report no progress.
 const BYTES_PER_SECOND: usize = 100_000;
+/// Time between two attempts to reach a peer that needs a snapshot.
+const TRY_AGAIN: Duration = Duration::from_millis(200);
 
 /// Makes clients of peers.
 pub(crate) struct Network(pub(crate) Arc<Peers>);
@@ -94,9 +100,37 @@ impl Peer {
         self.disk().is_some_and(|disk| self.peers.starts.judge(disk, has_lost))
     }
 
-    /// How long the peer may take to receive and write so many bytes.
-    fn time_for(&self, bytes: usize) -> Duration {
-        APPEND_TIMEOUT.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64)
+    /// How long the peer may be silent when it is sent so many bytes.
+    fn silence_for(&self, bytes: usize) -> Duration {
+        APPEND_SILENCE.max(self.peers.timers.lease) + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64)
+    }
+
+    /// Whether there is a connection for the next call.
+    async fn connect(&mut self) -> bool {
+        self.link = self.open(APPEND_SILENCE).await.ok();
+        self.link.is_some()
+    }
+
+    /// After each error Raft reads the snapshot from the disk again, so the error of an absent peer waits for its return.
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot) -> Result<Answer, Unreachable<TypeConfig>> {
+        if self.link.is_none() && !self.connect().await {
+            drop(snapshot);
+            while !self.connect().await {
+                sleep(TRY_AGAIN).await;
+            }
+            return Err(self.unreachable("it has returned, and gets the newest snapshot"));
+        }
+
+        let (last, file) = (snapshot.last, snapshot.encode());
+        drop(snapshot);
+        let bytes = file.len();
+        let answer = self.call(Request::Snapshot { vote, last, file }, self.silence_for(bytes)).await;
+        if let Err(error) = &answer
+            && self.peers.is_news(self.node.id, "snapshot")
+        {
+            tracing::warn!("A snapshot of the metadata with {bytes} bytes did not arrive, and is sent again: {error}");
+        }
+        answer
     }
 
     fn unreachable(&self, reason: &str) -> Unreachable<TypeConfig> {
@@ -155,7 +189,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let entries = entries.map_err(|error| self.unreachable(&error.to_string()))?;
 
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
-        let patience = if entries.is_empty() { option.hard_ttl() } else { self.time_for(bytes) };
+        let patience = if entries.is_empty() { option.hard_ttl() } else { self.silence_for(bytes) };
         match self.call(Request::Append { vote, previous, committed, entries }, patience).await? {
             Answer::Append(Appended::All) => {
                 self.acknowledged(vote.term, last, committed);
@@ -198,24 +232,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         vote: VoteOf<TypeConfig>,
         snapshot: SnapshotOf<TypeConfig, Snapshot>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let snapshot = snapshot.snapshot;
-        let file = snapshot.encode();
-        let (bytes, patience) = (file.len(), option.hard_ttl().max(self.time_for(file.len())));
-
-        let was_reached = !self.peers.lasting.is_failing(self.node);
-        let request = Request::Snapshot { vote: from_raft_vote(&vote), last: snapshot.last, file };
         let answer = tokio::select! {
-            answer = self.call(request, patience) => answer,
+            answer = self.send_snapshot(from_raft_vote(&vote), snapshot.snapshot) => answer,
             closed = cancel => return Err(closed.into()),
         };
-        if let Err(error) = &answer
-            && was_reached
-            && self.peers.is_news(self.node.id, "snapshot")
-        {
-            tracing::warn!("A snapshot of the metadata with {bytes} bytes did not arrive, and is sent again: {error}");
-        }
         match answer? {
             Answer::Snapshot { vote } => Ok(SnapshotResponse::new(to_raft_vote(vote))),
             _ => Err(self.nonsense().into()),

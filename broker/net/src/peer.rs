@@ -1,6 +1,9 @@
 //! Connections between nodes: one message at a time in each direction, framed as Kafka frames requests.
 //!
 //! Memory grows with what has arrived, never with what was announced.
+//!
+//! A sender cannot see its bytes move once the buffers of the system or of a proxy hold them. So the receiver of a slow
+//! request may report its progress with empty frames, which [`PeerStream::call`] takes for signs of life.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use milena_tls::Tls;
 use tokio::io::AsyncWriteExt;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::listener::Incoming;
 use crate::names::look_up;
@@ -19,6 +22,17 @@ use crate::tls::{self, SEND_STEP_BYTES, Session};
 const LENGTH_BYTES: usize = 4;
 /// How much room a frame under way is given at once.
 const STEP_BYTES: usize = 256 * 1024;
+/// Room for the reports of progress that are read at once.
+const REPORTS_BYTES: usize = 4096;
+
+/// What [`PeerStream::receive_or_part`] has seen.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// A whole frame, or `None` when the peer ended the stream between frames.
+    Whole(Option<Bytes>),
+    /// More bytes of a frame that is not complete yet.
+    Part,
+}
 
 /// A connection to another node, or from one.
 #[derive(Debug)]
@@ -77,23 +91,91 @@ impl PeerStream {
     /// # Errors
     /// The peer is gone. After an error, or when this is dropped before its end, the connection is of no use.
     pub async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
+        self.send_unless_silent(frame, None).await
+    }
+
+    /// Sends a request and returns its answer of at most `max_bytes`. That may take any time while bytes move.
+    ///
+    /// # Errors
+    /// As [`PeerStream::send`] and [`PeerStream::receive`]; [`io::ErrorKind::TimedOut`] when nothing has moved for `silence`.
+    pub async fn call(&mut self, request: &[u8], max_bytes: usize, silence: Duration) -> io::Result<Bytes> {
+        self.send_unless_silent(request, Some(silence)).await?;
+
+        loop {
+            let before = self.received.len();
+            match timeout(silence, self.receive(max_bytes)).await {
+                Ok(received) => match received?.ok_or(io::ErrorKind::UnexpectedEof)? {
+                    report if report.is_empty() => {}
+                    answer => return Ok(answer),
+                },
+                Err(_) if self.received.len() > before => {}
+                Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+            }
+        }
+    }
+
+    async fn send_unless_silent(&mut self, frame: &[u8], silence: Option<Duration>) -> io::Result<()> {
         let length = i32::try_from(frame.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
         // One piece for a small frame: a second packet would wait for the first one's acknowledgement.
         if frame.len() < STEP_BYTES {
             let whole = [&length.to_be_bytes(), frame].concat();
-            return self.write_all(&whole).await;
+            return self.write_all(&whole, silence).await;
         }
-        self.write_all(&length.to_be_bytes()).await?;
-        self.write_all(frame).await
+        self.write_all(&length.to_be_bytes(), silence).await?;
+        self.write_all(frame, silence).await
     }
 
-    async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let Some(tls) = &self.tls else { return self.socket.write_all(bytes).await };
-        for step in bytes.chunks(SEND_STEP_BYTES) {
-            tls.encrypt(step)?;
-            tls.flush(&mut self.socket).await?;
+    async fn write_all(&mut self, bytes: &[u8], silence: Option<Duration>) -> io::Result<()> {
+        let step_bytes = if self.tls.is_some() || silence.is_some() { SEND_STEP_BYTES } else { usize::MAX };
+        for mut step in bytes.chunks(step_bytes) {
+            if let Some(tls) = &self.tls {
+                tls.encrypt(step)?;
+            }
+            let Some(silence) = silence else {
+                self.write_step(&mut step).await?;
+                continue;
+            };
+            while timeout(silence, self.write_step(&mut step)).await.ok().transpose()?.is_none() {
+                // Reports of progress stay in the buffer until the answer is read.
+                self.received.reserve(REPORTS_BYTES);
+                let reports = tls::read(self.tls.as_ref(), &mut self.socket, &mut self.received);
+                if timeout(Duration::ZERO, reports).await?? == 0 {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Writes the rest of `step`; with TLS the session holds it. Cancel-safe.
+    async fn write_step(&mut self, step: &mut &[u8]) -> io::Result<()> {
+        match &self.tls {
+            Some(tls) => tls.flush(&mut self.socket).await,
+            None => self.socket.write_all_buf(step).await,
+        }
+    }
+
+    /// As [`PeerStream::receive`], but also returns after an `interval` in which a frame has grown. Cancel-safe.
+    ///
+    /// # Errors
+    /// As [`PeerStream::receive`].
+    pub async fn receive_or_part(&mut self, max_bytes: usize, interval: Duration) -> io::Result<Arrival> {
+        let before = self.received.len();
+        // An idle connection needs no timer.
+        if before == 0 {
+            self.received.reserve(LENGTH_BYTES);
+            if tls::read(self.tls.as_ref(), &mut self.socket, &mut self.received).await? == 0 {
+                return Ok(Arrival::Whole(None));
+            }
+        }
+
+        loop {
+            match timeout(interval, self.receive(max_bytes)).await {
+                Ok(received) => return received.map(Arrival::Whole),
+                Err(_) if self.received.len() > before => return Ok(Arrival::Part),
+                Err(_) => {}
+            }
+        }
     }
 
     /// The next frame of at most `max_bytes`, or `None` when the peer ended the stream between frames. Cancel-safe.
@@ -168,6 +250,15 @@ mod tests {
         assert_eq!(there.receive(large.len()).await.unwrap().unwrap(), large);
         sending.await.unwrap();
         assert!(there.receive(3).await.unwrap().is_none(), "the end of the stream");
+    }
+
+    #[tokio::test]
+    async fn a_call_to_a_silent_peer_times_out_while_it_sends_and_while_it_waits() {
+        for bytes in [1, 64 << 20] {
+            let (mut here, _there) = pair().await;
+            let called = here.call(&vec![0; bytes], 9, Duration::from_millis(20)).await;
+            assert_eq!(called.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        }
     }
 
     #[tokio::test]

@@ -69,10 +69,10 @@ pub(super) async fn register(
         .with_log_dirs(directory_ids.to_vec())
         .with_previous_broker_epoch(previous_broker_epoch.unwrap_or(-1));
     request.features.retain(|feature| !planted::is(Bug::LeadWithEmptyDisk) || &*feature.name != LOG_REPORTS);
-    let deadline = Instant::now() + config.quorum.registration_timeout;
     let failed = |what: &str| StartError::Registration(what.to_owned());
-    let mut is_duplicate = false;
+    let (mut began, mut is_duplicate) = (Instant::now(), false);
     loop {
+        let deadline = began + config.quorum.registration_timeout;
         match controller.submit(Operation::RegisterBroker { version: 4, request: request.clone() }, deadline).await {
             Ok(submitted) => match submitted.response {
                 Response::RegisterBroker(response) => match ResponseError::try_from_code(response.error_code) {
@@ -94,6 +94,10 @@ pub(super) async fn register(
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
             Err(_) if is_duplicate => return Err(StartError::DuplicateBroker(config.node_id)),
+            Err(_) if Instant::now() >= deadline && controller.was_receiving(began) => {
+                tracing::info!(target: "kafka.server.BrokerLifecycleManager", "The metadata is still arriving");
+                began = Instant::now();
+            }
             Err(error) => {
                 return Err(controller.refusal().map_or_else(|| failed(&error.to_string()), StartError::Refused));
             }

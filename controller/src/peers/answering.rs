@@ -7,6 +7,7 @@ use bytes::Bytes;
 use milena_net::{
     PeerStream,
     listener::{Incoming, Listener, is_out_of_descriptors},
+    peer::Arrival,
 };
 use milena_storage::env::Clock;
 use tokio::{
@@ -31,6 +32,8 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum connections of a socket that have not introduced themselves. A new one displaces the oldest.
 const STRANGERS_MAX: usize = 256;
+/// Time between two reports that a request is still arriving.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What answers requests.
 pub(crate) trait Answering: Send + Sync + 'static {
@@ -206,7 +209,7 @@ async fn answer_requests(
     answering: &impl Answering,
 ) -> io::Result<Option<PeerStream>> {
     let said = hello.as_welcome();
-    while let Some(message) = stream.receive(MESSAGE_BYTES_MAX).await? {
+    while let Some(message) = next_message(&mut stream, peers, &said).await? {
         if !peers.talks_to(&said) || caller.refusal(peers).is_some() {
             // An older copy or release, or its ACL was removed. It hears why when it connects again.
             return Ok(None);
@@ -216,6 +219,23 @@ async fn answer_requests(
         stream.send(&answer.encode()).await?;
     }
     Ok(None)
+}
+
+/// The next message of `caller`, which hears of the progress of a slow one; `None` when it has closed the connection.
+pub(super) async fn next_message(
+    stream: &mut PeerStream,
+    peers: &Peers,
+    caller: &Welcome,
+) -> io::Result<Option<Bytes>> {
+    loop {
+        if let Arrival::Whole(message) = stream.receive_or_part(MESSAGE_BYTES_MAX, REPORT_INTERVAL).await? {
+            return Ok(message);
+        }
+        *peers.last_part.lock() = Some(Instant::now());
+        if caller.profile.reads_progress {
+            stream.send(&[]).await?;
+        }
+    }
 }
 
 /// The answer to a message; `None` if the sender wants to turn the connection round.

@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn greetings_arrive_as_they_were_sent_also_with_fields_of_a_later_release() {
         let endpoints = "CONTROLLER://kafka1:9093".parse().unwrap();
-        let profile = Profile { levels: (0, 3), is_controller: true, voters: [1, 2].into(), endpoints };
+        let profile =
+            Profile { levels: (0, 3), is_controller: true, voters: [1, 2].into(), endpoints, reads_progress: true };
         let full = Hello {
             cluster_id: Some("cluster".to_owned()),
             founder: Some(Uuid::from_u128(3)),
@@ -221,7 +222,7 @@ mod tests {
     #[test]
     fn greetings_of_earlier_releases_are_understood() {
         // They end before the profile, or before one of the bytes that say "none" in front of it.
-        const PROFILE_BYTES: usize = 14;
+        const PROFILE_BYTES: usize = 15;
         let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
         let hello = Hello::new(NODE, 4);
         for nones in 0..=3 {

@@ -14,7 +14,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, oneshot},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::node::NodeId;
 
-/// How long a call goes on at least.
+/// How long a call goes on at least, and how long after Raft has given it up.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum unused connections to one node.
 const SPARE_MAX: usize = 16;
@@ -69,16 +69,23 @@ pub(crate) async fn call(
     node: NodeId,
     mut link: Link,
     request: Request,
-    time: Duration,
+    silence: Duration,
 ) -> Result<(Link, Answer), LinkError> {
-    let (peers, (caller, called)) = (Arc::clone(peers), oneshot::channel());
+    let (peers, (mut caller, called)) = (Arc::clone(peers), oneshot::channel());
     tokio::spawn(async move {
-        let answer = link.call(&request, time.max(PATIENCE)).await;
+        let answer = tokio::select! {
+            biased;
+            answer = link.call(&request, silence.max(PATIENCE)) => answer,
+            // A large message would take the network from the one that replaces it.
+            () = async { caller.closed().await; sleep(PATIENCE).await } => return,
+        };
         if let Err(Ok((link, _too_late))) = caller.send(answer.map(|answer| (link, answer))) {
             keep(&peers, node, link);
         }
     });
-    let answered = timeout(time, called).await.ok().and_then(Result::ok);
+    // Only small messages are given less time than the call itself has.
+    let answered = if silence < PATIENCE { timeout(silence, called).await.ok() } else { Some(called.await) };
+    let answered = answered.and_then(Result::ok);
     answered.unwrap_or_else(|| Err(LinkError::Broken(io::ErrorKind::TimedOut.into())))
 }
 

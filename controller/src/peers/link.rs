@@ -178,15 +178,12 @@ impl Link {
         self.is_idle() && peers.talks_to(&self.welcome)
     }
 
-    /// Sends a request and waits for its answer. After an error, or when this is dropped before its end, the connection is of no use.
-    pub(crate) async fn call(&mut self, request: &Request, patience: Duration) -> Result<Answer, LinkError> {
-        let calling = async {
-            self.stream.send(&request.encode()).await?;
-            let answer = self.stream.receive(MESSAGE_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            Answer::decode(answer).ok_or_else(|| io::ErrorKind::InvalidData.into())
-        };
-        let called = timeout(patience, calling).await;
-        called.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(LinkError::Broken)
+    /// Sends a request and waits for its answer, unless nothing moves for `silence`. After an error, or when this is
+    /// dropped before its end, the connection is of no use.
+    pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Answer, LinkError> {
+        let answer = self.stream.call(&request.encode(), MESSAGE_BYTES_MAX, silence).await;
+        let answer = answer.and_then(|answer| Answer::decode(answer).ok_or_else(|| io::ErrorKind::InvalidData.into()));
+        answer.map_err(LinkError::Broken)
     }
 }
 

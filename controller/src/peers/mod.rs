@@ -89,6 +89,8 @@ pub(crate) struct Peers {
     pub(crate) starts: Arc<Starts>,
     /// When another node last said something on this node's listener.
     pub(crate) last_called: parking_lot::Mutex<Instant>,
+    /// When a part of a slow message last arrived.
+    pub(crate) last_part: parking_lot::Mutex<Option<Instant>>,
     /// Nodes that may have ended.
     pub(crate) departures: Departures,
     /// Controllers that do not talk to this node.
@@ -120,6 +122,7 @@ impl Peers {
             has_lost_log: config.has_lost_log,
             starts,
             last_called: Instant::now().into(),
+            last_part: None.into(),
             departures: Departures::default(),
             refusals: Refusals::new(config.registration_timeout),
             incarnations: Incarnations::default(),

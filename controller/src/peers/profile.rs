@@ -7,7 +7,7 @@ use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
 use parking_lot::Mutex;
 
 use super::{
-    fields::{get_flag, get_vec, put_flag, put_vec},
+    fields::{get_flag, get_vec, put_flag, put_vec, rest},
     quorum_fields::{get_endpoints, put_endpoints},
 };
 use crate::{
@@ -30,17 +30,30 @@ pub(crate) struct Profile {
     pub(crate) voters: BTreeSet<i32>,
     /// Where a controller listens. The metadata log does not say this of an observer.
     pub(crate) endpoints: Endpoints,
+    /// Whether it takes an empty frame before an answer for a report that its request is still arriving.
+    pub(crate) reads_progress: bool,
 }
 
 impl Profile {
     /// That of a release which sends none. It may be a controller.
-    pub(super) const UNSAID: Self =
-        Self { levels: (0, 0), is_controller: true, voters: BTreeSet::new(), endpoints: Endpoints(Vec::new()) };
+    pub(super) const UNSAID: Self = Self {
+        levels: (0, 0),
+        is_controller: true,
+        voters: BTreeSet::new(),
+        endpoints: Endpoints(Vec::new()),
+        reads_progress: false,
+    };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
         let voters = config.voters.iter().map(|voter| voter.node_id).collect();
         let endpoints = if config.is_controller { config.endpoints.clone() } else { Endpoints::default() };
-        Self { levels: (0, MILENA_VERSION_MAX), is_controller: config.is_controller, voters, endpoints }
+        Self {
+            levels: (0, MILENA_VERSION_MAX),
+            is_controller: config.is_controller,
+            voters,
+            endpoints,
+            reads_progress: true,
+        }
     }
 
     /// Why the node cannot take part in a cluster at this level.
@@ -61,6 +74,7 @@ impl Profile {
             if profile.is_controller {
                 put_endpoints(out, &profile.endpoints);
             }
+            put_flag(out, profile.reads_progress);
         });
     }
 
@@ -69,7 +83,7 @@ impl Profile {
             let (levels, is_controller) = ((body.try_get_i16().ok()?, body.try_get_i16().ok()?), get_flag(body)?);
             let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
             let endpoints = if is_controller { get_endpoints(body)? } else { Endpoints::default() };
-            Some(Self { levels, is_controller, voters, endpoints })
+            Some(Self { levels, is_controller, voters, endpoints, reads_progress: get_flag(rest(body))? })
         });
         Some(said?.unwrap_or(Self::UNSAID))
     }

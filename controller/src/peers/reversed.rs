@@ -24,9 +24,9 @@ use uuid::Uuid;
 
 use super::{
     Peers,
-    answering::{Answering, answer_message},
+    answering::{Answering, answer_message, next_message},
     greeting::Welcome,
-    link::{Link, MESSAGE_BYTES_MAX},
+    link::Link,
 };
 use crate::node::NodeId;
 
@@ -139,7 +139,7 @@ async fn answer_all(
 ) {
     let mut on_use = Some(on_use);
     let answered = async {
-        while let Some(message) = stream.receive(MESSAGE_BYTES_MAX).await?
+        while let Some(message) = next_message(&mut stream, &peers, &controller).await?
             && peers.talks_to(&controller)
         {
             // The next connection may be open already.
