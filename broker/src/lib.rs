@@ -25,6 +25,7 @@ mod metadata_updates;
 pub mod node;
 mod process_memory;
 mod quotas;
+mod replaced_metadata;
 pub mod replica;
 mod replication;
 pub mod sasl;

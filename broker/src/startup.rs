@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 pub use error::StartError;
-use registration::{register, unfence, unless_refused};
+use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
 
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
@@ -43,6 +43,7 @@ use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
 use crate::maintenance::reports;
 use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
+use crate::replaced_metadata::{self, Paused};
 use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::hanging;
@@ -85,22 +86,30 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if let Some(presence) = &presence {
         presence.describe(&mut of_quorum);
     }
-    let controller = Controller::start(of_quorum, Arc::clone(&disk), env.clone()).await?;
     let (stop, stopped) = watch::channel(false);
     let mut duties = JoinSet::new();
-    if let Some(presence) = &presence {
-        duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
-    }
-    let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
-    directories.learn_cluster_id(&cluster_id)?;
-    let previous_epoch = directories.previous_broker_epoch();
-    let is_broker = config.process_roles.broker;
-    let mut broker_epoch = NO_BROKER;
-    if is_broker {
+    let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+    let (controller, cluster_id, broker_epoch) = loop {
+        let controller = Controller::start(of_quorum.clone(), Arc::clone(&disk), env.clone()).await?;
+        if let Some(presence) = &presence {
+            duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
+        }
+        let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
+        directories.learn_cluster_id(&cluster_id)?;
+        if !is_broker {
+            break (controller, cluster_id, NO_BROKER);
+        }
+
+        let is_replaced = found.has_lost_metadata || replaced_metadata::is_noted(&*disk, home);
+        let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
         let registering = register(&config, &controller, &cluster_id, &directory_ids, previous_epoch, &listeners);
-        broker_epoch = unless_refused(&controller, registering).await??;
-        lifecycle::registered(config.node_id, broker_epoch);
-    }
+        if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
+            lifecycle::registered(config.node_id, broker_epoch);
+            break (controller, cluster_id, broker_epoch);
+        }
+        duties.shutdown().await;
+        give_up_metadata(&controller, &*disk, home).await?;
+    };
     if let Some(presence) = &presence {
         presence.conclude(&controller, own_disk).await?;
     }
@@ -124,7 +133,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if image.cordons_log_dirs() {
         directories.cordon(&live.settings().cordoned_log_dirs);
     }
-    let settings = Arc::new(LiveTopicSettings(Arc::clone(&live)));
+    let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
     let now = env.clock.now();
     let replicas = {
         let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));

@@ -7,15 +7,18 @@ use milena_metadata::topic_config;
 use milena_storage::LogConfig;
 
 use crate::config::{self, LiveConfig};
+use crate::replaced_metadata::Paused;
 use crate::replica::TopicSettings;
 
 /// The settings of this moment: a topic's own values go before the broker's.
 #[derive(Debug)]
-pub(crate) struct LiveTopicSettings(pub(crate) Arc<LiveConfig>);
+pub(crate) struct LiveTopicSettings(pub(crate) Arc<LiveConfig>, pub(crate) Paused);
 
 impl TopicSettings for LiveTopicSettings {
     fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
-        Arc::new(config::log_config(image.configs.topic(topic), &self.0.settings().log))
+        let mut config = config::log_config(image.configs.topic(topic), &self.0.settings().log);
+        self.1.apply(image, topic, &mut config);
+        Arc::new(config)
     }
 
     fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> i32 {

@@ -19,6 +19,7 @@ use crate::{
     admission,
     changes::{Changes, Published},
     config::{ControllerConfig, QuorumBeginning, VoterAddress},
+    history::CONTRADICTED,
     leader_requests::Leader,
     leaderless,
     log::segments::MetadataLogError,
@@ -208,6 +209,12 @@ impl Controller {
         self.inner.peers.refusals.lasting().await
     }
 
+    /// Waits until the active controller says that this broker's metadata contradicts its own. No operation of this
+    /// node is decided then, until its log is [set aside](crate::set_metadata_aside). Cancel-safe.
+    pub async fn contradicted(&self) {
+        self.inner.peers.history.contradicted().await;
+    }
+
     /// Why other controllers keep this node out at present.
     pub fn refusal(&self) -> Option<String> {
         self.inner.peers.refusals.oldest()
@@ -316,6 +323,7 @@ impl Controller {
     pub async fn failed(&self) -> ControllerFailure {
         tokio::select! {
             reason = self.inner.node.failed() => ControllerFailure { reason },
+            () = self.contradicted() => ControllerFailure { reason: format!("this broker is refused: {CONTRADICTED}") },
             () = self.inner.peers.starts.until_refused() => {
                 ControllerFailure { reason: StartError::OlderCopy.to_string() }
             }

@@ -22,6 +22,7 @@ mod forward;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod handle;
+mod history;
 mod leader_requests;
 mod leaderless;
 mod log;

@@ -140,6 +140,7 @@ impl RaftNode {
             catching_up.begin().map_err(failed)?;
         }
         let log = RaftLog::new(view, queue);
+        peers.history.begin(log.clone());
         let state_machine = StateMachine::new(Arc::clone(&published), store.clone());
 
         let raft_config =
@@ -196,6 +197,12 @@ impl RaftNode {
     /// Whether a majority has answered this leader lately. Without it another node may lead, and this one knows nothing of it.
     pub(crate) async fn is_heard(&self) -> bool {
         self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok()
+    }
+
+    /// Whether this node leads, and a majority confirms that from now on. Its log then has all that was committed.
+    pub(crate) async fn confirms_leadership(&self) -> bool {
+        let confirming = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        matches!(tokio::time::timeout(self.peers.timers.lease, confirming).await, Ok(Ok(_)))
     }
 
     /// Waits until this node leads and has applied the first entry of its term, so that its image is complete, and returns the term.

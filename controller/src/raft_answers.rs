@@ -90,6 +90,11 @@ impl Answering for Answers {
         }
     }
 
+    async fn confirms_leadership(&self) -> bool {
+        let Some(node) = self.node.get() else { return false };
+        node.confirms_leadership().await
+    }
+
     async fn answer(&self, request: Request) -> Answer {
         let Some(node) = self.node.get() else {
             return Answer::Refused("it is starting".to_owned());

@@ -40,6 +40,12 @@ pub(crate) struct RaftLog {
     queue: LogQueue,
 }
 
+impl Debug for RaftLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RaftLog").finish_non_exhaustive()
+    }
+}
+
 impl RaftLog {
     pub(crate) fn new(view: View, queue: LogQueue) -> Self {
         Self { view: Arc::new(Mutex::new(view)), queue }
@@ -84,7 +90,8 @@ impl RaftLog {
         self.queue.push_and_wait(vec![Frame::Closed], Durability::Synced).await
     }
 
-    fn view(&self) -> MutexGuard<'_, View> {
+    /// What the log holds.
+    pub(crate) fn view(&self) -> MutexGuard<'_, View> {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

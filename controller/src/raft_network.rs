@@ -76,7 +76,10 @@ impl Peer {
     /// Another disk under the same `node.id` is another member: its answers must not count for this one.
     async fn open(&self, timeout: Duration) -> Result<Link, LinkError> {
         let link = lasting::open(&self.peers, self.node, timeout).await?;
-        if link.welcome.member == Some(self.node) {
+        if self.peers.history.differs(link.log_end.as_ref()) {
+            // The broker opens another connection, and hears the reason.
+            Err(LinkError::NotSent("its metadata log does not fit this one".to_owned()))
+        } else if link.welcome.member == Some(self.node) {
             Ok(link)
         } else {
             Err(LinkError::NotSent("it does not take part as this member of the quorum".to_owned()))

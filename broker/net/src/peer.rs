@@ -163,6 +163,7 @@ impl PeerStream {
         let before = self.received.len();
         // An idle connection needs no timer.
         if before == 0 {
+            self.reclaim();
             self.received.reserve(LENGTH_BYTES);
             if tls::read(self.tls.as_ref(), &mut self.socket, &mut self.received).await? == 0 {
                 return Ok(Arrival::Whole(None));
@@ -178,15 +179,19 @@ impl PeerStream {
         }
     }
 
+    /// Reclaims the buffer while it is empty. In the middle of a frame, reclaiming would copy the received bytes.
+    fn reclaim(&mut self) {
+        if self.received.is_empty() {
+            _ = self.received.try_reclaim(self.received.capacity() + 1);
+        }
+    }
+
     /// The next frame of at most `max_bytes`, or `None` when the peer ended the stream between frames. Cancel-safe.
     ///
     /// # Errors
     /// The stream broke, or a length is not allowed ([`io::ErrorKind::InvalidData`]).
     pub async fn receive(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
-        if self.received.is_empty() {
-            // Reclaims the buffer while it is empty. In the middle of a frame, reclaiming would copy the received bytes.
-            _ = self.received.try_reclaim(self.received.capacity() + 1);
-        }
+        self.reclaim();
         loop {
             let announced = match self.received.first_chunk() {
                 Some(length) => {

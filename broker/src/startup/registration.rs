@@ -1,14 +1,16 @@
 //! Registers this broker with the controller: fenced at first, unfenced once its logs are open.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
-use milena_controller::{Controller, SubmitError};
+use milena_controller::{Controller, SubmitError, set_metadata_aside};
 use milena_metadata::decide::{Operation, Response};
 use milena_metadata::image::LOG_REPORTS;
+use milena_storage::disk::Disk;
 use milena_storage::planted::{self, Bug};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -19,6 +21,7 @@ use crate::config::{Advertised, ServerConfig};
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
 use crate::node::Node;
+use crate::replaced_metadata;
 use crate::replica::unreported::Scope;
 use crate::server::BoundListener;
 
@@ -31,6 +34,35 @@ pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future
         done = step => Ok(done),
         reason = controller.refused() => Err(StartError::Refused(reason)),
     }
+}
+
+/// Waits for the registration; `None` if the active controller refuses it because this broker's metadata contradicts its own.
+pub(super) async fn unless_contradicted(
+    controller: &Controller,
+    registering: impl Future<Output = Result<i64, StartError>>,
+) -> Result<Option<i64>, StartError> {
+    tokio::select! {
+        biased;
+        () = controller.contradicted() => Ok(None),
+        registered = unless_refused(controller, Box::pin(registering)) => registered?.map(Some),
+    }
+}
+
+/// Stops a controller that was contradicted, and sets its log in `dir` aside: the next one receives the leader's.
+pub(super) async fn give_up_metadata(controller: &Controller, disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
+    controller.shutdown().await;
+    let image = controller.image();
+    replaced_metadata::note(disk, dir, &image)?;
+    let place = set_metadata_aside(disk, dir).map_err(std::io::Error::other)?;
+    tracing::warn!(
+        target: "kafka.server.BrokerLifecycleManager",
+        "This broker's metadata, up to offset {}, contradicts that of the active controller, which has probably been restored \
+         from a backup. The broker takes the controller's metadata, and keeps its own in {}. Without \"milena storage \
+         recover\", a restored controller gives out producer ids and leader epochs a second time",
+        image.offset,
+        place.display()
+    );
+    Ok(())
 }
 
 /// Registers this broker, which stays fenced: it leads nothing before its logs are open. Returns its epoch.

@@ -23,6 +23,7 @@ use super::{
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
+use crate::history::CONTRADICTED;
 
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);
@@ -39,6 +40,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) trait Answering: Send + Sync + 'static {
     /// What this node knows of a quorum.
     fn standing(&self) -> Standing;
+    /// Whether this node leads, and a majority confirms that now.
+    fn confirms_leadership(&self) -> impl Future<Output = bool> + Send;
     /// Answers one request.
     fn answer(&self, request: Request) -> impl Future<Output = Answer> + Send;
 }
@@ -137,10 +140,10 @@ async fn converse(
         if hello.from == peers.me {
             return Ok(());
         }
-        stream.send(&Welcome::encode(&Err(Refusal { reason: reason.clone(), newest: None }))).await?;
+        stream.send(&Welcome::encode(&Err(Refusal::new(reason.clone())))).await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
-    let welcome = match accept_caller(peers, &hello).await {
+    let welcome = match accept_caller(peers, &hello, answering).await {
         Ok(()) => Ok(Welcome {
             cluster_id: peers.cluster_id(),
             node: peers.me,
@@ -169,7 +172,7 @@ async fn converse(
     }
 }
 
-async fn accept_caller(peers: &Peers, hello: &Hello) -> Result<(), Refusal> {
+async fn accept_caller(peers: &Peers, hello: &Hello, answering: &impl Answering) -> Result<(), Refusal> {
     let mut reason = refusal(peers, hello).or_else(|| peers.twin(hello));
     if reason.is_none() && is_second_copy(peers, hello).await {
         reason = Some(format!(
@@ -177,16 +180,19 @@ async fn accept_caller(peers: &Peers, hello: &Hello) -> Result<(), Refusal> {
             hello.from.id
         ));
     }
-    if let Some(reason) = reason {
+    let differs = || peers.history.differs(hello.log_end.as_ref());
+    // The second look counts: this node may have caught up and won an election in between.
+    let is_contradicted = reason.is_none() && differs() && answering.confirms_leadership().await && differs();
+    if let Some(reason) = reason.or_else(|| is_contradicted.then(|| CONTRADICTED.to_owned())) {
         if peers.turned_away.is_news(hello.from.id, &reason, Instant::now()) {
             tracing::warn!("Refused the connection of node {}: {reason}", hello.from.id);
         }
-        return Err(Refusal { reason, newest: None });
+        return Err(Refusal { is_contradicted, ..Refusal::new(reason) });
     }
     let heard = peers.starts.heard(hello.from, hello.start).await;
     // A node that does not know its founder yet may be of a quorum that the caller has left. The caller must not stop for it.
     let may_judge = peers.founder().is_some() || hello.founder.is_none();
-    heard.map_err(|older| Refusal { reason: older.to_string(), newest: may_judge.then_some(older.newest) })?;
+    heard.map_err(|older| Refusal { newest: may_judge.then_some(older.newest), ..Refusal::new(older.to_string()) })?;
     peers.profiles.note(hello.from.id, &hello.profile);
     Ok(())
 }
@@ -215,7 +221,13 @@ async fn answer_requests(
             return Ok(None);
         }
         *peers.last_called.lock() = Instant::now();
-        let Some(answer) = answer_message(message, answering).await else { return Ok(Some(stream)) };
+        let request = Request::decode(message);
+        let is_change = matches!(request, Some(Request::Submit { .. } | Request::Join { .. }));
+        if is_change && peers.history.differs(hello.log_end.as_ref()) {
+            // This node is behind, or it was restored and did not lead at the greeting. The next greeting tells which.
+            return Ok(None);
+        }
+        let Some(answer) = answer_message(request, answering).await else { return Ok(Some(stream)) };
         stream.send(&answer.encode()).await?;
     }
     Ok(None)
@@ -238,9 +250,9 @@ pub(super) async fn next_message(
     }
 }
 
-/// The answer to a message; `None` if the sender wants to turn the connection round.
-pub(super) async fn answer_message(message: Bytes, answering: &impl Answering) -> Option<Answer> {
-    match Request::decode(message) {
+/// The answer to a message, which may be unknown; `None` if the sender wants to turn the connection round.
+pub(super) async fn answer_message(request: Option<Request>, answering: &impl Answering) -> Option<Answer> {
+    match request {
         Some(Request::Reverse) => None,
         Some(request) => Some(answering.answer(request).await),
         // A closed connection would look like the end of this process.

@@ -11,6 +11,7 @@ use super::fields::{
 };
 use super::profile::Profile;
 use crate::{
+    history::LogEnd,
     log::frame::{get_option, put_option},
     node::NodeId,
     older_copy::Start,
@@ -43,6 +44,8 @@ pub(crate) struct Hello {
     /// As whom the caller takes part in the quorum; None while it starts, and from an older release.
     pub(crate) member: Option<NodeId>,
     pub(crate) profile: Profile,
+    /// The metadata log of a caller that is only a broker; None while it starts, and from an older release.
+    pub(crate) log_end: Option<LogEnd>,
 }
 
 /// What a node knows of a quorum.
@@ -78,6 +81,15 @@ pub(crate) struct Refusal {
     pub(crate) reason: String,
     /// The caller's disk is an older copy: this start of it is known.
     pub(crate) newest: Option<Start>,
+    /// The active controller says that the caller's metadata log contradicts its own.
+    pub(crate) is_contradicted: bool,
+}
+
+impl Refusal {
+    /// A refusal that asks nothing of the caller.
+    pub(crate) fn new(reason: String) -> Self {
+        Self { reason, newest: None, is_contradicted: false }
+    }
 }
 
 impl Hello {
@@ -94,6 +106,7 @@ impl Hello {
             incarnation_id,
             member,
             profile: Profile::UNSAID,
+            log_end: None,
         }
     }
 
@@ -122,6 +135,7 @@ impl Hello {
         put_option(&mut buffer, self.incarnation_id.as_ref(), |out, id| put_uuid(out, *id));
         put_option(&mut buffer, self.member.as_ref(), |out, member| put_node(out, *member));
         self.profile.put(&mut buffer);
+        put_option(&mut buffer, self.log_end.as_ref(), LogEnd::put);
         buffer
     }
 
@@ -139,7 +153,8 @@ impl Hello {
         let start = get_option(rest(body), get_start)?;
         let incarnation_id = get_option(rest(body), get_uuid)?;
         let (member, profile) = (get_option(rest(body), get_node)?, Profile::get(rest(body))?);
-        Some(Self { version, cluster_id, founder, from, to, start, incarnation_id, member, profile })
+        let log_end = get_option(rest(body), LogEnd::get)?;
+        Some(Self { version, cluster_id, founder, from, to, start, incarnation_id, member, profile, log_end })
     }
 }
 
@@ -162,6 +177,7 @@ impl Welcome {
                 put_flag(&mut buffer, false);
                 put_text(&mut buffer, &refusal.reason);
                 put_option(&mut buffer, refusal.newest.as_ref(), put_start);
+                put_flag(&mut buffer, refusal.is_contradicted);
             }
         }
         buffer
@@ -170,7 +186,8 @@ impl Welcome {
     pub(crate) fn decode(mut body: Bytes) -> Option<Result<Self, Refusal>> {
         let body = &mut body;
         if !get_flag(body)? {
-            return Some(Err(Refusal { reason: get_text(body)?, newest: get_option(rest(body), get_start)? }));
+            let (reason, newest) = (get_text(body)?, get_option(rest(body), get_start)?);
+            return Some(Err(Refusal { reason, newest, is_contradicted: get_flag(rest(body))? }));
         }
         let cluster_id = Some(get_text(body)?).filter(|id| !id.is_empty());
         let (node, member) = (get_node(body)?, get_option(body, get_node)?);
@@ -207,11 +224,12 @@ mod tests {
             incarnation_id: Some(START.id),
             member: Some(NODE),
             profile,
+            log_end: Some(LogEnd::default()),
             ..Hello::new(NODE, 4)
         };
         for (hello, later) in [(Hello::new(NODE, 4), &[][..]), (full, &[1, 2, 3])] {
             let longer = |bytes: BytesMut| Bytes::from([&bytes[..], later].concat());
-            let refusal = Refusal { reason: "another cluster".to_owned(), newest: hello.start };
+            let refusal = Refusal { reason: "another cluster".to_owned(), newest: hello.start, is_contradicted: true };
             for answer in [Ok(hello.as_welcome()), Err(refusal)] {
                 assert_eq!(Welcome::decode(longer(Welcome::encode(&answer))), Some(answer));
             }
@@ -225,15 +243,21 @@ mod tests {
         const PROFILE_BYTES: usize = 15;
         let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
         let hello = Hello::new(NODE, 4);
-        for nones in 0..=3 {
+        // Or they end before the log, or before the last flag of the profile.
+        for count in [1, 2] {
+            assert_eq!(Hello::decode(cut(hello.encode(), count)), Some(hello.clone()));
+        }
+        for nones in 1..=4 {
             assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
         }
         let welcome = Ok(hello.as_welcome());
         for nones in 0..=1 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
         }
-        let refusal = Err(Refusal { reason: "another cluster".to_owned(), newest: None });
-        assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal), 1)), Some(refusal));
+        let refusal = Err(Refusal::new("another cluster".to_owned()));
+        for count in [1, 2] {
+            assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal), count)), Some(refusal.clone()));
+        }
     }
 
     proptest! {

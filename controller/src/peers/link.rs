@@ -10,9 +10,9 @@ use uuid::Uuid;
 use super::{
     Peers,
     greeting::{ANYBODY, Hello, Refusal, Welcome},
-    message::{Answer, Request},
+    message::{Answer, Request, Role},
 };
-use crate::{config::VoterAddress, node::NodeId, older_copy::Start};
+use crate::{config::VoterAddress, history::LogEnd, node::NodeId, older_copy::Start};
 
 /// No message is larger: a snapshot of the metadata travels as one.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 30;
@@ -40,6 +40,8 @@ pub(crate) struct Link {
     pub(crate) welcome: Welcome,
     /// With what id the broker registers that opened this connection to answer on it.
     pub(super) incarnation_id: Option<Uuid>,
+    /// What that broker has shown of its metadata log.
+    pub(crate) log_end: Option<LogEnd>,
 }
 
 impl Link {
@@ -81,7 +83,10 @@ impl Link {
         let answer = answer.ok_or_else(|| not_sent(format!("{host}:{port} is not a controller of this release")))?;
         let welcome = match answer {
             Ok(welcome) => welcome,
-            Err(Refusal { reason, newest }) => {
+            Err(Refusal { reason, newest, is_contradicted }) => {
+                if is_contradicted {
+                    peers.history.contradict();
+                }
                 if let Some(newest) = newest {
                     peers.starts.refused(newest).await;
                 }
@@ -96,7 +101,7 @@ impl Link {
         heard.map_err(|older| not_sent(format!("the node at {host}:{port} is refused: {older}")))?;
         peers.profiles.note(welcome.node.id, &welcome.profile);
         peers.refusals.withdraw(&format!("{host}:{port}"));
-        Ok(Self { stream, welcome, incarnation_id: None })
+        Ok(Self { stream, welcome, incarnation_id: None, log_end: None })
     }
 
     /// Whether another controller than this one answers at an address, be it of another cluster.
@@ -129,6 +134,7 @@ impl Link {
             incarnation_id: peers.incarnation_id,
             member: peers.member.get().copied(),
             profile: peers.profile.clone(),
+            log_end: peers.history.end().filter(|_| peers.role == Role::Observer),
             ..Hello::new(peers.me, to)
         }
     }
@@ -159,7 +165,12 @@ impl Link {
 
     /// The other end of a connection: the node that said `hello` answers on it.
     pub(super) fn reversed(stream: PeerStream, hello: &Hello) -> Self {
-        Self { stream, welcome: hello.as_welcome(), incarnation_id: hello.incarnation_id }
+        Self {
+            stream,
+            welcome: hello.as_welcome(),
+            incarnation_id: hello.incarnation_id,
+            log_end: hello.log_end.clone(),
+        }
     }
 
     /// Turns the connection round: from now on this node answers on it.

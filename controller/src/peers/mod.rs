@@ -6,7 +6,7 @@
 mod access;
 mod addresses;
 pub(crate) mod answering;
-mod fields;
+pub(crate) mod fields;
 pub(crate) mod greeting;
 mod incarnations;
 pub(crate) mod lasting;
@@ -33,6 +33,7 @@ use crate::{
     config::{ControllerConfig, VoterAddress},
     deaths::Departures,
     endpoints::Endpoints,
+    history::History,
     node::NodeId,
     peers::{
         addresses::Addresses,
@@ -87,6 +88,8 @@ pub(crate) struct Peers {
     pub(crate) has_lost_log: bool,
     /// What tells an older copy of a disk from the disk.
     pub(crate) starts: Arc<Starts>,
+    /// What tells a broker's metadata from that of restored controllers.
+    pub(crate) history: History,
     /// When another node last said something on this node's listener.
     pub(crate) last_called: parking_lot::Mutex<Instant>,
     /// When a part of a slow message last arrived.
@@ -121,6 +124,7 @@ impl Peers {
             is_new: AtomicBool::new(false),
             has_lost_log: config.has_lost_log,
             starts,
+            history: History::default(),
             last_called: Instant::now().into(),
             last_part: None.into(),
             departures: Departures::default(),

@@ -27,6 +27,7 @@ use super::{
     answering::{Answering, answer_message, next_message},
     greeting::Welcome,
     link::Link,
+    message::Request,
 };
 use crate::node::NodeId;
 
@@ -144,7 +145,7 @@ async fn answer_all(
         {
             // The next connection may be open already.
             let _ = on_use.take().map(|on_use| on_use.send(()));
-            let Some(answer) = answer_message(message, &*answering).await else { break };
+            let Some(answer) = answer_message(Request::decode(message), &*answering).await else { break };
             stream.send(&answer.encode()).await?;
         }
         io::Result::Ok(())

@@ -283,3 +283,38 @@ async fn a_broker_becomes_a_controller_before_the_others_have_the_new_list() {
     end(first).await;
     wait_for_voters(&[nodes.start(1).await, second], &[1, 2]).await;
 }
+
+/// The broker kept its newer metadata, or went on from it with the entries of another history.
+#[tokio::test]
+async fn a_broker_whose_metadata_contradicts_a_restored_controller_is_told_so() {
+    let (nodes, disk) = (Nodes::new(1), empty_disk());
+    let controller = nodes.start(1).await;
+    broker(&controller, ELSEWHERE).await;
+    end(controller).await;
+    let backup = nodes.disks[0].fork();
+    let (controller, running) = (nodes.start(1).await, nodes.start_observer(4, &disk).await);
+    create_topic(&running, "lost").await;
+    end(controller).await;
+
+    let restored = start_on(&backup, 1, nodes.config(1)).await;
+    let failure = timeout(ENOUGH, running.failed()).await.expect("a broker that runs hears of it");
+    assert!(failure.reason.contains("contradicts"), "{failure}");
+    end(running).await;
+
+    // The restored log grows beyond the broker's in the same term: only the content of the entries differs.
+    for index in 0..5 {
+        create_topic(&restored, &format!("other-{index}")).await;
+    }
+    let started = nodes.start_observer(4, &disk).await;
+    tokio::select! {
+        contradicted = timeout(ENOUGH, started.contradicted()) => contradicted.expect("a broker that starts hears of it"),
+        () = broker(&started, 4) => panic!("it has registered"),
+    }
+    assert!(!has_topic(&started.image(), "other-4") && restored.image().brokers.get(4).is_none());
+    end(started).await;
+
+    set_metadata_aside(&disk, Path::new("/data")).unwrap();
+    let joined = nodes.start_observer(4, &disk).await;
+    broker(&joined, 4).await;
+    wait_for(|| joined.image() == restored.image()).await;
+}

@@ -4,11 +4,14 @@ use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, p
 
 use clap::Args;
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, Recovery, set_metadata_aside};
-use milena_metadata::recovery::{Name, Recovered, recover};
+use milena_metadata::{
+    MetadataImage,
+    recovery::{Name, Recovered, recover},
+};
 use milena_storage::{OsDisk, disk::Disk, env::Env};
 
 use super::{load_file, random_uuid, say};
-use crate::startup::open_stopped;
+use crate::{replaced_metadata, startup::open_stopped};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -53,10 +56,10 @@ async fn open(arguments: &Arguments) -> Outcome {
     let (disk, env): (Arc<dyn Disk>, _) = (Arc::new(OsDisk), crate::env::system());
     // The locks keep the node from starting meanwhile.
     let (controller, _locked) = open_stopped(config, &disk, &env).await?;
-    if arguments.join { join(arguments, &controller, &*disk) } else { found(arguments, controller, disk, &env).await }
+    if arguments.join { join(arguments, &controller, &disk) } else { found(arguments, controller, disk, &env).await }
 }
 
-fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &dyn Disk) -> Outcome {
+fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &Arc<dyn Disk>) -> Outcome {
     let id = controller.node_id;
     say(&format!(
         "Node {id} keeps its partitions and takes the metadata of the running controllers. Its replicas then follow \
@@ -68,7 +71,10 @@ fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &dyn Disk) -
         return Ok(());
     }
 
-    let place = set_metadata_aside(disk, &controller.dir)?;
+    // A damaged log is a reason for this command, too.
+    let known = Recovery::open(controller.clone(), Arc::clone(disk)).map(|log| log.image().clone());
+    note_replacement(controller, &**disk, &known.unwrap_or_else(|_| MetadataImage::empty()))?;
+    let place = set_metadata_aside(&**disk, &controller.dir)?;
     say(&format!("The metadata log is in {} now. Start node {id}.", place.display()));
     Ok(())
 }
@@ -82,7 +88,7 @@ async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dy
         )
         .into());
     }
-    let recovery = Recovery::open(controller, disk)?;
+    let recovery = Recovery::open(controller.clone(), Arc::clone(&disk))?;
     let mut gone = recovery.voters();
     if let Some(unknown) = arguments.keep.iter().find(|kept| !gone.contains(kept)) {
         return Err(format!("Node {unknown} is not among the voters {}. Brokers need no --keep.", list(&gone)).into());
@@ -107,10 +113,16 @@ async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dy
         return Ok(());
     }
 
+    note_replacement(&controller, &*disk, recovery.image())?;
     recovery.found(&recovered.image)?;
     say(&format!("Node {id} is the only voter now. Start it first, and then new nodes with empty log dirs."));
     say("On each other node that has survived, run \"milena storage recover --join\" before you start it again.");
     Ok(())
+}
+
+/// Tells the node's broker, if it has one, that its metadata may be older than the logs of the cluster from now on.
+fn note_replacement(controller: &ControllerConfig, disk: &dyn Disk, known: &MetadataImage) -> std::io::Result<()> {
+    if controller.incarnation_id.is_some() { replaced_metadata::note(disk, &controller.dir, known) } else { Ok(()) }
 }
 
 /// What the recovery does, and what it may lose.

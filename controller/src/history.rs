@@ -1,0 +1,147 @@
+//! Whether a broker's metadata log and a controller's have the same past.
+//!
+//! Raft assumes that committed entries stay, and that an id names one entry. Controllers that were restored from a backup break
+//! both: they lack entries, and write others under the same ids. So a broker shows the end of its log whenever it connects.
+
+use std::sync::OnceLock;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use tokio::sync::watch;
+
+use crate::{
+    log::{
+        frame::{Entry, LogId, Payload, get_id, get_option, put_id, put_option},
+        segments::View,
+    },
+    peers::fields::{get_vec, put_vec},
+    raft_log::RaftLog,
+};
+
+/// Number of entries that a broker shows. One is not enough: two logs may end with the same decision.
+const ENTRIES: usize = 16;
+/// Bytes of an entry that its checksum covers.
+const CHECKED_BYTES: usize = 4096;
+
+/// Why a leader refuses a broker.
+pub(crate) const CONTRADICTED: &str = "its metadata contradicts that of the active controller, which has probably been \
+    restored from a backup. The broker takes the controller's metadata when it starts";
+
+/// The end of a metadata log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LogEnd {
+    committed: Option<LogId>,
+    /// The last entries with their checksums.
+    entries: Vec<(LogId, u32)>,
+}
+
+impl LogEnd {
+    pub(crate) fn of(log: &View) -> Self {
+        let entries = log.entries.iter().rev().take(ENTRIES).map(|entry| (entry.id, checksum(entry)));
+        Self { committed: log.committed().max(log.marks.purged), entries: entries.collect() }
+    }
+
+    /// Whether `log` has what was committed here, and the same content under the same ids. That holds for every leader
+    /// that a majority follows. A snapshot tells only the term of the entries that it replaces.
+    pub(crate) fn fits(&self, log: &View) -> bool {
+        let first = log.entries.front().map_or(0, |entry| entry.id.index);
+        let find = |id: LogId| log.entries.get(id.index.checked_sub(first)? as usize).filter(|entry| entry.id == id);
+        let is_purged = |id: LogId| log.marks.purged.is_some_and(|purged| id.index <= purged.index && id <= purged);
+
+        self.committed.is_none_or(|id| find(id).is_some() || is_purged(id))
+            && self.entries.iter().all(|(id, shown)| find(*id).is_none_or(|entry| checksum(entry) == *shown))
+    }
+
+    pub(crate) fn put(out: &mut BytesMut, end: &Self) {
+        put_option(out, end.committed.as_ref(), put_id);
+        put_vec(out, &end.entries, |out, (id, checksum)| {
+            put_id(out, id);
+            out.put_u32(*checksum);
+        });
+    }
+
+    pub(crate) fn get(body: &mut Bytes) -> Option<Self> {
+        let committed = get_option(body, get_id)?;
+        Some(Self { committed, entries: get_vec(body, |body| Some((get_id(body)?, body.try_get_u32().ok()?)))? })
+    }
+}
+
+fn checksum(entry: &Entry) -> u32 {
+    match &entry.payload {
+        Payload::Records(bytes) => crc32c::crc32c(&bytes[..bytes.len().min(CHECKED_BYTES)]),
+        // Each node encodes a membership itself.
+        Payload::Blank | Payload::Membership(_) => 0,
+    }
+}
+
+/// This node's log, as its connections compare it with others.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    log: OnceLock<RaftLog>,
+    is_contradicted: watch::Sender<bool>,
+}
+
+impl History {
+    /// The log is open. Call it before this node answers a request.
+    pub(crate) fn begin(&self, log: RaftLog) {
+        self.log.get_or_init(|| log);
+    }
+
+    /// The end of the log, once it is open.
+    pub(crate) fn end(&self) -> Option<LogEnd> {
+        self.log.get().map(|log| LogEnd::of(&log.view()))
+    }
+
+    /// Whether a broker has shown a log that does not fit this one. A follower may only be behind.
+    pub(crate) fn differs(&self, shown: Option<&LogEnd>) -> bool {
+        self.log.get().zip(shown).is_some_and(|(log, shown)| !shown.fits(&log.view()))
+    }
+
+    /// The active controller has refused this log.
+    pub(crate) fn contradict(&self) {
+        self.is_contradicted.send_replace(true);
+    }
+
+    /// Waits until that happens. Cancel-safe.
+    pub(crate) async fn contradicted(&self) {
+        // The sender lives as long as this borrow.
+        let _ = self.is_contradicted.subscribe().wait_for(|is_contradicted| *is_contradicted).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Entries as term and content, of which so many are committed and so many purged.
+    fn log(entries: &[(u64, &'static str)], committed: usize, purged: usize) -> View {
+        let entry = |(index, (term, text)): (u64, &(u64, &'static str))| Entry {
+            id: LogId { term: *term, index },
+            payload: Payload::Records(Bytes::from_static(text.as_bytes())),
+        };
+        let entries: Vec<Entry> = (0..).zip(entries).map(entry).collect();
+        let mut view = View { entries: entries[purged..].iter().cloned().collect(), ..View::default() };
+        view.marks.committed = entries[..committed].last().map(|entry| entry.id);
+        view.marks.purged = entries[..purged].last().map(|entry| entry.id);
+        view
+    }
+
+    #[test]
+    fn a_log_fits_every_leader_that_has_its_committed_entries() {
+        let end = LogEnd::of(&log(&[(1, "a"), (2, "b"), (2, "c")], 2, 0));
+        assert!(end.fits(&log(&[(1, "a"), (2, "b"), (2, "c"), (2, "d")], 4, 0)));
+        assert!(end.fits(&log(&[(1, "a"), (2, "b"), (3, "x")], 1, 0)), "the last entry was not committed");
+        assert!(end.fits(&log(&[(1, "a"), (2, "b"), (3, "x")], 3, 3)), "a snapshot has replaced them");
+        assert!(LogEnd::default().fits(&View::default()));
+    }
+
+    #[test]
+    fn a_log_does_not_fit_a_restored_leader() {
+        let entries = [(1, "a"), (2, "b"), (2, "c")];
+        let end = LogEnd::of(&log(&entries, 3, 0));
+        assert!(!end.fits(&log(&[(1, "a")], 1, 0)), "it is shorter");
+        assert!(!end.fits(&log(&[(1, "a"), (3, "b"), (3, "c"), (3, "d")], 4, 0)), "it went on in another term");
+        assert!(!end.fits(&log(&[(1, "a"), (2, "x"), (2, "c"), (2, "d")], 4, 0)), "it went on in the same term");
+        assert!(!end.fits(&log(&[(1, "a"), (1, "x"), (1, "y"), (1, "z")], 4, 4)), "its snapshot is of an earlier term");
+        assert!(!LogEnd::of(&log(&entries, 0, 3)).fits(&log(&[(1, "a")], 1, 0)), "the broker has only a snapshot");
+    }
+}
