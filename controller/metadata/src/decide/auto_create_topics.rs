@@ -123,8 +123,9 @@ pub(super) fn decide(context: &Context<'_>, request: &AutoCreateTopics, allowanc
         Response::CreateTopics(response) => response.topics,
         _ => Vec::new(),
     };
+    let rows: BTreeMap<&str, _> = rows.iter().map(|row| (row.name.as_str(), row)).collect();
     let outcome = |name: &Arc<str>| {
-        let row = rows.iter().find(|row| row.name.as_str() == &**name);
+        let row = rows.get(&**name);
         AutoCreatedTopic {
             name: Arc::clone(name),
             topic_id: match row {

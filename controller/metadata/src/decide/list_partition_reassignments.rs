@@ -2,6 +2,8 @@
 //!
 //! Version 0 (KIP-455). Unknown topics and partitions, and those that nobody moves, are left out.
 
+use std::sync::Arc;
+
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -17,12 +19,15 @@ use super::{Context, Decision, Response};
 pub(super) fn decide(context: &Context<'_>, request: &ListPartitionReassignmentsRequest) -> Decision {
     let topics = &context.image.topics;
     let ongoing: Vec<_> = match &request.topics {
-        None => topics.iter().filter_map(|topic| ongoing(topic, |_| true)).collect(),
+        None => topics.iter().filter_map(|topic| ongoing(topic, topic.partitions.iter())).collect(),
         Some(wanted) => wanted
             .iter()
             .filter_map(|wanted| {
                 let topic = topics.by_name(wanted.name.as_str())?;
-                ongoing(topic, |partition_id| wanted.partition_indexes.contains(&partition_id))
+                ongoing(
+                    topic,
+                    wanted.partition_indexes.iter().filter_map(|index| topic.partitions.get_key_value(index)),
+                )
             })
             .collect(),
     };
@@ -30,11 +35,12 @@ pub(super) fn decide(context: &Context<'_>, request: &ListPartitionReassignments
     Decision { records: Vec::new(), response: Response::ListPartitionReassignments(response) }
 }
 
-fn ongoing(topic: &TopicImage, wanted: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
-    let partitions: Vec<_> = topic
-        .partitions
-        .iter()
-        .filter(|(partition_id, partition)| partition.is_reassigning() && wanted(**partition_id))
+fn ongoing<'a>(
+    topic: &TopicImage,
+    wanted: impl Iterator<Item = (&'a i32, &'a Arc<PartitionRegistration>)>,
+) -> Option<OngoingTopicReassignment> {
+    let partitions: Vec<_> = wanted
+        .filter(|(_, partition)| partition.is_reassigning())
         .map(|(partition_id, partition)| row(*partition_id, partition))
         .collect();
     let name = TopicName(StrBytes::from_string(topic.name.to_string()));

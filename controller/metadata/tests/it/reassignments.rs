@@ -2,7 +2,8 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
+use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest};
 use milena_metadata::image::PartitionRegistration;
 use milena_metadata::{Operation, Response};
 
@@ -95,4 +96,23 @@ fn unknown_and_repeated_brokers_are_refused() {
         assert_eq!(reassign(&mut cluster, Some(replicas)).0, ResponseError::InvalidReplicaAssignment.code());
     }
     assert!(!partition(&cluster).is_reassigning());
+}
+
+/// Each partition of the topic was looked for in the request.
+#[test]
+fn named_partitions_are_listed_in_the_order_of_the_request() {
+    let mut cluster = Cluster::with_brokers(2);
+    create(&mut cluster, vec![assigned("t", &[(0, &[1]), (1, &[1]), (2, &[1])])]);
+    let moved =
+        |index| ReassignablePartition::default().with_partition_index(index).with_replicas(Some(vec![BrokerId(2)]));
+    let topic = ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![moved(0), moved(2)]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    cluster.run(Operation::AlterPartitionReassignments { version: 1, request });
+
+    let named =
+        ListPartitionReassignmentsTopics::default().with_name(topic_name("t")).with_partition_indexes(vec![2, 9, 1, 0]);
+    let request = ListPartitionReassignmentsRequest::default().with_topics(Some(vec![named]));
+    let decision = cluster.decide(Operation::ListPartitionReassignments { version: 0, request });
+    let Response::ListPartitionReassignments(response) = decision.response else { panic!("another answer") };
+    assert_eq!(response.topics[0].partitions.iter().map(|row| row.partition_index).collect::<Vec<_>>(), [2, 0]);
 }

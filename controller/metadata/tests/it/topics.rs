@@ -443,3 +443,12 @@ fn one_more_topic_copies_as_little_beside_ten_times_as_many() {
     let (usual, large) = (allocated(200), allocated(2_000));
     assert!(large < usual * 13 / 10, "{usual} and {large} bytes");
 }
+
+/// Each name was looked for among the rows of all names: billions of comparisons, while the controller decided nothing else.
+#[test]
+fn a_hundred_thousand_missing_topics_are_each_refused() {
+    let names = (0..100_000).map(|index| format!("topic-{index}").into()).collect();
+    let outcome = auto_create(&mut Cluster::with_brokers(1), AutoCreateTopics { names, settings: None });
+    let refused = outcome.iter().filter(|(_, code)| *code == kafka_protocol::ResponseError::PolicyViolation.code());
+    assert_eq!(refused.count(), 100_000);
+}
