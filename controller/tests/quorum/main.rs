@@ -5,6 +5,7 @@
 mod identity;
 mod operators;
 mod releases;
+mod snapshots;
 
 use std::{
     net::TcpListener,
