@@ -106,6 +106,11 @@ impl Batch {
         let encoded = encode_all(&records);
         let bytes = encoded.len();
         if bytes > DECISION_BYTES_MAX {
+            // The controller does not wait for the answers to its own operations.
+            tracing::warn!(
+                "An operation with {} metadata records in {bytes} bytes is too large, and is refused",
+                records.len()
+            );
             answer(to, Err(SubmitError::TooLarge { bytes, max: DECISION_BYTES_MAX }));
             return;
         }

@@ -2,8 +2,9 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use milena_metadata::Operation;
 use tokio::{
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     task::JoinSet,
     time::{Instant, sleep},
 };
@@ -14,7 +15,7 @@ use crate::{
         link::LinkError,
         message::{Answer, Request as Message},
         operation::Encoded,
-        pool::Pool,
+        pool::{IDLE_MAX, Pool},
     },
     raft::RaftNode,
     writer::{Request, SubmitError, Submitted},
@@ -32,11 +33,13 @@ pub(crate) struct Forwarder {
     /// The writer's own queue.
     again: mpsc::WeakSender<Request>,
     under_way: JoinSet<()>,
+    /// Each request under way takes a connection. Those of clients take no more than the pool keeps.
+    places: Arc<Semaphore>,
 }
 
 impl Forwarder {
     pub(crate) fn new(node: RaftNode, pool: Arc<Pool>, again: mpsc::WeakSender<Request>) -> Self {
-        Self { node, pool, again, under_way: JoinSet::new() }
+        Self { node, pool, again, under_way: JoinSet::new(), places: Arc::new(Semaphore::new(IDLE_MAX)) }
     }
 
     /// Has `leader` decide the request, and answers it.
@@ -47,10 +50,15 @@ impl Forwarder {
             return;
         }
         let (node, pool, again) = (self.node.clone(), Arc::clone(&self.pool), self.again.clone());
+        let places = Arc::clone(&self.places);
         self.under_way.spawn(async move {
+            let asking = async {
+                let _place = if is_of_broker(&request.operation) { None } else { places.acquire().await.ok() };
+                ask(&pool, leader, &request).await
+            };
             let outcome = tokio::select! {
                 biased;
-                outcome = ask(&pool, leader, &request) => outcome,
+                outcome = asking => outcome,
                 // A leader that stands still keeps its connections open.
                 () = node.replaced(leader) => Err(SubmitError::OutcomeUnknown),
             };
@@ -78,14 +86,31 @@ impl Forwarder {
     }
 }
 
+/// Whether a broker asks this for itself. It has few such requests at a time, and they must not wait behind its clients'.
+fn is_of_broker(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::RegisterBroker { .. }
+            | Operation::BrokerHeartbeat { .. }
+            | Operation::AlterPartition { .. }
+            | Operation::AssignReplicasToDirs { .. }
+            | Operation::AllocateProducerIds { .. }
+    )
+}
+
 async fn ask(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitted, SubmitError> {
-    let left = request.deadline.saturating_duration_since(Instant::now());
+    let left = || request.deadline.saturating_duration_since(Instant::now());
+    if left().is_zero() {
+        return Err(SubmitError::TimedOut);
+    }
+
     let operation = Encoded::new(&request.operation).map_err(|error| {
         tracing::error!("An operation cannot be sent to the active controller: {error}");
         SubmitError::OutcomeUnknown
     })?;
-    let message = Message::Submit { operation, timeout_ms: left.as_millis().min(u128::from(u32::MAX)) as u32 };
-    match pool.call(leader, &message, left + GRACE).await {
+    // A connection may take long to open, and the leader must not decide what the asker has given up by then.
+    let message = || Message::Submit { operation, timeout_ms: left().as_millis().min(u128::from(u32::MAX)) as u32 };
+    match pool.call_with(leader, message, left() + GRACE).await {
         Ok(Answer::Submitted(outcome)) => outcome,
         Ok(Answer::Refused(reason)) => {
             // It may be starting or stopping.

@@ -1,6 +1,6 @@
 //! Connections that wait for their next request: as many to a node as requests were under way at once.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{borrow::Borrow, collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
@@ -12,7 +12,7 @@ use super::{
 use crate::node::NodeId;
 
 /// Maximum unused connections to one node.
-const IDLE_MAX: usize = 32;
+pub(crate) const IDLE_MAX: usize = 32;
 
 /// Connections of this node to others.
 #[derive(Debug)]
@@ -28,11 +28,21 @@ impl Pool {
 
     /// Asks `to` and waits for its answer.
     pub(crate) async fn call(&self, to: NodeId, request: &Request, timeout: Duration) -> Result<Answer, LinkError> {
+        self.call_with(to, || request, timeout).await
+    }
+
+    /// The same with a request that is made once there is a connection.
+    pub(crate) async fn call_with<R: Borrow<Request>>(
+        &self,
+        to: NodeId,
+        request: impl FnOnce() -> R,
+        timeout: Duration,
+    ) -> Result<Answer, LinkError> {
         let opening =
             async { if let Some(link) = self.take(to) { Ok(link) } else { Link::reach(&self.peers, to).await } };
         let opened = tokio::time::timeout(timeout, opening).await;
         let mut link = opened.map_err(|_| LinkError::NotSent("no answer in time".to_owned()))??;
-        let answer = link.call(request, timeout).await?;
+        let answer = link.call(request().borrow(), timeout).await?;
         let mut idle = self.idle.lock();
         let links = idle.entry(to).or_default();
         links.truncate(IDLE_MAX - 1);
