@@ -37,7 +37,7 @@ pub(crate) struct LogEnd {
 impl LogEnd {
     pub(crate) fn of(log: &View) -> Self {
         let entries = log.entries.iter().rev().take(ENTRIES).map(|entry| (entry.id, checksum(entry)));
-        Self { committed: log.committed().max(log.marks.purged), entries: entries.collect() }
+        Self { committed: log.marks.committed.max(log.marks.purged), entries: entries.collect() }
     }
 
     /// Whether `log` has what was committed here, and the same content under the same ids. That holds for every leader

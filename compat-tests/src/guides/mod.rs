@@ -18,7 +18,7 @@ use page::Page;
 const GUIDES: [&str; 5] =
     ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security", "../cluster"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
-const ERRORS: &[(&str, &[&str])] = &[];
+const ERRORS: &[(&str, &[&str])] = &[("cluster", &["The log of orders-0 is missing"])];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says.
