@@ -283,6 +283,24 @@ async fn what_was_answered_is_there_after_a_restart() {
     running.broker.shutdown().await;
 }
 
+/// The shard gave up, and its groups had no coordinator until the next election.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_that_finds_no_descriptor_is_tried_again() {
+    let disk = SimDisk::new(1);
+    let running = start(&disk).await;
+    let partition = running.broker.node().replicas.all().remove(0);
+    for amount in [1, 20, 300] {
+        running.ask(Ask::Add(vec![added("a", amount, 0)], Divisible::No)).await.unwrap();
+        partition.with_log(|log| log.roll(0)).await.unwrap();
+    }
+    running.broker.shutdown().await;
+
+    disk.lack_descriptor_for(Path::new("/data/sums-0/00000000000000000001.log"));
+    let running = start(&disk).await;
+    assert_eq!(running.ask(Ask::Sum("a")).await, Ok(321));
+    running.broker.shutdown().await;
+}
+
 /// A coordinator's topic that was copied from an old Kafka had no coordinator: its log was taken for damaged.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_old_formats_are_loaded() {

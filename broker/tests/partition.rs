@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use milena::fetch::warm;
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
 use milena::replica::partition::{
@@ -16,7 +17,7 @@ use milena::replica::partition::{
 };
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
-use milena_partition::Settings;
+use milena_partition::{FollowerFetch, Settings};
 use milena_protocol::TopicPartition;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;
@@ -354,4 +355,94 @@ fn a_follower_fetches_again_after_a_wrong_checksum() {
     assert!(answer_with(&torn).is_err());
     answer_with(&batch("value")).unwrap();
     assert_eq!(partition.reader().log_end_offset(), 1);
+}
+
+/// The bytes of a follower's fetch were gone when they were checked, and the sound partition went offline as damaged.
+#[test]
+fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
+    let Fixture { partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
+    for value in ["a", "b"] {
+        append(partition, value, 1);
+    }
+    let fetch = FollowerFetch {
+        replica_id: OTHER,
+        broker_epoch: 1,
+        leader_epoch: 1,
+        fetch_offset: 0,
+        last_fetched_epoch: -1,
+        log_start_offset: 0,
+        cleaned: 0,
+    };
+    let fetched = partition.read_for_follower(&fetch, 1_000, true, NOW).unwrap();
+
+    elect(partition, OTHER, 2, &[OTHER]);
+    partition.truncate_to(1, NOW, || Ok(())).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let failure = runtime.block_on(warm::ready(fetched.range.unwrap(), true, fetched.check.unwrap())).unwrap_err();
+    assert!(matches!(failure.take_offline(partition, fetched.cuts), PartitionError::Refused(Refusal::NotLeader)));
+    assert!(!partition.is_offline());
+}
+
+/// A consumer of a follower searched a file that was already shorter than the log said, and the log went offline.
+#[test]
+fn a_read_in_the_middle_of_a_truncation_finds_no_damage() {
+    let Fixture { disk, partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
+    for value in ["a", "b", "c"] {
+        append(partition, value, 1);
+    }
+    elect(partition, OTHER, 2, &[OTHER]);
+
+    let (meanwhile, (report, reported)) = (Arc::clone(partition), std::sync::mpsc::channel());
+    disk.during_next_sync(move || report.send(meanwhile.read(|log| log.read(0, 1_000, 1, true)).err()).unwrap());
+    partition.truncate_to(1, NOW, || Ok(())).unwrap();
+    assert!(matches!(reported.recv_timeout(PATIENCE), Ok(None | Some(PartitionError::Refused(Refusal::NotLeader)))));
+    assert!(!partition.is_offline());
+}
+
+/// After an unclean election the log started lower than its checkpoint. The next start hid the records below the old start.
+#[test]
+fn a_truncation_lowers_the_checkpoints_of_the_log_start_and_of_the_cleaner() {
+    let fixture = Fixture::new(i64::MAX);
+    let partition = &fixture.partition;
+    elect(partition, LOCAL, 1, &[LOCAL]);
+    for value in ["a", "b", "c"] {
+        append(partition, value, 1);
+    }
+    partition.with_log_blocking(|log| {
+        log.cleaned_up_to(&log.cleanable(), 3);
+        log.delete_records(3, 3).unwrap();
+    });
+    let write = || {
+        assert!(fixture.directories.write_bounds(0, &[Arc::clone(partition)]));
+        Ok(())
+    };
+    write().unwrap();
+
+    elect(partition, OTHER, 2, &[OTHER]);
+    partition.truncate_to(1, NOW, write).unwrap();
+    elect(partition, LOCAL, 3, &[LOCAL]);
+    for value in ["x", "y"] {
+        append(partition, value, 1);
+    }
+    fixture.disk.crash(Crash::Process);
+    let restarted = Fixture::open(fixture.disk.clone(), i64::MAX);
+    let log = restarted.partition.reader();
+    assert_eq!((log.log_start_offset(), log.first_dirty_offset(), log.log_end_offset()), (1, Some(1), 3));
+}
+
+/// The request had waited for the append lock, and then deleted records of a replica that no longer led.
+#[test]
+fn delete_records_ends_with_the_leadership() {
+    let Fixture { partition, .. } = &Fixture::new(i64::MAX);
+    elect(partition, LOCAL, 1, &[LOCAL]);
+    append(partition, "a", 1);
+    let mut deleted = Box::pin(partition.delete_records(-1));
+    partition.with_log_blocking(|_| {
+        assert!(deleted.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        partition.retire();
+    });
+    assert!(matches!(run(deleted), Err(PartitionError::Refused(Refusal::NotLeader))));
+    assert_eq!(partition.reader().log_start_offset(), 0);
 }

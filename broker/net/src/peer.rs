@@ -218,6 +218,21 @@ impl PeerStream {
             }
         }
     }
+
+    /// As [`PeerStream::receive`], however long the frame takes while its bytes keep coming. Cancel-safe.
+    ///
+    /// # Errors
+    /// Also [`io::ErrorKind::TimedOut`], after a whole period of `silence` without a byte.
+    pub async fn receive_unless_silent(&mut self, max_bytes: usize, silence: Duration) -> io::Result<Option<Bytes>> {
+        loop {
+            let before = self.received.len();
+            match tokio::time::timeout(silence, self.receive(max_bytes)).await {
+                Ok(received) => return received,
+                Err(_) if self.received.len() > before => {}
+                Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+            }
+        }
+    }
 }
 
 impl From<Incoming> for PeerStream {
@@ -255,6 +270,23 @@ mod tests {
         assert_eq!(there.receive(large.len()).await.unwrap().unwrap(), large);
         sending.await.unwrap();
         assert!(there.receive(3).await.unwrap().is_none(), "the end of the stream");
+    }
+
+    /// A follower gave up an answer that took longer than its timeout, and asked for the same one again.
+    #[tokio::test]
+    async fn a_slow_frame_arrives_and_a_silent_peer_times_out() {
+        const SILENCE: Duration = Duration::from_secs(30);
+        let (mut here, mut there) = pair().await;
+        tokio::time::pause();
+        let sending = async {
+            for byte in b"\0\0\0\x04slow" {
+                here.socket.write_all(&[*byte]).await.unwrap();
+                tokio::time::sleep(SILENCE / 5).await;
+            }
+        };
+        let (received, ()) = tokio::join!(there.receive_unless_silent(4, SILENCE), sending);
+        assert_eq!(received.unwrap().unwrap(), "slow");
+        assert_eq!(there.receive_unless_silent(4, SILENCE).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]

@@ -278,6 +278,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_answer_breaks_off_if_its_file_is_truncated_while_the_kernel_sends_it() {
+        const BYTES: usize = 1 << 30;
+        let source = Arc::new(Source { file: tempfile::tempfile().unwrap(), has_descriptor: true });
+        source.file.set_len(BYTES as u64).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (_, writer) = listener.accept().await.unwrap().0.into_split();
+
+        let range = FileRange { source: Arc::<Source>::clone(&source), position: 0, len: BYTES };
+        let chunks = vec![Chunk::File(range), Chunk::Bytes(Bytes::from_static(b"tail"))];
+        let sending = async { Sender::new(Writing::Machine(writer), None, Activity::default()).send(chunks).await };
+        let mut received = Vec::new();
+        let receiving = async {
+            peer.read_u8().await.unwrap();
+            source.file.set_len(1).unwrap();
+            peer.read_to_end(&mut received).await.unwrap();
+        };
+        let (sent, ()) = tokio::join!(sending, receiving);
+        assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert!(received.len() < BYTES - 1 && !received.ends_with(b"tail"));
+    }
+
+    #[tokio::test]
     async fn large_ranges_are_sent_by_the_kernel_and_small_ones_with_their_neighbours() {
         assert_eq!(sent(3 << 20, true).await.1, (8, 3 << 20));
         assert_eq!(sent(100, true).await.1, (108, 0));

@@ -1,4 +1,6 @@
-//! Questions of one kind to other brokers. A few requests are under way to each broker, and what waits goes together.
+//! Batches questions to other brokers: markers, or partitions to add to a transaction.
+//!
+//! Each broker has a few requests in flight at most. Questions that arrive meanwhile share the next request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -6,9 +8,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Requests under way to one broker, each on a connection of its own. One may wait for a slow replica.
+/// Maximum requests in flight to one broker, each on its own connection. A request may wait for a slow replica.
 const UNDER_WAY_MAX: usize = 4;
-/// Questions in one request.
+/// Maximum questions in one request.
 const QUESTIONS_MAX: usize = 500;
 
 /// Sends questions of one kind.
@@ -16,7 +18,7 @@ pub(super) trait Sender: Send + Sync + 'static {
     type Question: Send + Sync;
     type Answer: Send;
 
-    /// Answers are told apart by this, so a request has each only once.
+    /// The key that matches an answer to its question. A request contains each key once at most.
     fn key(question: &Self::Question) -> i64;
 
     /// Returns the answers in the order of the questions.
@@ -28,7 +30,7 @@ type Waiting<S> = (<S as Sender>::Question, oneshot::Sender<<S as Sender>::Answe
 /// The questions for one broker, and the number of tasks that send them.
 type Queue<S> = (VecDeque<Waiting<S>>, usize);
 
-/// The questions that wait, by broker.
+/// The queues of unsent questions, one for each broker.
 pub(super) struct Batches<S: Sender> {
     sender: S,
     queues: Mutex<BTreeMap<i32, Queue<S>>>,
@@ -39,7 +41,7 @@ impl<S: Sender> Batches<S> {
         Arc::new(Self { sender, queues: Mutex::default() })
     }
 
-    /// `None` if the broker stops. A question whose caller has gone is not sent.
+    /// Queues a question and returns its answer, or `None` if this broker stops. A cancelled call sends nothing more.
     pub(super) async fn ask(self: &Arc<Self>, broker: i32, question: S::Question) -> Option<S::Answer> {
         let (caller, answer) = oneshot::channel();
         {
@@ -59,17 +61,18 @@ impl<S: Sender> Batches<S> {
         self.sender.send(broker, vec![question]).await.pop()
     }
 
-    /// Ends when nothing waits.
+    /// Sends batches to a broker until its queue is empty.
     async fn send_all(self: Arc<Self>, broker: i32) {
         while let Some(batch) = self.take(broker) {
             let (questions, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
             for (caller, answer) in callers.into_iter().zip(self.sender.send(broker, questions).await) {
-                // The caller may have gone.
+                // The call may have been cancelled.
                 let _ = caller.send(answer);
             }
         }
     }
 
+    /// Takes the next batch from a queue. Returns `None` if the queue is empty; the calling task must then end.
     fn take(&self, broker: i32) -> Option<Vec<Waiting<S>>> {
         let mut queues = self.queues.lock();
         let (waiting, tasks) = queues.get_mut(&broker)?;

@@ -15,6 +15,7 @@ use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::{Partitions, TransactionEffect, TransactionReply, TransactionRequest};
 use milena_protocol::control_record::EndTransactionMarker;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::elsewhere::{Elsewhere, each};
 use super::producer_ids::ProducerIds;
@@ -23,6 +24,9 @@ use super::{Marker, Markers};
 
 /// Between two attempts: doubled up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+/// The operator is told once of markers that are not written after this time.
+const WARN_AFTER: Duration = Duration::from_mins(1);
 
 /// Whether a marker that was not written must be written again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,14 +96,26 @@ impl Effects {
         partitions: Partitions,
     ) {
         let (mut left, mut pause) = (partitions, RETRY.0);
-        loop {
+        let mut warn_at = Some(Instant::now() + WARN_AFTER);
+        // The next coordinator writes its own markers. One of ours that came after those could end the next transaction.
+        while self.transactions.epoch_of(transactional_id) == Some(marker.coordinator_epoch) {
             let (mut written, mut again) = (Partitions::new(), Partitions::new());
             for (topic, index, result) in self.write_once(&left, producer, marker, transaction_version).await {
-                let partitions = match next_after(result, self.markers.is_known(&topic, index)) {
+                let next = next_after(result, self.markers.is_known(&topic, index));
+                let partitions = match next {
                     Next::Done => &mut written,
                     Next::Again => &mut again,
                     Next::Fenced => return,
                 };
+                if next == Next::Again
+                    && let Err(error) = result
+                    && warn_at.take_if(|at| *at <= Instant::now()).is_some()
+                {
+                    tracing::warn!(
+                        target: "kafka.coordinator.transaction",
+                        "the transaction of {transactional_id} cannot end until {topic}-{index} takes its marker: {error}"
+                    );
+                }
                 partitions.entry(topic).or_default().insert(index);
             }
             // Also when there was nothing to write: a transaction without partitions ends, too.

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::answer::Answer;
@@ -140,24 +141,38 @@ impl<S: Shard> Led<S> {
 
     /// A shard that stands on everything in the log and has begun what follows from it.
     async fn begin(self: &Arc<Self>) -> Option<Active<S>> {
-        let this = Arc::clone(self);
-        let mut active = match crate::env::spawn_blocking(move || this.load()).await.ok()? {
-            Ok(active) => active,
-            // A partition that this broker no longer leads may be truncated or deleted during the load.
-            Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {
-                return None;
-            }
-            Err(error) => {
-                let name = &self.partition.topic_partition;
-                tracing::error!(target: "kafka.coordinator", "{name} cannot be loaded, what it keeps has no coordinator: {error}");
-                return None;
-            }
-        };
+        let mut active = self.load_patiently().await?;
         while !self.has_ended() {
             let outcome = self.around.moment(|at| active.shard.loaded(at));
             match self.carry_out(&mut active, outcome, AppendOrigin::Coordinator).await {
                 Ok(_) => return Some(active),
                 Err(error) => self.pause(error).await,
+            }
+        }
+        None
+    }
+
+    /// Loads the shard, and begins again after a failure that passes. `None` if it fails for good, or the leadership ends.
+    async fn load_patiently(self: &Arc<Self>) -> Option<Active<S>> {
+        let (name, mut has_warned) = (&self.partition.topic_partition, false);
+        while !self.has_ended() {
+            let this = Arc::clone(self);
+            match crate::env::spawn_blocking(move || this.load()).await.ok()? {
+                Ok(active) => return Some(active),
+                // A partition that this broker no longer leads may be truncated or deleted during the load.
+                Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {
+                    break;
+                }
+                Err(error) if error.passes() => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(target: "kafka.coordinator", "{name} cannot be loaded yet, and is tried again: {error}");
+                    }
+                    tokio::time::sleep(RETRY).await;
+                }
+                Err(error) => {
+                    tracing::error!(target: "kafka.coordinator", "{name} cannot be loaded, what it keeps has no coordinator: {error}");
+                    break;
+                }
             }
         }
         None
@@ -285,11 +300,12 @@ impl<S: Shard> Led<S> {
             self.wake.notify_one();
         }
         drop(status);
-        let commit_timeout = self.around.commit_timeout();
         match (reply, parked, wait) {
             (Some(reply), _, None) => Answer::Now(Ok(reply)),
             (Some(reply), _, Some(wait)) => {
-                Answer::Later(Box::pin(async move { committed(wait, commit_timeout).await.map(|()| reply) }))
+                // From now on: the caller may wait for other answers first.
+                let deadline = Instant::now() + self.around.commit_timeout();
+                Answer::Later(Box::pin(async move { committed(wait, deadline).await.map(|()| reply) }))
             }
             (None, Some(parked), _) => {
                 Answer::Later(Box::pin(async move { parked.await.unwrap_or(Err(ResponseError::NotCoordinator)) }))
@@ -460,8 +476,8 @@ fn encode<R: CoordinatorRecord>(
     batch.build().map_err(|_| ResponseError::UnknownServerError)
 }
 
-async fn committed(wait: AckWait, timeout: Duration) -> Result<(), ResponseError> {
-    match tokio::time::timeout(timeout, wait.done()).await {
+async fn committed(wait: AckWait, deadline: Instant) -> Result<(), ResponseError> {
+    match tokio::time::timeout_at(deadline, wait.done()).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(ResponseError::NotCoordinator),
         Err(_) => Err(ResponseError::CoordinatorNotAvailable),

@@ -9,9 +9,10 @@ use milena_protocol::legacy::{MessageSetError, MessageView};
 use milena_protocol::record_batch::{BatchError, BatchView, batches};
 use milena_protocol::records::records;
 use milena_protocol::{Codec, CompressionError, Offset, compression};
+use milena_storage::StorageError;
 use milena_storage::planted::{self, Bug};
 
-use crate::replica::partition::{Partition, PartitionError};
+use crate::replica::partition::{Partition, PartitionError, Refusal};
 
 /// Bytes read at once; a batch that is larger is read whole.
 const READ_BYTES: usize = 4 * 1024 * 1024;
@@ -54,6 +55,17 @@ pub(super) enum LoadError {
         /// What is wrong with it.
         error: RecordError,
     },
+}
+
+impl LoadError {
+    /// Whether another attempt may succeed: file descriptors were used up, or retention took the next segment.
+    pub(super) fn passes(&self) -> bool {
+        match self {
+            Self::Partition(PartitionError::Storage(StorageError::Disk(error))) => error.is_full(),
+            Self::Partition(PartitionError::Refused(refusal)) => *refusal == Refusal::OffsetOutOfRange,
+            _ => false,
+        }
+    }
 }
 
 /// Applies every record up to `end`, exclusive.

@@ -131,6 +131,12 @@ impl<S: Shard> Runtime<S> {
         (partition.leader != NO_LEADER).then_some(partition.leader)
     }
 
+    /// The leader epoch in which this broker keeps a key; `None` if it does not.
+    pub(super) fn epoch_of(&self, key: &str) -> Option<LeaderEpoch> {
+        let partition = self.partition_of(&self.around.replicas.image(), key)?;
+        self.find(partition).map(|led| led.leader_epoch)
+    }
+
     /// Asks the shard that keeps a key. NOT_COORDINATOR if another broker does.
     pub async fn ask(&self, key: &str, request: S::Request) -> Answer<Result<S::Reply, ResponseError>> {
         self.ask_as(key, request, AppendOrigin::Coordinator).await

@@ -87,12 +87,12 @@ impl Conversions {
         spec: FetchSpec,
         magic: Magic,
     ) -> Result<Bytes, ConvertError> {
-        let mut offset = spec.fetch_offset;
+        let (mut offset, cuts) = (spec.fetch_offset, fetched.cuts);
         let mut found = ready(fetched).await;
-        while let Some((chunk, path)) = found.map_err(|error| error.take_offline(partition))? {
+        while let Some((chunk, path)) = found.map_err(|error| error.take_offline(partition, cuts))? {
             let read = self.convert_chunk(chunk, magic, offset).await?;
             let converted =
-                read.map_err(|source| partition.on_read_failure(DiskError::new("read", &path)(source)))??;
+                read.map_err(|source| partition.on_read_error(DiskError::new("read", &path)(source).into(), cuts))??;
             if !converted.message_set.is_empty() || converted.next_offset <= offset {
                 return Ok(Bytes::from(converted.message_set));
             }

@@ -16,7 +16,7 @@ use milena_protocol::legacy::message_set::MessageView;
 use milena_protocol::record_batch::{BatchError, size_at_start};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::planted::{self, Bug};
-use milena_storage::{RangeCheck, ReadError, disk};
+use milena_storage::{Cuts, RangeCheck, ReadError, disk};
 
 use crate::replica::partition::{Partition, PartitionError};
 
@@ -44,11 +44,13 @@ pub enum ColdReadError {
 
 impl ColdReadError {
     /// A device that refuses takes its log dir offline, a damaged batch its partition; nothing of it is sent.
-    pub fn take_offline(self, partition: &Partition) -> PartitionError {
-        match self {
-            Self::Disk(error) => partition.on_read_failure(error),
-            Self::Corrupt(damage) => partition.on_damage(&damage),
-        }
+    /// Neither happens if the log was truncated since the range was planned, at `cuts`.
+    pub fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
+        let error = match self {
+            Self::Disk(error) => ReadError::Disk(error),
+            Self::Corrupt(damage) => ReadError::Corrupt(damage),
+        };
+        partition.on_read_error(error, cuts)
     }
 }
 

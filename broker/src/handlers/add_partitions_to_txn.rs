@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
@@ -16,6 +15,7 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::{Partitions, TransactionReply, TransactionRequest};
 
+use super::ask_coordinator::side_by_side;
 use super::context::Context;
 use super::errors::fenced_since;
 use super::permission::{OnCluster, OnTopic, OnTransactionalId};
@@ -29,9 +29,6 @@ const PRODUCER_FENCED: i16 = 2;
 const MANY_TRANSACTIONS: i16 = 4;
 
 type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
-
-/// So many transactions of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
-const SIDE_BY_SIDE: usize = 500;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -50,10 +47,7 @@ pub(super) async fn handle(
             let result = AddPartitionsToTxnResult::default().with_transactional_id(transaction.transactional_id);
             result.with_topic_results(topics)
         };
-        let (mut results, mut rest) = (Vec::new(), request.transactions.into_iter());
-        while rest.len() > 0 {
-            results.extend(join_all(rest.by_ref().take(SIDE_BY_SIDE).map(answer)).await);
-        }
+        let results = side_by_side(request.transactions, answer).await;
         return Answer::Now(response.with_results_by_transaction(results));
     }
     let transaction = AddPartitionsToTxnTransaction::default()

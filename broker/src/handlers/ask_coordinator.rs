@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
@@ -9,6 +10,18 @@ use milena_coordinator::transaction::request::{TransactionReply, TransactionRequ
 
 use super::context::Context;
 use crate::coordinators::{Answer, Coordinators};
+
+/// So many rows of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
+const SIDE_BY_SIDE: usize = 500;
+
+/// Answers the groups or transactions of a request in their order. They share their waits for replicas.
+pub(super) async fn side_by_side<T, F: Future>(rows: Vec<T>, answer: impl Fn(T) -> F) -> Vec<F::Output> {
+    let (mut answers, mut rest) = (Vec::with_capacity(rows.len()), rows.into_iter());
+    while rest.len() > 0 {
+        answers.extend(join_all(rest.by_ref().take(SIDE_BY_SIDE).map(&answer)).await);
+    }
+    answers
+}
 
 /// Sends a request to the coordinator of a group. `refused` makes the answer if this broker has no such coordinator.
 pub(super) async fn ask_group<T: Send + 'static>(

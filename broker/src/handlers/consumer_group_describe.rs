@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
+use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
 use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
@@ -24,14 +24,13 @@ pub(super) async fn handle(
     describe_group: OnGroup,
     describe_topic: OnTopic,
 ) -> Answer<ConsumerGroupDescribeResponse> {
-    let mut groups = Vec::with_capacity(request.group_ids.len());
+    let with_operations = request.include_authorized_operations;
     let is_enabled = context.node.is_consumer_protocol_enabled();
-    for group in TwiceAtMost::of(request.group_ids) {
+    let row = |group: GroupId| async move {
         let allowed =
             if is_enabled { describe_group.check(context, &group) } else { Err(ResponseError::UnsupportedVersion) };
         if let Some(error) = allowed.err().or(group.is_empty().then_some(ResponseError::InvalidGroupId)) {
-            groups.push(DescribedGroup::default().with_group_id(group).with_error_code(error.code()));
-            continue;
+            return DescribedGroup::default().with_group_id(group).with_error_code(error.code());
         }
         let asked = GroupRequest::DescribeConsumerGroup { group: Arc::from(&**group) };
         let answer = |reply| match reply {
@@ -47,11 +46,12 @@ pub(super) async fn handle(
                 .with_error_code(error.code())
                 .with_error_message(Some(text(HIDDEN_TOPICS)));
         }
-        if request.include_authorized_operations && described.error_code == 0 {
+        if with_operations && described.error_code == 0 {
             described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
-        groups.push(described);
-    }
+        described
+    };
+    let groups = side_by_side(TwiceAtMost::of(request.group_ids), row).await;
     Answer::Now(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 

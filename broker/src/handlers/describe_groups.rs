@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
+use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
 use super::permission::OnGroup;
 use super::repeated_names::TwiceAtMost;
@@ -23,8 +23,8 @@ pub(super) async fn handle(
     request: DescribeGroupsRequest,
     describe: OnGroup,
 ) -> Answer<DescribeGroupsResponse> {
-    let mut groups = Vec::with_capacity(request.groups.len());
-    for group in TwiceAtMost::of(request.groups) {
+    let with_operations = context.version >= AUTHORIZED_OPERATIONS && request.include_authorized_operations;
+    let row = |group: GroupId| async move {
         let asked = GroupRequest::DescribeGroup { client: context.client(), group: Arc::from(&**group) };
         let answer = |reply| match reply {
             GroupReply::DescribeGroup(described) => Some(described),
@@ -35,17 +35,14 @@ pub(super) async fn handle(
             DescribedGroup::default().with_group_id(id).with_error_code(error.code())
         };
         if let Err(error) = describe.check(context, &group) {
-            groups.push(refused(error));
-            continue;
+            return refused(error);
         }
         let mut described = ask_group(context, &group, asked, answer, refused).await.settled().await;
-        if context.version >= AUTHORIZED_OPERATIONS
-            && request.include_authorized_operations
-            && described.error_code == 0
-        {
+        if with_operations && described.error_code == 0 {
             described.authorized_operations = OnGroup::authorized_operations(context, &group);
         }
-        groups.push(described);
-    }
+        described
+    };
+    let groups = side_by_side(TwiceAtMost::of(request.groups), row).await;
     Answer::Now(DescribeGroupsResponse::default().with_groups(groups))
 }

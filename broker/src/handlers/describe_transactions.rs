@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId};
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
+use super::ask_coordinator::side_by_side;
 use super::context::Context;
 use super::permission::{OnTopic, OnTransactionalId};
 use super::repeated_names::TwiceAtMost;
@@ -20,13 +21,12 @@ pub(super) async fn handle(
     describe_transaction: OnTransactionalId,
     describe_topic: OnTopic,
 ) -> Answer<DescribeTransactionsResponse> {
-    let mut states = Vec::with_capacity(request.transactional_ids.len());
-    for id in TwiceAtMost::of(request.transactional_ids) {
+    let row = |id: TransactionalId| async move {
         let refused = |error: ResponseError| {
             TransactionState::default().with_transactional_id(id.clone()).with_error_code(error.code())
         };
         let asked = TransactionRequest::Describe { transactional_id: Arc::from(&**id) };
-        states.push(if let Err(error) = describe_transaction.check(context, &id) {
+        if let Err(error) = describe_transaction.check(context, &id) {
             refused(error)
         } else if id.is_empty() {
             refused(ResponseError::InvalidRequest)
@@ -36,8 +36,9 @@ pub(super) async fn handle(
                 Ok(TransactionReply::Error(error)) | Err(error) => refused(error),
                 Ok(reply) => unreachable!("{reply:?} answers another question"),
             }
-        });
-    }
+        }
+    };
+    let mut states = side_by_side(TwiceAtMost::of(request.transactional_ids), row).await;
     for state in &mut states {
         state.topics.retain(|topic| describe_topic.allows(context, &topic.topic));
     }

@@ -410,7 +410,7 @@ async fn make_ready(mut rows: Vec<Row>) -> Vec<Row> {
         let (Some(partition), Some(check)) = (&row.partition, fetched.check.take()) else { continue };
         match warm::ready(range, fetched.just_written, check).await {
             Ok(chunk) => row.records = Some(chunk),
-            Err(error) => row.outcome = Err(code_of(&error.take_offline(partition))),
+            Err(error) => row.outcome = Err(code_of(&error.take_offline(partition, fetched.cuts))),
         }
     }
     rows

@@ -18,7 +18,7 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::messages;
 use uuid::Uuid;
 
-use super::ask_coordinator::ask_group;
+use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
 use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
@@ -57,10 +57,8 @@ async fn fetch_all(
 ) -> Answer<OffsetFetchResponse> {
     let require_stable = request.require_stable;
     if context.version >= MANY_GROUPS {
-        let mut groups = Vec::with_capacity(request.groups.len());
-        for group in twice_at_most(request.groups) {
-            groups.push(fetch(context, group, require_stable, describe_group, describe_topic).await);
-        }
+        let fetch = |group| fetch(context, group, require_stable, describe_group, describe_topic);
+        let groups = side_by_side(twice_at_most(request.groups), fetch).await;
         return Answer::Now(OffsetFetchResponse::default().with_groups(groups));
     }
     let topics = request.topics.map(|topics| {

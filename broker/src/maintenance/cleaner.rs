@@ -222,7 +222,7 @@ impl Shared {
         let Some((taken, log, dirtiness)) = self.filthiest() else { return false };
         let partition = &taken.partition;
         let started = self.node.clock.monotonic();
-        let cleaned = match self.clean(cleaner, partition, log.clone(), &dirtiness) {
+        let cleaned = match self.clean(cleaner, partition, &log, &dirtiness) {
             Err(_) if partition.with_log_in_background(|now| now.was_cut_since(&log)) => Ok(Outcome::Aborted),
             cleaned => cleaned,
         };
@@ -298,17 +298,17 @@ impl Shared {
         &self,
         cleaner: &mut Cleaner,
         partition: &Partition,
-        log: Cleanable,
+        source: &Cleanable,
         dirtiness: &Dirtiness,
     ) -> Result<Outcome, CleaningError> {
         if partition.reader().first_dirty_offset().is_none() {
             // Whatever happens next, and whatever its policy is then: who opens this log knows that it may have holes.
-            partition.with_log_in_background(|log| log.cleaned_up_to(dirtiness.first_dirty_offset));
+            partition.with_log_in_background(|log| log.cleaned_up_to(source, dirtiness.first_dirty_offset));
             self.write_checkpoints();
         }
         // The holes of this round then lie below the recovery point, even if an operator removes the cleaner's checkpoint. A
         // failure is reported where it happens, and a full disk must not stop the round that makes room.
-        _ = self.node.replicas.write_recovery_points(partition);
+        _ = self.node.replicas.write_bounds(partition);
         let mut pace = |bytes: usize| {
             let wait = self.throttle.lock().wait_after(bytes, self.node.clock.monotonic());
             if !wait.is_zero() {
@@ -323,7 +323,7 @@ impl Shared {
             CleaningError::Stopped => Ok(Outcome::Aborted),
             error @ CleaningError::Read(_) => Err(error),
         };
-        let mut round = match cleaner.begin(log, dirtiness, self.node.now(), &mut pace) {
+        let mut round = match cleaner.begin(source.clone(), dirtiness, self.node.now(), &mut pace) {
             Ok(round) => round,
             Err(error) => return ended(error),
         };
@@ -344,7 +344,7 @@ impl Shared {
                 }
             }
         }
-        partition.with_log_in_background(|log| log.cleaned_up_to(round.end_offset()));
+        partition.with_log_in_background(|log| log.cleaned_up_to(source, round.end_offset()));
         partition.tell_of_cleaning();
         self.write_checkpoints();
         Ok(Outcome::Cleaned(round.stats()))

@@ -434,21 +434,28 @@ impl Directories {
 
     /// Writes recovery points, high watermarks, log start offsets and how far logs are compacted, for one log dir. Answers whether all are on disk.
     pub fn write_checkpoints(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
-        let recovery_points =
-            self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
-                Some(partition.recovery_point())
-            });
+        let bounds = self.write_bounds(log_dir, partitions);
         let high_watermarks =
             self.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
                 Some(partition.high_watermark())
             });
+        bounds && high_watermarks
+    }
+
+    /// The same without the high watermarks, which change all the time.
+    pub fn write_bounds(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
+        let recovery_points =
+            self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
+                Some(partition.recovery_point())
+            });
+
         let log_starts = self.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
             Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
         });
         let cleaned = self.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, partitions, |partition| {
             partition.reader().first_dirty_offset()
         });
-        recovery_points && high_watermarks && log_starts && cleaned
+        recovery_points && log_starts && cleaned
     }
 
     /// Writes one checkpoint file of one log dir. Answers whether it is on disk.

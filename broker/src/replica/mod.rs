@@ -36,7 +36,6 @@ use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition::Settings;
 use milena_protocol::{Timestamp, TopicPartition};
-use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -386,12 +385,9 @@ impl Replicas {
         }));
     }
 
-    /// Writes the recovery points of the log dir that holds a partition: one has gone back.
-    pub fn write_recovery_points(&self, partition: &Partition) -> Result<(), StorageError> {
-        let recovery_point = |partition: &Partition| Some(partition.recovery_point());
-        let (log_dir, all) = (partition.log_dir(), self.all());
-        let is_written =
-            self.directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, &all, recovery_point);
+    /// Writes the recovery points, log starts and first dirty offsets of the log dir that holds a partition.
+    pub fn write_bounds(&self, partition: &Partition) -> Result<(), StorageError> {
+        let is_written = self.directories.write_bounds(partition.log_dir(), &self.all());
         if is_written { Ok(()) } else { Err(StorageError::Offline) }
     }
 

@@ -434,13 +434,18 @@ impl Partition {
 
     /// DeleteRecords up to an offset, -1 for the high watermark. Answers the low watermark.
     pub async fn delete_records(&self, up_to: Offset) -> Result<Offset, PartitionError> {
-        self.check_leader(-1)?;
-        let high_watermark = self.high_watermark();
-        let start =
-            self.with_log(|log| log.delete_records(up_to, high_watermark)).await.map_err(|error| match error {
+        let leader_epoch = self.check_leader(-1)?;
+        let delete = |log: &mut Log| {
+            // In a later leadership these offsets may name other records.
+            if self.leader_epoch() != Some(leader_epoch) {
+                return Err(Refusal::NotLeader.into());
+            }
+            log.delete_records(up_to, self.high_watermark()).map_err(|error| match error {
                 StorageError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
                 other => PartitionError::Storage(other),
-            })?;
+            })
+        };
+        let start = self.with_log(delete).await?;
         self.tell_of_log_start();
         Ok(start)
     }

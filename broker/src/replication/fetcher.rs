@@ -1,7 +1,7 @@
-//! Follows one leader: asks for the partitions that it leads and this broker has, and has them take over what it answers.
+//! Fetches from one leader for all partitions that this broker follows there, and passes the answers to them.
 //!
-//! One connection, one session. A request names the partitions whose position is new to the leader. When a partition has to
-//! be asked for while a request waits there, the next one is sent at once, and the leader ends the first one's wait.
+//! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
+//! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,13 +23,13 @@ use crate::node::Node;
 use crate::replica::following::{Followed, Key};
 use crate::replica::partition::{LeadersAnswer, Partition};
 
-/// One request may wait at the leader, and one more says what is new meanwhile.
+/// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
 const UNDER_WAY_MAX: usize = 2;
-/// Before the first attempt after a refusal: here or there newer metadata is on its way.
+/// The first pause after a refusal. It is short, because usually one of the brokers is about to get newer metadata.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// After so many useless answers in a row the operator is told. A few are usual when the leader changes.
+/// A warning is logged after this many answers in a row without progress. A few are usual when the leader changes.
 const USELESS_ANSWERS_MAX: u32 = 6;
-/// Partitions in one request: it fits into the buffers of the sockets, so that nobody waits for the other one to read.
+/// Maximum partitions in one request. It then fits into the socket buffers, so both brokers cannot block on a write.
 const PARTITIONS_MAX: usize = 1_000;
 /// The leader sends at least one batch, however large it is.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
@@ -42,10 +42,10 @@ pub(super) struct Fetcher {
     pub(super) followed: Arc<Followed>,
 }
 
-/// What is asked for of one partition.
+/// The fetch of one partition.
 struct Question {
     key: Key,
-    /// Without keeping the partition: it may be deleted before the answer.
+    /// Weak, because the partition may be deleted before the answer arrives.
     partition: Weak<Partition>,
     fetch: FollowerFetch,
     high_watermark: Offset,
@@ -53,23 +53,24 @@ struct Question {
     has_readers: bool,
 }
 
-/// What has been asked for on one connection.
+/// A connection to the leader, with its unanswered fetches.
 struct Connection {
     stream: PeerStream,
     session: Session,
     limits: Limits,
     /// Requests without an answer.
     under_way: usize,
-    /// Partitions for which the leader has no answer yet.
+    /// Partitions that the leader has not answered yet.
     asked: BTreeMap<Key, Question>,
+    /// How long the leader may be silent while a request is in flight.
     answer_timeout: Duration,
 }
 
-/// Partitions that were refused, and when to ask again.
+/// Partitions whose last fetch failed, and when to fetch them again.
 #[derive(Default)]
 struct Refused {
     until: BTreeSet<(Instant, Key)>,
-    /// How often each was refused since it was served.
+    /// Failures of each partition since its last success.
     counts: BTreeMap<Key, u32>,
 }
 
@@ -89,7 +90,7 @@ impl Refused {
         self.counts.remove(key);
     }
 
-    /// Waits until one may be asked for again. Cancel-safe.
+    /// Waits until the first pause ends. Cancel-safe.
     async fn over(&self) {
         match self.until.first() {
             Some((until, _)) => sleep_until(*until).await,
@@ -104,11 +105,11 @@ impl Refused {
 }
 
 impl Fetcher {
-    /// Never ends: the broker may lead something again.
+    /// Fetches and reconnects for ever. Without partitions it waits, because the leader may get some again.
     pub(super) async fn run(self) -> Infallible {
         let mut pause = PAUSE_MIN;
         loop {
-            // Only a connection remembers partitions.
+            // Without a connection there is no state to remove for these partitions.
             self.followed.take_forgotten();
             while self.followed.is_empty() {
                 self.followed.due().await;
@@ -141,7 +142,7 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Ends without an error when the SASL session needs a new connection.
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session needs a new connection.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.ask_all();
         let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
@@ -156,7 +157,7 @@ impl Fetcher {
                     connection.asked.remove(&key);
                     refused.served(&key);
                     throttled.remove(&key);
-                    // It may be back, and have been asked for already.
+                    // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
                 self.ask_for_due(&mut connection, &mut throttled).await?;
@@ -193,7 +194,7 @@ impl Fetcher {
         }
     }
 
-    /// Names the partitions that are due, unless the throttle keeps them out.
+    /// Sends a request for the partitions that are due, except those that the throttle holds back.
     async fn ask_for_due(&self, connection: &mut Connection, throttled: &mut Throttled) -> io::Result<()> {
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
@@ -217,7 +218,7 @@ impl Fetcher {
             questions.push(question);
         }
 
-        // The next turn waits for this answer, so the leader must not hold it back.
+        // The next throttled partitions wait for this answer, so the leader must send it at once.
         let wait_ms = if has_throttled { 0 } else { connection.limits.wait_ms };
         connection.ask(questions, wait_ms).await?;
         if has_throttled {
@@ -226,7 +227,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Whether the limit of replication applies. It spares a replica that is in sync or may be so at any moment: producers wait for it.
+    /// Whether the follower throttle applies. A replica that is in sync or has no lag is exempt: producers may wait for it.
     fn is_throttled(&self, partition: &Partition) -> bool {
         let Node { replicas, replication_quotas, id, .. } = &*self.node;
         replication_quotas.follower.is_throttled(&partition.topic_partition)
@@ -259,7 +260,8 @@ impl Fetcher {
         Ok(connection)
     }
 
-    /// Returns whether the leader may be asked again at once. `failures` counts the answers before it for which that was not so.
+    /// Passes an answer to its partition. Returns false if the next fetch must wait.
+    /// `failures` is the number of the partition's failed fetches in a row.
     async fn take_over(&self, partition: &Partition, fetch: &FollowerFetch, answer: &Answer, failures: u32) -> bool {
         let name = &partition.topic_partition;
         let answer = match *answer {
@@ -276,8 +278,8 @@ impl Fetcher {
                 return false;
             }
         };
-        let write_recovery_points = || self.node.replicas.write_recovery_points(partition);
-        match partition.on_fetch_answer(fetch, answer, self.node.now(), write_recovery_points).await {
+        let write_checkpoints = || self.node.replicas.write_bounds(partition);
+        match partition.on_fetch_answer(fetch, answer, self.node.now(), write_checkpoints).await {
             Ok(is_useful) => {
                 if !is_useful && failures == USELESS_ANSWERS_MAX {
                     tracing::warn!(
@@ -314,7 +316,7 @@ impl Question {
 }
 
 impl Connection {
-    /// The first request names nothing, and is answered at once with the session's id.
+    /// Opens the fetch session. The leader answers this empty request at once with the session's id.
     async fn open(&mut self) -> io::Result<()> {
         self.send(&[], self.limits.wait_ms).await?;
         let (id, _) = self.receive().await?;
@@ -325,13 +327,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether this has been asked for already, and not answered.
+    /// Whether the same fetch is already in flight.
     fn waits_for(&self, question: &Question) -> bool {
         let asked = self.asked.get(&question.key);
         asked.is_some_and(|asked| asked.fetch == question.fetch && asked.has_readers >= question.has_readers)
     }
 
-    /// Asks for partitions, or waits on for those that were asked for before.
+    /// Sends the questions. Without any, sends an empty request if no other waits for the unanswered partitions.
     async fn ask(&mut self, questions: Vec<Question>, wait_ms: i32) -> io::Result<()> {
         let waits_on = self.under_way == 0 && !self.asked.is_empty();
         if questions.is_empty() && !waits_on {
@@ -359,13 +361,13 @@ impl Connection {
     }
 
     async fn receive(&mut self) -> io::Result<(i32, Vec<Row>)> {
-        let received = timeout(self.answer_timeout, self.stream.receive(ANSWER_BYTES_MAX)).await;
-        let frame = received.map_err(|_| io::ErrorKind::TimedOut)??.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
+        let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.under_way -= 1;
         messages::answer(frame)
     }
 
-    /// What a row answers; `None` if the partition is gone, or has been asked for in another leader epoch since.
+    /// Removes and returns the fetch that a row answers. `None` if the partition is gone or has another leader epoch now.
     fn answered(&mut self, row: &Row) -> Option<(Arc<Partition>, FollowerFetch)> {
         let is_answer = self.asked.get(&row.key).is_some_and(|asked| asked.fetch.leader_epoch == row.leader_epoch);
         let question = if is_answer { self.asked.remove(&row.key) } else { None }?;

@@ -32,7 +32,10 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
             | ApiKey::AddOffsetsToTxn
             | ApiKey::EndTxn,
         ) => Weight::Append,
-        Ok(ApiKey::ApiVersions | ApiKey::Heartbeat) => Weight::Light,
+        // A marker that waited here could come after the coordinator's next attempt, and end the next transaction.
+        Ok(ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::WriteTxnMarkers | ApiKey::AddPartitionsToTxn) => {
+            Weight::Light
+        }
         Ok(ApiKey::Fetch) if version >= FETCH_AS_STORED => Weight::Light,
         _ => Weight::Answer,
     }

@@ -70,7 +70,7 @@ fn main() {
             break;
         }
         let started = cpu_seconds();
-        let mut round = cleaner.begin(source, &dirtiness, NOW, &mut |_| true).unwrap();
+        let mut round = cleaner.begin(source.clone(), &dirtiness, NOW, &mut |_| true).unwrap();
         let indexed = cpu_seconds();
         while let Some(cleaned) = round.next(&log.last_records(), &mut |_| true).unwrap() {
             if let Replacement::Done(deletion) = log.replace_segments(&cleaned).unwrap() {
@@ -88,6 +88,6 @@ fn main() {
             megabytes(stats.bytes_read) / seconds,
             stats.buffer_utilization * 100.0
         );
-        log.cleaned_up_to(round.end_offset());
+        log.cleaned_up_to(&source, round.end_offset());
     }
 }

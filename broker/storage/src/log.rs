@@ -126,6 +126,10 @@ impl Log {
         let loaded = recovery::load(&open, &place)?;
         let segments: Arc<[Arc<Segment>]> = loaded.segments.into();
         let leader_epochs = Arc::new(loaded.leader_epochs);
+        // A crash may have come between a truncation and the cleaner's checkpoint. Later records are not compacted.
+        let is_in_log = |dirty: Offset| dirty <= loaded.log_end_offset;
+        let first_dirty_offset =
+            open.first_dirty_offset.map(|dirty| if is_in_log(dirty) { dirty } else { loaded.log_start_offset });
         let view = View {
             active_bytes: segments.last().map_or(0, |active| active.size()),
             size_in_bytes: segments.iter().map(|segment| segment.size()).sum(),
@@ -133,7 +137,7 @@ impl Log {
             log_start_offset: loaded.log_start_offset,
             log_end_offset: loaded.log_end_offset,
             first_unstable_offset: None,
-            first_dirty_offset: open.first_dirty_offset,
+            first_dirty_offset,
             may_have_holes: open.may_have_holes(),
             leader_epochs: Arc::clone(&leader_epochs),
         };
@@ -152,7 +156,7 @@ impl Log {
             log_end_offset: loaded.log_end_offset,
             recovery_point,
             high_watermark: 0,
-            first_dirty_offset: open.first_dirty_offset,
+            first_dirty_offset,
             last_flush_time: open.now,
             unsynced: UnsyncedFiles::default(),
             truncations: 0,
@@ -345,7 +349,7 @@ impl Log {
             log_end_offset: self.log_end_offset,
             last_epoch: self.leader_epochs.latest().unwrap_or(-1),
             flushed: self.recovery_point(),
-            cleaned: self.first_dirty_offset.filter(|dirty| *dirty <= self.log_end_offset).unwrap_or(0),
+            cleaned: self.first_dirty_offset.unwrap_or(0),
         }
     }
 

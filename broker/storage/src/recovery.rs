@@ -312,7 +312,10 @@ impl Loader<'_> {
             // begins below the end is no part of this log: an offset would have two values.
             let is_flushed = end < self.open.recovery_point;
             let is_allowed = if is_flushed { self.open.may_have_holes() } else { self.open.may_have_unflushed_holes() };
-            let is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !is_allowed;
+            let mut is_hole = (1..WIDE_GAP).contains(&(segment.base_offset() - end)) && !is_allowed;
+            if is_hole && let Some(before) = tail.segments.get(index - 1) {
+                is_hole = !overflow::was_renamed(before, &segment)?;
+            }
             if is_hole || segment.base_offset() < end {
                 if is_flushed {
                     let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());

@@ -7,6 +7,7 @@ mod check;
 mod timestamps;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_protocol::file_range::{FileRange, FileSource};
 use milena_protocol::record_batch::BatchHeader;
@@ -67,11 +68,32 @@ pub(crate) struct View {
 #[derive(Debug)]
 pub struct LogReader {
     view: RwLock<View>,
+    /// Grows by one when a truncation begins, and by one when it ends.
+    cuts: AtomicU64,
 }
+
+/// A moment in the truncations of a log: see [`LogReader::was_cut_since`].
+#[derive(Clone, Copy, Debug)]
+pub struct Cuts(u64);
 
 impl LogReader {
     pub(crate) fn new(view: View) -> LogReader {
-        LogReader { view: RwLock::new(view) }
+        LogReader { view: RwLock::new(view), cuts: AtomicU64::new(0) }
+    }
+
+    /// Call it before a truncation changes a file, and again when its view is published.
+    pub(crate) fn note_cut(&self) {
+        self.cuts.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The present moment. Take it before a read is planned.
+    pub fn cuts(&self) -> Cuts {
+        Cuts(self.cuts.load(Ordering::SeqCst))
+    }
+
+    /// Whether a truncation was under way at `earlier`, or has begun since. A read that failed meanwhile proves no damage.
+    pub fn was_cut_since(&self, earlier: Cuts) -> bool {
+        earlier.0 % 2 == 1 || self.cuts().0 != earlier.0
     }
 
     pub(crate) fn publish(&self, change: impl FnOnce(&mut View)) {

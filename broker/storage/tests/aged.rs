@@ -153,6 +153,24 @@ fn a_segment_that_an_earlier_release_misnamed_opens_whole() {
     }
 }
 
+/// The topic was compacted once, but not on this broker. A start took the far batches for a torn end, and removed them.
+#[test]
+fn a_misnamed_segment_opens_whole_in_a_log_that_is_not_compacted() {
+    let far = 5 << 31;
+    let cases: [(&[Offset], &[Offset], Offset); 3] =
+        [(&[far, far + 1], &[], 0), (&[far], &[], far + 1), (&[9, (1 << 31) + 3], &[(1 << 31) + 4], 0)];
+    for (first, later, recovery_point) in cases {
+        let disk = misnamed(first, later);
+        for _ in 0..2 {
+            assert_eq!(offsets(&Opener { recovery_point, ..Opener::sim(&disk) }.open()), [first, later].concat());
+            disk.crash(Crash::Process);
+        }
+    }
+
+    let damaged = Opener { recovery_point: 2, ..Opener::sim(&misnamed(&[1, 1 << 31], &[])) };
+    assert_eq!(offsets(&damaged.open()), [1]);
+}
+
 #[test]
 fn a_damaged_offset_is_not_taken_for_a_misnamed_segment() {
     for (first, later) in [(&[1 << 40, 1][..], &[][..]), (&[1 << 40], &[1])] {
@@ -328,6 +346,24 @@ fn on_a_full_disk_retention_deletes_the_closed_segments_first() {
     disk.heal();
     log.run_retention(Timestamp::MAX, 60).unwrap();
     assert_eq!(log.log_start_offset(), 60);
+}
+
+/// Retention and a follower that starts anew wrote files first, so neither made room.
+#[test]
+fn a_log_is_emptied_on_a_disk_that_takes_only_empty_files() {
+    let by_retention = |log: &mut Log| log.run_retention(Timestamp::MAX, 61).map(drop);
+    let by_the_leader =
+        |log: &mut Log| log.prepare_truncation(0).and_then(|_| log.truncate_fully_and_start_at(61, NOW));
+    for empty in [by_retention, by_the_leader] {
+        let (disk, opener) = indexed(10, 3);
+        let mut log = opener.open();
+        append(&mut log, &["not in a snapshot"]);
+        disk.fail_after(0, Fault::FullOfData);
+        empty(&mut log).unwrap();
+        assert_eq!((log.log_start_offset(), log.reader().size_in_bytes()), (61, 0));
+        disk.heal();
+        assert_eq!(append(&mut log, &["next"]).first_offset, 61);
+    }
 }
 
 /// Snapshots waited under their own names, and the deletion took those of the next topic of that name.

@@ -164,6 +164,68 @@ fn a_log_that_was_cut_meanwhile_keeps_the_values_that_are_the_last_again() {
     check(&log, &[(0, "a", Some("1")), (1, "1", Some("x"))]);
 }
 
+/// After the last replacement, the cleaner marked the records that had taken the place of truncated ones as compacted. Their
+/// tombstones could then expire, and the old values stayed.
+#[test]
+fn a_truncation_at_any_moment_of_a_cleaning_leaves_the_new_records_dirty() {
+    for moment in 0..100 {
+        let disk = SimDisk::new(1);
+        let mut log = opener(&disk).open();
+        for key in ["a", "b", "b", "c"] {
+            append_batch(&mut log, keyed(&[(key, Some("1"))])).unwrap();
+            log.roll(NOW).unwrap();
+        }
+        log.flush(NOW).unwrap();
+
+        let mut steps = 0;
+        let mut step = |log: &mut Log| {
+            if steps == moment {
+                log.prepare_truncation(1).and_then(|_| log.truncate_to(1, NOW)).unwrap();
+                for (key, value) in [("a", "2"), ("d", "1"), ("e", "1")] {
+                    append_batch(log, keyed(&[(key, Some(value))])).unwrap();
+                }
+            }
+            steps += 1;
+            true
+        };
+        // The broker ends a round that fails after a truncation, too.
+        let mut run = |log: &mut Log| {
+            let (source, mut cleaner) = (log.cleanable(), cleaner());
+            let dirtiness = source.dirtiness(4, NOW).unwrap();
+            let mut round = cleaner.begin(source.clone(), &dirtiness, NOW, &mut |_| step(log)).ok()?;
+            while let Some(cleaned) = round.next(&log.last_records(), &mut |_| step(log)).ok()? {
+                step(log);
+                let Replacement::Done(_) = log.replace_segments(&cleaned).unwrap() else { return None };
+            }
+            step(log);
+            log.cleaned_up_to(&source, round.end_offset());
+            Some(())
+        };
+        let is_complete = run(&mut log).is_some();
+        if steps <= moment {
+            assert!(is_complete && moment > 2);
+            return;
+        }
+
+        roll_and_clean(&mut log, &disk, NOW);
+        check(&log, &[(1, "a", Some("2")), (2, "d", Some("1")), (3, "e", Some("1"))]);
+    }
+    panic!("the cleaning has more steps than were tried");
+}
+
+/// The broker was killed between a truncation and the checkpoint. Once the log had grown again, the checkpoint was believed.
+#[test]
+fn a_cleaner_checkpoint_beyond_the_log_end_is_not_believed_later() {
+    let disk = SimDisk::new(1);
+    let mut log = Opener { first_dirty_offset: Some(2), ..opener(&disk) }.open();
+    for value in ["1", "2"] {
+        append_batch(&mut log, keyed(&[("a", Some(value))])).unwrap();
+    }
+    assert_eq!(log.position().cleaned, 0);
+    roll_and_clean(&mut log, &disk, NOW);
+    check(&log, &[(1, "a", Some("2"))]);
+}
+
 #[test]
 fn a_log_that_lost_segments_or_its_policy_meanwhile_is_left_alone() {
     let (_disk, log) = interrupted(|log| {

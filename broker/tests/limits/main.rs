@@ -4,6 +4,7 @@
 
 mod bursts;
 mod client;
+mod markers;
 mod memory;
 mod places;
 

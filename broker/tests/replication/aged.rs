@@ -1,12 +1,15 @@
 //! Replicas with a past: compaction, retention, logs of another cluster, throttles, and coordinators that lack a replica.
 
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, DeleteTopicsResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
-    ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, CreateAclsRequest, CreateAclsResponse, DeleteTopicsRequest,
+    DeleteTopicsResponse, DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest,
+    FindCoordinatorResponse, GroupId, ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use milena_protocol::record_batch::set_base_offset;
 
@@ -65,12 +68,12 @@ impl Cluster {
         }
     }
 
-    fn create_partitions(&self, count: i32, replicas: &[i32]) {
+    pub(super) fn create_partitions(&self, name: &str, count: i32, replicas: &[i32]) {
         let brokers: Vec<_> = replicas.iter().map(|id| BrokerId(*id)).collect();
         let place =
             |index| CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers.clone());
         let topic =
-            CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
+            CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(-1).with_replication_factor(-1);
         let topic = topic.with_assignments((0..count).map(place).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         eventually("all brokers take part", || {
@@ -202,7 +205,7 @@ fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
     let mut cluster = Cluster::start_with(
         "replica.fetch.max.bytes=1000\nreplica.fetch.response.max.bytes=2000\nreplication.quota.window.size.seconds=3600\n",
     );
-    cluster.create_partitions(PARTITIONS, &[1, 2]);
+    cluster.create_partitions(TOPIC, PARTITIONS, &[1, 2]);
     cluster.alter_config(ConfigResourceType::Topic, "follower.replication.throttled.replicas", Some("*"));
     cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", Some("0"));
     cluster.until_in_sync(&[1, 2]);
@@ -223,6 +226,9 @@ fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
     // That takes the follower's next fetch and a change of the metadata.
     cluster.until_in_sync(&[1, 2]);
     assert_eq!(copied(), 2);
+    // A replica that is in sync again is not held back, though the rate is exceeded.
+    cluster.produce("on both");
+    assert_eq!(cluster.partition().unwrap().isr_nodes.len(), 2);
     cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", None);
     eventually("all are copied", || (copied() == PARTITIONS as usize).then_some(()));
 }
@@ -294,6 +300,9 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
     let listed: ListGroupsResponse =
         cluster.ask(coordinator, ApiKey::ListGroups, 4, &ListGroupsRequest::default()).unwrap();
     assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
+    let request = DescribeGroupsRequest::default().with_groups(vec![group()]);
+    let described: DescribeGroupsResponse = cluster.ask(coordinator, ApiKey::DescribeGroups, 5, &request).unwrap();
+    assert_eq!((described.groups[0].error_code, described.groups[0].group_state.as_str()), (0, "Empty"));
 }
 
 /// The follower cut committed records that lay in a gap of the leader's log. A marker among them never came back.
@@ -320,4 +329,42 @@ fn a_follower_keeps_what_is_committed_in_a_gap_of_its_leader() {
     cluster.until_in_sync(&[1, 3]);
     assert_eq!(cluster.values_of(1, "key"), [Some("2".to_owned())]);
     assert_eq!(cluster.values_of(3, "key"), [Some("1".to_owned()), Some("2".to_owned())]);
+}
+
+/// A broker that had forwarded such a request refused the controller's answer, or the request itself.
+#[test]
+fn every_broker_answers_administrative_requests_of_thousands_of_rows() {
+    let cluster = Cluster::start_with(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n",
+    );
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.until_in_sync(&[1, 2, 3]);
+    // One of two is not the active controller.
+    for id in 1..=2 {
+        let name = |index: i32| StrBytes::from_string(format!("{id}-{index}"));
+        let acl = |index| {
+            let acl = AclCreation::default().with_resource_type(2).with_resource_name(name(index)).with_operation(3);
+            acl.with_principal("User:a".into()).with_host("*".into()).with_permission_type(3)
+        };
+        let request = CreateAclsRequest::default().with_creations((0..5_000).map(acl).collect());
+        let answer: CreateAclsResponse = cluster.ask(id, ApiKey::CreateAcls, 3, &request).unwrap();
+        assert_eq!(answer.results.iter().filter(|row| row.error_code == 0).count(), 5_000);
+
+        let quota = |index| {
+            let user = EntityData::default().with_entity_type("user".into()).with_entity_name(Some(name(index)));
+            let rate = OpData::default().with_key("producer_byte_rate".into()).with_value(1_000.0);
+            EntryData::default().with_entity(vec![user]).with_ops(vec![rate])
+        };
+        let request = AlterClientQuotasRequest::default().with_entries((0..2_000).map(quota).collect());
+        let answer: AlterClientQuotasResponse = cluster.ask(id, ApiKey::AlterClientQuotas, 1, &request).unwrap();
+        assert_eq!(answer.entries.iter().filter(|row| row.error_code == 0).count(), 2_000);
+
+        let cancel = |index| ReassignablePartition::default().with_partition_index(index).with_replicas(None);
+        let topic =
+            ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions((0..5_000).map(cancel).collect());
+        let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
+        let answer: AlterPartitionReassignmentsResponse =
+            cluster.ask(id, ApiKey::AlterPartitionReassignments, 0, &request).unwrap();
+        assert_eq!((answer.error_code, answer.responses[0].partitions.len()), (0, 5_000));
+    }
 }

@@ -6,8 +6,10 @@ mod aged;
 #[expect(dead_code, reason = "each test file uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+mod coordinators;
 mod damaged;
 mod degraded;
+mod earlier;
 mod hanging;
 mod impostors;
 mod outages;
@@ -73,6 +75,12 @@ impl Cluster {
 
     /// Each broker is in a rack of its own. `keys` are lines of all their files, in which `DIR` stands for the first log dir.
     fn start_with(keys: &str) -> Self {
+        let mut cluster = Self::configure(keys);
+        (1..=3).for_each(|id| cluster.run(id));
+        cluster
+    }
+
+    fn configure(keys: &str) -> Self {
         // All are bound before one is let go, so that they differ.
         let sockets: Vec<_> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
@@ -94,9 +102,7 @@ impl Cluster {
             );
             std::fs::write(dir.path().join(format!("{id}.properties")), file).unwrap();
         }
-        let mut cluster = Self { dir, ports: ports.to_vec(), processes: BTreeMap::new() };
-        (1..=3).for_each(|id| cluster.run(id));
-        cluster
+        Self { dir, ports: ports.to_vec(), processes: BTreeMap::new() }
     }
 
     fn run(&mut self, id: i32) {

@@ -140,8 +140,8 @@ impl Shard for TransactionShard {
             TransactionRequest::MarkersWritten { transactional_id, producer, coordinator_epoch, partitions } => {
                 self.markers_written(at, transactional_id, producer, coordinator_epoch, partitions)
             }
-            TransactionRequest::Describe { transactional_id } => self.describe(&transactional_id),
-            TransactionRequest::List(filter) => self.list(at.wall, &filter),
+            TransactionRequest::Describe { transactional_id } => self.describe(&transactional_id).immediate(),
+            TransactionRequest::List(filter) => self.list(at.wall, &filter).immediate(),
         }
     }
 

@@ -50,18 +50,18 @@ impl Process {
             return;
         }
         // A start must know that the log may have gaps.
-        self.log.cleaned_up_to(dirtiness.first_dirty_offset);
+        self.log.cleaned_up_to(&log, dirtiness.first_dirty_offset);
         self.write_cleaner_checkpoint();
 
         let (mut cleaner, mut pace) = (Cleaner::new(KEY_MAP, 0, [1, 2]), |_| true);
-        let mut round = cleaner.begin(log, &dirtiness, world.now, &mut pace).expect("the log is sound");
+        let mut round = cleaner.begin(log.clone(), &dirtiness, world.now, &mut pace).expect("the log is sound");
         while let Some(cleaned) = round.next(&self.log.last_records(), &mut pace).expect("the log is sound") {
             match self.log.replace_segments(&cleaned).expect("the disk is sound") {
                 Replacement::Done(deletion) => deletion.execute(&**self.dir.disk()).expect("the disk is sound"),
                 Replacement::Outdated => unreachable!("nothing happens during a round"),
             }
         }
-        self.log.cleaned_up_to(round.end_offset());
+        self.log.cleaned_up_to(&log, round.end_offset());
         self.write_cleaner_checkpoint();
 
         world.note(format_args!("broker {} has compacted up to {}", self.id, round.end_offset()));

@@ -208,7 +208,9 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
                 node.replication_quotas.leader.record(name, chunk.len(), now);
                 row.response.records = vec![chunk];
             }
-            Err(error) => return Row::refused(partition, fetch.leader_epoch, &error.take_offline(partition)),
+            Err(error) => {
+                return Row::refused(partition, fetch.leader_epoch, &error.take_offline(partition, fetched.cuts));
+            }
         }
     }
     row

@@ -44,7 +44,7 @@ impl Partition {
         self.host.following.ask(self);
     }
 
-    /// The leader has answered `fetch`. `write_recovery_point` is that of [`Partition::truncate_to`]. Returns false if the answer
+    /// The leader has answered `fetch`. `write_checkpoints` is that of [`Partition::truncate_to`]. Returns false if the answer
     /// was of no use, so that the same fetch would get it again.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Partition {
         fetch: &FollowerFetch,
         answer: LeadersAnswer<'_>,
         now: Timestamp,
-        write_recovery_point: impl Fn() -> Result<(), StorageError>,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<bool, AppendFailure> {
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
         let (answer, batches) = match answer {
@@ -91,13 +91,11 @@ impl Partition {
                         "truncating {name} from {end} to {offset}: its leader has other records from there on"
                     );
                 }
-                crate::env::blocking(|| {
-                    self.lend(&mut log, |log| self.truncate(log, offset, now, write_recovery_point))
-                })
+                crate::env::blocking(|| self.lend(&mut log, |log| self.truncate(log, offset, now, write_checkpoints)))
             }
-            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => crate::env::blocking(|| {
-                self.lend(&mut log, |log| self.start_at(log, offset, now, write_recovery_point))
-            }),
+            FollowerAction::StartAt(offset) | FollowerAction::StartAtAndAppend(offset) => {
+                crate::env::blocking(|| self.lend(&mut log, |log| self.start_at(log, offset, now, write_checkpoints)))
+            }
         };
         changed.map_err(PartitionError::from)?;
         if let FollowerAction::StartAtAndAppend(_) = action {

@@ -76,13 +76,14 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(fetch.leader_epoch)?;
-        let log_end_offset = self.reader.log_end_offset();
+        let (cuts, log_end_offset) = (self.reader.cuts(), self.reader.log_end_offset());
         let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, log_end_offset, min_one_batch))?;
         let reaches_the_end = plan.range.as_ref().is_some_and(|range| range.len < max_bytes);
         Ok(Fetched {
             range: plan.range,
             just_written: reaches_the_end && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS,
             check: plan.check,
+            cuts,
             ..self.nothing_fetched(&published)
         })
     }

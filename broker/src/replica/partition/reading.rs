@@ -8,7 +8,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::planted::{self, Bug};
-use milena_storage::{AbortedTransaction, LogReader, RangeCheck, ReadError, StorageError};
+use milena_storage::{AbortedTransaction, Cuts, LogReader, RangeCheck, ReadError, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
 
@@ -58,6 +58,8 @@ pub struct Fetched {
     pub just_written: bool,
     /// What the bytes of the range must be.
     pub check: Option<RangeCheck>,
+    /// When the range was planned.
+    pub cuts: Cuts,
     /// For readers of committed data: the aborted transactions within.
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The reader's log parts from this one here (KIP-595): nothing else is to be had.
@@ -83,6 +85,7 @@ impl Partition {
             range: None,
             just_written: false,
             check: None,
+            cuts: self.reader.cuts(),
             aborted: None,
             diverging: None,
             preferred_read_replica: None,
@@ -128,12 +131,19 @@ impl Partition {
     /// Reads from the log's files. What a device refuses takes the log dir offline, as Kafka's `LogDirFailureChannel` does,
     /// and bytes that are not those that were written the partition alone.
     pub fn read<T>(&self, read: impl FnOnce(&LogReader) -> Result<T, ReadError>) -> Result<T, PartitionError> {
-        read(&self.reader).map_err(|error| match error {
+        let cuts = self.reader.cuts();
+        read(&self.reader).map_err(|error| self.on_read_error(error, cuts))
+    }
+
+    /// A read that was planned at `cuts` has failed. If a truncation took its bytes, the reader is sent to look for the leader.
+    pub fn on_read_error(&self, error: ReadError, cuts: Cuts) -> PartitionError {
+        match error {
             ReadError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
+            _ if self.reader.was_cut_since(cuts) => Refusal::NotLeader.into(),
             ReadError::Disk(error) => self.on_read_failure(error),
             ReadError::Corrupt(error) => self.on_damage(&error),
             ReadError::Undecodable(error) => PartitionError::Storage(StorageError::Corrupt(error)),
-        })
+        }
     }
 
     /// The device refused to read.

@@ -24,15 +24,15 @@ impl Partition {
 
     /// Truncates the log to `offset`, or to the start of the batch that holds it.
     ///
-    /// `write_recovery_point` writes the checkpoint with the new, lower [`Partition::recovery_point`]. It runs before the
-    /// truncation, and an error stops it: the next start refuses a log that is shorter than its checkpoint says.
+    /// `write_checkpoints` is called whenever a checkpointed offset has gone back. For [`Partition::recovery_point`] that is before
+    /// the truncation, and an error stops it: the next start refuses a log that is shorter than its checkpoint says.
     pub fn truncate_to(
         &self,
         offset: Offset,
         now: Timestamp,
-        write_recovery_point: impl FnOnce() -> Result<(), StorageError>,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.with_log_blocking(|log| self.truncate(log, offset, now, write_recovery_point))
+        self.with_log_blocking(|log| self.truncate(log, offset, now, write_checkpoints))
     }
 
     pub(super) fn truncate(
@@ -40,11 +40,9 @@ impl Partition {
         log: &mut Log,
         offset: Offset,
         now: Timestamp,
-        write_recovery_point: impl FnOnce() -> Result<(), StorageError>,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.prepare_truncation(log, offset, write_recovery_point)?;
-        log.truncate_to(offset, now)?;
-        Ok(())
+        self.cut(log, offset, write_checkpoints, |log| log.truncate_to(offset, now).map(drop))
     }
 
     /// Removes all records; the log starts and ends at `offset` from now on.
@@ -53,21 +51,31 @@ impl Partition {
         log: &mut Log,
         offset: Offset,
         now: Timestamp,
-        write_recovery_point: impl FnOnce() -> Result<(), StorageError>,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.prepare_truncation(log, offset.min(log.log_start_offset()), write_recovery_point)?;
-        log.truncate_fully_and_start_at(offset, now)
+        let from = offset.min(log.log_start_offset());
+        self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now))
     }
 
-    fn prepare_truncation(
+    /// Runs `cut`, which removes the records from the offset `from` on.
+    fn cut(
         &self,
         log: &mut Log,
-        offset: Offset,
-        write_recovery_point: impl FnOnce() -> Result<(), StorageError>,
+        from: Offset,
+        write_checkpoints: impl Fn() -> Result<(), StorageError>,
+        cut: impl FnOnce(&mut Log) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        if log.prepare_truncation(offset)? {
+        if log.prepare_truncation(from)? {
             self.on_log_changed(log);
-            write_recovery_point()?;
+            write_checkpoints()?;
+        }
+        let before = log.position();
+        cut(log)?;
+
+        // After a crash, the old checkpoints would hide the records that come next, or take them for compacted.
+        let after = log.position();
+        if after.log_start_offset < before.log_start_offset || after.cleaned < before.cleaned {
+            write_checkpoints()?;
         }
         Ok(())
     }

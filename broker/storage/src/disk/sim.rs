@@ -38,6 +38,8 @@ pub enum Fault {
     Broken,
     /// Writes fail with ENOSPC, after a part of them, and nothing new is created, until the fault is cleared.
     Full,
+    /// Only writes fail in that way. Empty files need no room, as on most file systems.
+    FullOfData,
     /// This one operation fails with ENOSPC, a sync, too: room that is only looked for when pages are written back.
     FullOnce,
     /// The machine stops in the middle of this operation: it and all later ones fail. [`SimDisk::crash`] starts it again.
@@ -67,6 +69,8 @@ struct State {
     reads: u64,
     failing_read: Option<u64>,
     bytes_read: u64,
+    /// The next opening of this file finds no descriptor.
+    lacks_descriptor: Option<PathBuf>,
     stopped: bool,
     random: SmallRng,
 }
@@ -96,10 +100,16 @@ impl SimDisk {
             reads: 0,
             failing_read: None,
             bytes_read: 0,
+            lacks_descriptor: None,
             stopped: false,
             random: SmallRng::seed_from_u64(seed),
         };
         SimDisk { state: Arc::new(Mutex::new(state)), during_syncs: Arc::default() }
+    }
+
+    /// The next opening of this file fails with EMFILE.
+    pub fn lack_descriptor_for(&self, path: &Path) {
+        self.state.lock().lacks_descriptor = Some(path.to_owned());
     }
 
     /// A disk of its own with the same content, faults and random state.
@@ -329,7 +339,11 @@ impl State {
     }
 
     fn is_full(&self) -> bool {
-        self.faults.iter().any(|&(at, kind)| kind == Fault::Full && self.operations > at)
+        self.has_begun(Fault::Full)
+    }
+
+    fn has_begun(&self, fault: Fault) -> bool {
+        self.faults.iter().any(|&(at, kind)| kind == fault && self.operations > at)
     }
 
     /// A changing operation that happens or does not.
@@ -346,6 +360,9 @@ impl Disk for SimDisk {
         let mut state = self.state.lock();
         if state.stopped {
             return Err(stopped());
+        }
+        if state.lacks_descriptor.take_if(|lacking| lacking == path).is_some() {
+            return Err(io::Error::from_raw_os_error(24));
         }
         let index = match state.find(path) {
             Ok(index) if matches!(state.nodes.get(index), Some(Node::File { .. })) => index,
@@ -527,7 +544,7 @@ impl DiskFile for SimFile {
     fn write_all_at(&self, content: &[u8], position: u64) -> io::Result<()> {
         self.with(|state| {
             let mut fails = state.change()?;
-            if fails.is_none() && state.is_full() {
+            if fails.is_none() && (state.is_full() || state.has_begun(Fault::FullOfData)) {
                 fails = Some(io::Error::from(io::ErrorKind::StorageFull));
             }
             let written = if fails.is_some() { state.random.random_range(0..=content.len()) } else { content.len() };

@@ -59,8 +59,11 @@ impl Log {
         self.producers.producers().iter().map(last).collect()
     }
 
-    /// Everything below `offset` has been cleaned.
-    pub fn cleaned_up_to(&mut self, offset: Offset) {
+    /// Everything that `source` had below `offset` has been cleaned. That says nothing about a log that was cut since.
+    pub fn cleaned_up_to(&mut self, source: &Cleanable, offset: Offset) {
+        if self.was_cut_since(source) {
+            return;
+        }
         self.first_dirty_offset = Some(offset.min(self.log_end_offset));
         self.publish();
     }

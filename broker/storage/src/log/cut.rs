@@ -211,11 +211,16 @@ impl Log {
             return Ok(true);
         }
         self.check_room_for_cut()?;
-        let result = self.cut(offset, now);
-        if result.is_err() {
-            self.is_offline = true;
-        }
-        result.map(|()| true)
+        self.cutting(|log| log.cut(offset, now)).map(|()| true)
+    }
+
+    /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
+    fn cutting(&mut self, cut: impl FnOnce(&mut Self) -> Result<(), StorageError>) -> Result<(), StorageError> {
+        self.reader.note_cut();
+        let result = cut(self);
+        self.reader.note_cut();
+        self.is_offline |= result.is_err();
+        result
     }
 
     /// Writes the files for which a truncation needs room. A full disk then refuses the truncation while the log is intact; an
@@ -299,11 +304,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         self.check_room_for_empty_file()?;
-        let result = self.restart_at(offset, now);
-        if result.is_err() {
-            self.is_offline = true;
-        }
-        result
+        self.cutting(|log| log.restart_at(offset, now))
     }
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.

@@ -23,13 +23,17 @@ impl Loader<'_> {
         let mut has_renamed = false;
         let next_bases = files.keys().skip(1).copied().map(Some).chain([None]);
         for ((&base_offset, files), next_base) in files.iter().zip(next_bases) {
-            // Nothing behind the last segment confirms its offsets: in a log without gaps they would be damage.
-            let end_max = next_base.unwrap_or(if self.open.may_have_holes() { Offset::MAX } else { base_offset });
+            let end_max = next_base.unwrap_or(Offset::MAX);
             if files.log_bytes == 0 || end_max - base_offset <= RELATIVE_MAX {
                 continue;
             }
             let segment = Segment::existing(self.place, base_offset, files, self.open.now);
-            match true_base_offset(&segment, end_max) {
+            let is_gap_expected = next_base.is_some() || self.open.may_have_holes();
+            match true_base_offset(
+                &segment,
+                end_max,
+                if is_gap_expected { Offset::MAX } else { self.open.recovery_point },
+            ) {
                 Ok(Some(true_base)) => {
                     self.rename_segment(&segment, true_base)?;
                     has_renamed = true;
@@ -62,20 +66,36 @@ impl Loader<'_> {
 }
 
 /// The offset of the first batch, if the segment overflows and would be sound under that name.
-fn true_base_offset(segment: &Segment, end_max: Offset) -> Result<Option<Offset>, ReadError> {
+///
+/// One batch behind a gap looks like a damaged offset. It is believed only if it ends at `confirmed` or before.
+fn true_base_offset(segment: &Segment, end_max: Offset, confirmed: Offset) -> Result<Option<Offset>, ReadError> {
     let Some(first) = segment.header_at(0)?.filter(|first| first.base_offset > segment.base_offset()) else {
         return Ok(None);
     };
-    if segment.find(segment.base_offset().saturating_add(RELATIVE_MAX + 1), segment.size())?.is_none() {
+    if !overflows(segment, segment.base_offset())? {
         return Ok(None);
     }
 
-    let (mut end, mut is_ordered) = (first.base_offset, true);
+    let (mut end, mut is_ordered, mut overflowing) = (first.base_offset, true, 0);
     walk_headers(segment, 0, |_, header| {
         is_ordered &= header.base_offset >= end;
         end = header.next_offset();
+        overflowing += usize::from(header.last_offset().saturating_sub(segment.base_offset()) > RELATIVE_MAX);
         Ok(())
     })?;
     let fits = is_ordered && end <= end_max && end - 1 - first.base_offset <= RELATIVE_MAX;
-    Ok(fits.then_some(first.base_offset))
+    Ok((fits && (overflowing > 1 || end <= confirmed)).then_some(first.base_offset))
+}
+
+/// Whether the gap between two neighbours comes from a rename. Such a gap may be narrow.
+pub(super) fn was_renamed(before: &Segment, segment: &Segment) -> Result<bool, DiskError> {
+    match overflows(segment, before.base_offset()) {
+        Err(ReadError::Disk(error)) => Err(error),
+        overflows => Ok(before.size() == 0 && overflows.is_ok_and(|overflows| overflows)),
+    }
+}
+
+/// Whether the segment has an offset that does not fit into 31 bits after `base_offset`.
+fn overflows(segment: &Segment, base_offset: Offset) -> Result<bool, ReadError> {
+    Ok(segment.find(base_offset.saturating_add(RELATIVE_MAX + 1), segment.size())?.is_some())
 }

@@ -42,14 +42,14 @@ pub(crate) fn clean_source(
         return Ok(CleaningStats::default());
     }
     let mut pace = |_| true;
-    let mut round = cleaner.begin(source, &dirtiness, now, &mut pace).map_err(|error| text(&error))?;
+    let mut round = cleaner.begin(source.clone(), &dirtiness, now, &mut pace).map_err(|error| text(&error))?;
     while let Some(cleaned) = round.next(&log.last_records(), &mut pace).map_err(|error| text(&error))? {
         match log.replace_segments(&cleaned).map_err(|error| text(&error))? {
             Replacement::Done(deletion) => deletion.execute(disk).map_err(|error| text(&error))?,
             Replacement::Outdated => return Err("outdated".to_owned()),
         }
     }
-    log.cleaned_up_to(round.end_offset());
+    log.cleaned_up_to(&source, round.end_offset());
     Ok(round.stats())
 }
 

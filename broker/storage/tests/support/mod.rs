@@ -29,6 +29,7 @@ pub(crate) struct Opener {
     pub(crate) config: LogConfig,
     pub(crate) recovery_point: Offset,
     pub(crate) log_start_offset: Offset,
+    pub(crate) first_dirty_offset: Option<Offset>,
     pub(crate) clean_shutdown: bool,
 }
 
@@ -46,6 +47,7 @@ impl Opener {
             config: LogConfig::default(),
             recovery_point: 0,
             log_start_offset: 0,
+            first_dirty_offset: None,
             clean_shutdown: false,
         }
     }
@@ -60,7 +62,7 @@ impl Opener {
             config: Arc::new(self.config.clone()),
             recovery_point: self.recovery_point,
             log_start_offset: self.log_start_offset,
-            first_dirty_offset: None,
+            first_dirty_offset: self.first_dirty_offset,
             clean_shutdown: self.clean_shutdown,
             now: NOW,
             producer_id_expiration_ms: 86_400_000,

@@ -1,0 +1,146 @@
+//! Coordinators that wait for replicas or for other brokers. Broker 1 is the coordinator.
+
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DeleteGroupsRequest, DeleteGroupsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, DescribeTransactionsRequest, DescribeTransactionsResponse,
+    EndTxnRequest, EndTxnResponse, GroupId, InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest,
+    ListTransactionsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    TransactionalId,
+};
+
+use super::*;
+
+const TRANSACTIONS: &str = "__transaction_state";
+/// A follower that stands still stays in sync.
+const PATIENT: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
+
+fn transactional_id(number: i32) -> TransactionalId {
+    StrBytes::from_string(number.to_string()).into()
+}
+
+impl Cluster {
+    fn init_producer(&self, number: i32) -> InitProducerIdResponse {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(transactional_id(number)))
+            .with_transaction_timeout_ms(600_000);
+        self.ask(1, ApiKey::InitProducerId, 2, &request).unwrap()
+    }
+
+    /// Begins a transaction on the topic's partition, and returns the request that commits it.
+    fn begin_transaction(&self, number: i32) -> EndTxnRequest {
+        let producer = eventually("the coordinator is loaded", || {
+            Some(self.init_producer(number)).filter(|it| it.error_code == 0)
+        });
+        let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(transactional_id(number))
+            .with_v3_and_below_producer_id(producer.producer_id)
+            .with_v3_and_below_producer_epoch(producer.producer_epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        eventually("the partition is added", || {
+            let added: AddPartitionsToTxnResponse = self.ask(1, ApiKey::AddPartitionsToTxn, 3, &request)?;
+            (added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0).then_some(())
+        });
+        EndTxnRequest::default()
+            .with_transactional_id(transactional_id(number))
+            .with_producer_id(producer.producer_id)
+            .with_producer_epoch(producer.producer_epoch)
+            .with_committed(true)
+    }
+
+    fn end_transaction(&self, request: &EndTxnRequest) {
+        assert_eq!(self.ask::<_, EndTxnResponse>(1, ApiKey::EndTxn, 3, request).unwrap().error_code, 0);
+    }
+
+    fn list_transactions(&self) -> ListTransactionsResponse {
+        self.ask(1, ApiKey::ListTransactions, 0, &ListTransactionsRequest::default()).unwrap()
+    }
+}
+
+/// Each group of a request had its own timeout, one after the other. Transactions could not be shown at all.
+#[test]
+fn requests_about_many_groups_and_transactions_are_answered_while_a_replica_is_silent() {
+    // Their timeouts together are far longer than the client's patience.
+    const GROUPS: usize = 400;
+    let cluster = Cluster::start_with(&format!("{PATIENT}offsets.commit.timeout.ms=1000\n"));
+    for topic in ["__consumer_offsets", TRANSACTIONS, TOPIC] {
+        cluster.create_partitions(topic, 1, &[1, 2]);
+    }
+    let groups: Vec<GroupId> = (0..GROUPS).map(|number| StrBytes::from_string(number.to_string()).into()).collect();
+    let row = OffsetCommitRequestPartition::default();
+    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![row]);
+    let request = OffsetCommitRequest::default().with_group_id(groups[0].clone()).with_topics(vec![topic]);
+    let commit = || {
+        let answer: OffsetCommitResponse = cluster.ask(1, ApiKey::OffsetCommit, 8, &request).unwrap();
+        answer.topics[0].partitions[0].error_code
+    };
+    eventually("both coordinators serve", || (commit() == 0 && cluster.init_producer(0).error_code == 0).then_some(()));
+
+    cluster.signal("STOP", &[2]);
+    let not_available = ResponseError::CoordinatorNotAvailable.code();
+    assert_eq!([commit(), cluster.init_producer(0).error_code], [not_available; 2]);
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id(0)]);
+    let described: DescribeTransactionsResponse = cluster.ask(1, ApiKey::DescribeTransactions, 0, &request).unwrap();
+    assert_eq!(described.transaction_states[0].error_code, 0);
+    assert_eq!(cluster.list_transactions().transaction_states.len(), 1);
+
+    let rows = groups.iter().map(|group| OffsetFetchRequestGroup::default().with_group_id(group.clone()));
+    let request = OffsetFetchRequest::default().with_require_stable(true).with_groups(rows.collect());
+    let fetched: OffsetFetchResponse = cluster.ask(1, ApiKey::OffsetFetch, 8, &request).unwrap();
+    assert!(fetched.groups.iter().map(|row| &row.group_id).eq(&groups));
+    let request = DeleteGroupsRequest::default().with_groups_names(groups);
+    let deleted: DeleteGroupsResponse = cluster.ask(1, ApiKey::DeleteGroups, 2, &request).unwrap();
+    assert_eq!(deleted.results.iter().filter(|row| row.error_code == not_available).count(), GROUPS);
+}
+
+/// A former coordinator tried for ever. Its marker could reach a partition that had forgotten the later coordinator's epoch.
+#[test]
+fn a_broker_writes_no_markers_once_it_is_not_the_coordinator() {
+    let mut cluster = Cluster::start();
+    cluster.create_partitions(TRANSACTIONS, 1, &[1]);
+    cluster.create_topic(&[1, 2]);
+    cluster.until_in_sync(&[1, 2]);
+    let commit = cluster.begin_transaction(0);
+    cluster.stop(2);
+    cluster.until_in_sync(&[1]);
+    cluster.end_transaction(&commit);
+
+    let request =
+        DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TRANSACTIONS)]).with_timeout_ms(60_000);
+    eventually("the coordinator ends", || {
+        cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request)?;
+        cluster.list_transactions().transaction_states.is_empty().then_some(())
+    });
+    cluster.run(2);
+    cluster.until_in_sync(&[1, 2]);
+    // Longer than the pause between two attempts.
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(cluster.produce("first"), 0);
+}
+
+/// Each marker under way took a connection to the leader, and kept it.
+#[test]
+fn the_markers_of_many_transactions_share_a_few_connections() {
+    let cluster = Cluster::start_with(PATIENT);
+    cluster.create_partitions(TRANSACTIONS, 1, &[1]);
+    cluster.create_topic(&[2, 3]);
+    cluster.until_in_sync(&[2, 3]);
+    let commits: Vec<_> = (0..60).map(|number| cluster.begin_transaction(number)).collect();
+    let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", cluster.processes[&1].id())).unwrap().count();
+    let before = descriptors();
+
+    cluster.signal("STOP", &[3]);
+    for commit in &commits {
+        cluster.end_transaction(commit);
+    }
+    cluster.signal("CONT", &[3]);
+    eventually("all are complete", || {
+        let listed = cluster.list_transactions().transaction_states;
+        (listed.iter().filter(|it| it.transaction_state.as_str() == "CompleteCommit").count() == commits.len())
+            .then_some(())
+    });
+    eventually("few connections stay", || (descriptors() < before + 20).then_some(()));
+}
