@@ -433,7 +433,9 @@ fn a_power_cut_after_two_runs_of_retention_leaves_no_hole() {
             copy(&mut log, &[offset]);
         }
         log.close(NOW).unwrap();
-        ["/", "/data"].into_iter().for_each(|dir| disk.sync_dir(Path::new(dir)).unwrap());
+        for dir in ["/", "/data"] {
+            disk.sync_dir(Path::new(dir)).unwrap();
+        }
         let opener = Opener { recovery_point: 3, ..Opener::sim(&disk) };
         let mut log = opener.open();
         for start in [1, 2] {
