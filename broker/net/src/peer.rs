@@ -226,7 +226,7 @@ impl PeerStream {
     pub async fn receive_unless_silent(&mut self, max_bytes: usize, silence: Duration) -> io::Result<Option<Bytes>> {
         loop {
             let before = self.received.len();
-            match tokio::time::timeout(silence, self.receive(max_bytes)).await {
+            match timeout(silence, self.receive(max_bytes)).await {
                 Ok(received) => return received,
                 Err(_) if self.received.len() > before => {}
                 Err(_) => return Err(io::ErrorKind::TimedOut.into()),
