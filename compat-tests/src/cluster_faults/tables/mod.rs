@@ -117,6 +117,8 @@ impl Tables {
         self.until_whole(nodes)?;
         operator::set_policy(nodes, "compact")?;
         self.until_committed(3)?;
+        // As in Kafka, only a log with new records is compacted again, so the writers must still run.
+        until_aged(nodes)?;
 
         self.shared.stop.store(true, Ordering::Release);
         let mut transactions = Vec::new();
@@ -125,7 +127,6 @@ impl Tables {
         }
         self.watch.join().map_err(|_| "the watch has panicked")??;
         nodes.until_whole(&ALL_TOPICS)?;
-        until_aged(nodes)?;
 
         let ledger = until("the ledger is read", || reading::to_the_end(nodes, 1, LEDGER, 0))?;
         let generation = *self.shared.generation.read().map_err(|_| "a writer has panicked")?;
