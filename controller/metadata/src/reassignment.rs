@@ -34,12 +34,17 @@ impl Reassignment {
 
     /// From the present replicas to `wanted`. What one under way has added still counts as added, so that it can be given up.
     ///
-    /// An added replica that is out of sync and no longer wanted is in both lists. Otherwise the next request could make it a full
-    /// replica, and its broker would trust a log from an earlier assignment.
+    /// An added replica that is out of sync and no longer wanted must never become a full replica: its broker would trust a log from an
+    /// earlier assignment. So it goes at once. Without a leader it may have the best log, and then it is in both lists.
     pub fn to(partition: &PartitionRegistration, wanted: &[i32]) -> Reassignment {
         let before = without(&partition.replicas, &partition.adding_replicas);
         let (mut adding, mut removing) = (without(wanted, &before), without(&partition.replicas, wanted));
-        adding.extend(without(&partition.adding_replicas, &[wanted, &partition.isr].concat()));
+        let abandoned = without(&partition.adding_replicas, &[wanted, &partition.isr].concat());
+        if partition.has_leader() && abandoned.iter().all(|id| !partition.elr.contains(id)) {
+            removing = without(&removing, &abandoned);
+        } else {
+            adding.extend(abandoned);
+        }
         adding.sort_unstable();
         removing.sort_unstable();
         let replicas = [wanted, removing.as_slice()].concat();

@@ -49,9 +49,11 @@ fn ongoing<'a>(
 
 fn row(partition_id: i32, partition: &PartitionRegistration) -> OngoingPartitionReassignment {
     let ids = |replicas: &[i32]| replicas.iter().map(|id| BrokerId(*id)).collect();
+    let mut adding = partition.adding_replicas.clone();
+    adding.retain(|id| !partition.removing_replicas.contains(id));
     OngoingPartitionReassignment::default()
         .with_partition_index(partition_id)
         .with_replicas(ids(&partition.replicas))
-        .with_adding_replicas(ids(&partition.adding_replicas))
+        .with_adding_replicas(ids(&adding))
         .with_removing_replicas(ids(&partition.removing_replicas))
 }

@@ -81,10 +81,10 @@ fn a_replica_that_was_never_in_sync_is_always_one_that_is_being_added() {
     reassign(&mut cluster, Some(&[1, 3]));
     reassign(&mut cluster, Some(&[1, 4]));
     let moving = partition(&cluster);
-    assert_eq!((moving.adding_replicas, moving.removing_replicas), (vec![3, 4], vec![2, 3]));
+    assert_eq!((moving.adding_replicas, moving.removing_replicas), (vec![4], vec![2]));
 
     reassign(&mut cluster, Some(&[1, 3]));
-    assert_eq!(partition(&cluster).adding_replicas, [3, 4]);
+    assert_eq!(partition(&cluster).adding_replicas, [3]);
     in_sync(&mut cluster, &[1, 2, 3]);
     assert_eq!(partition(&cluster).replicas, [1, 3]);
 }
