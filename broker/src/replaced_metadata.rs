@@ -5,7 +5,7 @@
 //!
 //! Both files are in the metadata log dir, and have a line for each topic: its name, a space, its id and its settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use milena_storage::disk::Disk;
 
 /// The topics of the metadata that was replaced. It is removed when the broker has registered and has the new metadata.
 const REPLACED: &str = "milena-metadata.replaced";
-/// The topics that are paused while they have these settings.
+/// The settings that have changed with the metadata. A topic is paused while it has one of them.
 const PAUSED: &str = "milena-retention.paused";
 /// Parts of the names of all keys of topics and brokers that say which records are removed.
 const KEYS: [&str; 3] = ["retention", "cleanup.policy", "compaction.lag"];
@@ -47,18 +47,22 @@ impl Paused {
         let (file, note) = (dir.join(PAUSED), dir.join(REPLACED));
         let before = read(disk, &file)?;
         let mut paused = before.clone();
-        paused.retain(|topic, paused| settings(image, topic).as_ref() == Some(paused));
+        paused.retain(|topic, changed| has_any(image, topic, changed));
+        let mut is_more = false;
         for (topic, former) in read(disk, &note)? {
-            // A topic with another id has none of the records.
-            let differs = |now: &String| *now != former && now.split(' ').next() == former.split(' ').next();
-            if let Some(now) = settings(image, &topic).filter(differs) {
+            let Some(now) = settings(image, &topic) else { continue };
+            if let Some(changed) = changes(&former, &now) {
                 tracing::warn!(target: "kafka.log.LogManager", "Topic {topic} was \"{former}\", and is \"{now}\" now");
-                paused.insert(topic, now);
+                paused.insert(topic, changed);
+                is_more = true;
             }
         }
 
-        if paused != before {
+        if is_more {
             write(disk, &file, &paused)?;
+        } else if paused != before {
+            // A paused topic may have filled the disk. A line that stays can only pause it again.
+            _ = write(disk, &file, &paused);
         }
         if is_noted(disk, dir) {
             disk.remove_file(&note)?;
@@ -77,7 +81,7 @@ impl Paused {
 
     /// Makes `config` keep every record if the topic is paused.
     pub(crate) fn apply(&self, image: &MetadataImage, topic: &str, config: &mut LogConfig) {
-        if self.0.get(topic).is_some_and(|paused| settings(image, topic).as_ref() == Some(paused)) {
+        if self.0.get(topic).is_some_and(|changed| has_any(image, topic, changed)) {
             (config.retention_ms, config.retention_bytes) = (-1, -1);
             // The cleaner takes the highest value for no lag at all.
             (config.min_compaction_lag_ms, config.max_compaction_lag_ms) = (i64::MAX / 2, i64::MAX);
@@ -86,12 +90,36 @@ impl Paused {
     }
 }
 
-/// The id of a topic, and what the metadata says about the removal of its records.
+/// The topic's id and each setting that differs, with its present value; `None` if none does. A setting that has gone has no value.
+fn changes(former: &str, now: &str) -> Option<String> {
+    let ((former_id, former), (id, now)) = (parse(former), parse(now));
+    let keys: BTreeSet<&str> = former.keys().chain(now.keys()).copied().collect();
+    let changed = keys.into_iter().filter(|key| former.get(key) != now.get(key));
+    let pairs: Vec<String> = changed.map(|key| format!("{key}={}", now.get(key).unwrap_or(&""))).collect();
+    // A topic with another id has none of the records.
+    (id == former_id && !pairs.is_empty()).then(|| format!("{id} {}", pairs.join(" ")))
+}
+
+/// Whether the topic still has one of the `changed` settings.
+fn has_any(image: &MetadataImage, topic: &str, changed: &str) -> bool {
+    let Some(now) = settings(image, topic) else { return false };
+    let ((id, now), (paused_id, changed)) = (parse(&now), parse(changed));
+    id == paused_id && changed.iter().any(|(key, value)| now.get(key).unwrap_or(&"") == value)
+}
+
+fn parse(settings: &str) -> (&str, BTreeMap<&str, &str>) {
+    let mut words = settings.split(' ');
+    (words.next().unwrap_or_default(), words.filter_map(|pair| pair.split_once('=')).collect())
+}
+
+/// The id of a topic, and what the metadata says about the removal of its records. Each key names whose setting it is.
 fn settings(image: &MetadataImage, topic: &str) -> Option<String> {
-    let brokers = image.brokers.iter().map(|broker| image.configs.broker(broker.id));
-    let layers = [image.configs.topic(topic), image.configs.default_broker()].into_iter().chain(brokers);
-    let relevant = layers.flat_map(ConfigMap::iter).filter(|(key, _)| KEYS.iter().any(|part| key.contains(part)));
-    let pairs = relevant.map(|(key, value)| format!("{key}={}", value.escape_debug()));
+    let brokers = image.brokers.iter().map(|broker| (format!("broker-{}", broker.id), image.configs.broker(broker.id)));
+    let layers = [("topic".into(), image.configs.topic(topic)), ("default".into(), image.configs.default_broker())];
+    let pairs = layers.into_iter().chain(brokers).flat_map(|(layer, configs): (String, &ConfigMap)| {
+        let relevant = configs.iter().filter(|(key, _)| KEYS.iter().any(|part| key.contains(part)));
+        relevant.map(move |(key, value)| format!("{layer}:{key}={value}").replace(char::is_whitespace, ""))
+    });
     let id = kafka_uuid::encode(image.topics.by_name(topic)?.id);
     Some([id].into_iter().chain(pairs).collect::<Vec<_>>().join(" "))
 }
@@ -127,6 +155,20 @@ mod tests {
         let (name, value) = ("retention.ms".into(), Some(retention_ms.into()));
         let config = Record::Config(ConfigRecord { resource_type: 2, resource_name: "changed".into(), name, value });
         MetadataImage::from_records(&[topic("changed", 7), topic("same", 8), config], 3, 1)
+    }
+
+    /// A change of any other setting ended the pause, and the backup's retention deleted the records.
+    #[test]
+    fn only_the_settings_that_differ_end_the_pause() {
+        let changed = changes("id a=1 b=1 gone=1", "id a=1 b=2 new=2");
+        assert_eq!(changed.as_deref(), Some("id b=2 gone= new=2"));
+        assert_eq!((changes("id a=1", "id a=1"), changes("id a=1", "other a=2")), (None, None));
+
+        let id = kafka_uuid::encode(Uuid::from_u128(7));
+        let is_paused = |changed: &str| has_any(&image("1000"), "changed", &format!("{id} {changed}"));
+        assert!(is_paused("default:log.retention.ms=5 topic:retention.ms=1000"));
+        assert!(is_paused("topic:retention.bytes= topic:retention.ms=5"));
+        assert!(!is_paused("default:log.retention.ms=5 topic:retention.ms=5"));
     }
 
     #[test]

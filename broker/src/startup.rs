@@ -133,6 +133,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if image.cordons_log_dirs() {
         directories.cordon(&live.settings().cordoned_log_dirs);
     }
+    let is_replaced = replaced_metadata::is_noted(&*disk, home);
     let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
     let now = env.clock.now();
     let replicas = {
@@ -140,6 +141,9 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
         Arc::new(crate::env::blocking(|| Replicas::open(host, settings, directories, now)))
     };
+    if is_replaced {
+        replicas.doubt_all_logs();
+    }
     let fetch_sessions =
         FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);
     let replication_quotas = ReplicationQuotas::new(

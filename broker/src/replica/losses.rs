@@ -12,7 +12,7 @@ use super::Replicas;
 use super::missing::Others;
 use super::unreported::Scope;
 
-/// The replicas whose logs were missing or too short, until they are in sync again. By topic id and index.
+/// The replicas whose logs were missing or too short or are in doubt, until they are in sync again. By topic id and index.
 ///
 /// A replica has `None` if its records may still lie under another name: it reports nothing.
 #[derive(Debug, Default)]
@@ -37,6 +37,16 @@ impl Losses {
 }
 
 impl Replicas {
+    /// Reports a loss for every shared log, after the metadata was replaced. The last leader that it names may have missed later
+    /// records, so the election must not measure the other logs by that one's.
+    pub(crate) fn doubt_all_logs(&self) {
+        for partition in self.all() {
+            if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
+                self.losses.add(partition.topic_id, partition.topic_partition.partition, Some(Loss::Metadata));
+            }
+        }
+    }
+
     /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
     /// in spite of its loss.
     pub(super) fn may_replace_log(&self, topic: &TopicImage, index: i32, partition: &PartitionRegistration) -> bool {

@@ -40,6 +40,8 @@ pub enum Loss {
     Log,
     /// The log dir is gone. Its disk was replaced, or is only not mounted.
     LogDir,
+    /// The log is whole, but the broker has taken metadata that may be older than the log.
+    Metadata,
 }
 
 /// The end of a log, with enough of its history to compare it with another log.
@@ -109,6 +111,7 @@ impl LogReport {
             None => 0,
             Some(Loss::Log) => 1,
             Some(Loss::LogDir) => 2,
+            Some(Loss::Metadata) => 3,
         });
         bytes.put_i64(self.tail.end_offset);
         bytes.put_u8(self.tail.epochs.len() as u8);
@@ -121,7 +124,8 @@ impl LogReport {
     fn decode(bytes: &mut Bytes) -> Option<LogReport> {
         let topic_id = Uuid::from_u128(bytes.try_get_u128().ok()?);
         let (partition_id, leader_epoch) = (bytes.try_get_i32().ok()?, bytes.try_get_i32().ok()?);
-        let loss = *[None, Some(Loss::Log), Some(Loss::LogDir)].get(usize::from(bytes.try_get_u8().ok()?))?;
+        let loss = *[None, Some(Loss::Log), Some(Loss::LogDir), Some(Loss::Metadata)]
+            .get(usize::from(bytes.try_get_u8().ok()?))?;
         let end_offset = bytes.try_get_i64().ok()?;
         let count = bytes.try_get_u8().ok()?;
         let epochs = (0..count).map(|_| Some((bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?)));
@@ -175,7 +179,7 @@ mod tests {
                 loss,
                 tail: tail(end_offset, &epochs),
             };
-            let sent = [None, Some(Loss::Log), Some(Loss::LogDir)].map(report);
+            let sent = [None, Some(Loss::Log), Some(Loss::LogDir), Some(Loss::Metadata)].map(report);
             let arrived: Vec<_> = LogReport::all_in(&LogReport::request(1, 2, &sent)).unwrap().collect();
             prop_assert_eq!(arrived, sent);
         }

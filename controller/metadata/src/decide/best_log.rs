@@ -129,8 +129,11 @@ impl<'a> Candidates<'a> {
         Some((contains_committed, tail.last_epoch(), tail.end_offset(), loss.is_none()))
     }
 
-    /// The last known leader, unless it has lost records.
+    /// The last known leader, unless it has lost records, or the metadata that names it may be older than the logs.
     fn last_leader(&self) -> Option<&Candidate<'a>> {
+        if self.replicas.iter().any(|replica| replica.loss() == Some(Loss::Metadata)) {
+            return None;
+        }
         self.replicas.iter().find(|replica| Some(replica.id) == self.last_leader && replica.loss().is_none())
     }
 }

@@ -141,6 +141,15 @@ fn the_last_known_leader_that_starts_with_an_equal_log_leads_unless_it_stays_fen
     }
 }
 
+/// The backup's last leader had an unreplicated end. It led, and the others truncated all that was acknowledged since.
+#[test]
+fn after_a_restore_the_last_known_leader_is_no_measure() {
+    let mut outage = Outage::new();
+    let later = (&[(0, 0), (1, 12)][..], 1_012);
+    outage.0.run(outage.operation(1, later, Some(Loss::Metadata)));
+    assert_eq!([outage.report(2, (&[(0, 0)], 12)), outage.report(3, (&[(0, 0)], 14))], [NO_LEADER, 1]);
+}
+
 /// The last known leader was elected with an empty log.
 #[test]
 fn a_replica_that_has_lost_its_log_does_not_lead_while_another_has_one() {
