@@ -1,6 +1,6 @@
 //! A majority that is slow but connected makes progress, whatever happens to the other nodes meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::produce::{self, PARTITIONS, TOPIC};
+use crate::trouble::Trouble;
 use crate::{process, topics};
 
 /// Between two topics that probe the quorum.
@@ -17,7 +18,7 @@ const PROBE_PAUSE: Duration = Duration::from_secs(4);
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     tokio::spawn(probe(Arc::clone(&cluster)));
     let patience = cluster.world.patience();
-    let mut well_since = BTreeMap::new();
+    let (mut well_since, mut late) = (BTreeMap::new(), BTreeSet::new());
     let mut writable_since = process::now();
     while !cluster.trouble_left().is_zero() {
         sleep(LOOK_AGAIN).await;
@@ -26,7 +27,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         // A node that is late for the formation has an empty disk like any other, and votes only when it has the log.
         let is_formed = cluster.machines.iter().any(|machine| machine.has_served());
         for machine in &cluster.machines {
-            let is_member = machine.has_served() || !is_formed;
+            // The others may form the quorum some time before the first of them serves.
+            if !is_formed && Trouble::Down(machine.id).is_present() {
+                late.insert(machine.id);
+            }
+            let is_member = machine.has_served() || !(is_formed || late.contains(&machine.id));
             if is_member && machine.is_well() && voters.as_ref().is_some_and(|voters| voters.contains(&machine.id)) {
                 well_since.entry(machine.id).or_insert(now);
             } else {
