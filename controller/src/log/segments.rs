@@ -262,7 +262,7 @@ impl Segments {
             }
         }
         let path = self.active_path();
-        let mut wanted = buffer.len() as u64;
+        let mut wanted = buffer.len().max(1) as u64;
         // The part that was written is written over.
         while let Err(error) = self.file.write_all_at(&buffer, self.position).map_err(failed("write", &path)) {
             if !error.is_full() || !self.reserve.release(&*self.disk, wanted) {
