@@ -4,7 +4,7 @@
 //! than its bound. Who still uses a file that left its slot keeps it alive through its own `Arc`, so the bound is on idle files. Index files are
 //! never kept open, and only small ones are cached.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -70,11 +70,29 @@ pub(crate) struct Pool<T> {
 struct Held<T> {
     weight: usize,
     queue: VecDeque<(Weak<Slot<T>>, usize)>,
+    /// The length of the queue after the last sweep.
+    swept: usize,
+}
+
+impl<T> Held<T> {
+    /// Removes the entries of slots that have gone, and all but the newest of a slot that was filled again. Light entries could
+    /// otherwise gather for ever below the bound.
+    fn sweep(&mut self) {
+        let mut seen = BTreeSet::new();
+        for (slot, weight) in std::mem::take(&mut self.queue).into_iter().rev() {
+            if slot.strong_count() > 0 && seen.insert(slot.as_ptr()) {
+                self.queue.push_front((slot, weight));
+            } else {
+                self.weight -= weight;
+            }
+        }
+        self.swept = self.queue.len();
+    }
 }
 
 impl<T: Clone> Pool<T> {
     fn new(weight_max: usize) -> Pool<T> {
-        Pool { weight_max, held: Mutex::new(Held { weight: 0, queue: VecDeque::new() }) }
+        Pool { weight_max, held: Mutex::new(Held { weight: 0, queue: VecDeque::new(), swept: 0 }) }
     }
 
     /// The value in `slot`, or the one that `load` makes together with its weight.
@@ -96,6 +114,10 @@ impl<T: Clone> Pool<T> {
         let mut held = self.held.lock();
         held.weight += weight;
         held.queue.push_back((Arc::downgrade(slot), weight));
+        if held.queue.len() > held.swept * 2 {
+            held.sweep();
+        }
+
         // Each entry is looked at no more than twice: once for its second chance, once to empty it.
         let mut looks = held.queue.len() * 2;
         while held.weight > self.weight_max && looks > 0 {
@@ -160,6 +182,19 @@ mod tests {
             get(&pool, slot, 2);
             assert_eq!(get(&pool, &hot, 99), 1);
         }
+    }
+
+    /// Each segment that had ever existed kept an entry.
+    #[test]
+    fn entries_do_not_gather_below_the_bound() {
+        let (pool, refilled) = (Pool::new(usize::MAX), Arc::new(Slot::default()));
+        for _ in 0..1_000 {
+            get(&pool, &Arc::new(Slot::default()), 1);
+            refilled.clear();
+            get(&pool, &refilled, 1);
+        }
+        let held = pool.held.lock();
+        assert!(held.queue.len() <= 4 && held.weight == held.queue.len(), "{held:?}");
     }
 
     #[test]
