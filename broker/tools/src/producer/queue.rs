@@ -197,7 +197,9 @@ mod tests {
         let config = Config::read(&Properties::of(&["retries=1"])).unwrap();
         let (mut queue, mut outcomes, mut delivered) = (Queue::default(), Vec::new(), Vec::new());
         let lengths = [1, 2, 3, 500, 60, 70, 80];
-        lengths.into_iter().for_each(|length| queue.append(&Record::new(None, Some(vec![0; length])), &config));
+        for length in lengths {
+            queue.append(&Record::new(None, Some(vec![0; length])), &config);
+        }
         while queue.len() > 0 {
             let answer = |bytes: Bytes| {
                 check(if bytes.len() > 200 { MESSAGE_TOO_LARGE } else { 0 }, None)?;
