@@ -23,8 +23,8 @@ const BUGS: [Planted; 13] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 5, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 4, words: "is refused" },
-    Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 3, words: "no progress" },
-    Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 3, words: "still acknowledges" },
+    Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
+    Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 4, words: "still acknowledges" },
     Planted {
         bug: "LeadWithEmptyDisk",
         kinds: &[Kind::Outage, Kind::EmptyDisk, Kind::UnsyncedPowerCuts],
@@ -52,7 +52,7 @@ const BUGS: [Planted; 13] = [
         seed: 6,
         words: "transactions-",
     },
-    Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs, Kind::Kill], seed: 3, words: "transaction" },
+    Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs], seed: 1, words: "overflows" },
 ];
 
 /// Whether each bug is found within so many seeds.

@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::files::partition_dir;
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
+use crate::transactions;
 
 const PAUSE: Duration = Duration::from_secs(10);
 
@@ -26,6 +27,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 pub(crate) fn check(cluster: &Cluster) {
+    for machine in &cluster.machines {
+        headers(&machine.disk(), transactions::TOPIC, 0);
+    }
+
     let missing = missing(cluster);
     if let Some(first) = missing.first() {
         panic!("the last copy of {} acknowledged batches was removed, the first is {first:?}", missing.len());
@@ -60,7 +65,7 @@ pub(crate) fn log(disk: &SimDisk, topic: &str, partition: i32) -> Vec<Batch> {
     headers(disk, topic, partition).iter().map(|it| Batch { partition, offset: it.base_offset, crc: it.crc }).collect()
 }
 
-/// The same as headers; of each segment those up to the first damage.
+/// The same as headers; of each segment those up to the first damage. Each must fit into its segment, or no index can name it.
 pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchHeader> {
     let dir = partition_dir(topic, partition);
     let paths = disk.read_dir(&dir).unwrap_or_default().into_iter().map(|entry| dir.join(entry.name));
@@ -68,7 +73,12 @@ pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchH
     for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
         let bytes = disk.read(&path).unwrap_or_default();
         let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
-        found.extend(whole.map(|batch| *batch.header()));
+        let base_offset: i64 = path.file_stem().and_then(|name| name.to_str()?.parse().ok()).expect("an offset");
+        for header in whole.map(|batch| *batch.header()) {
+            let fits = i32::try_from(header.last_offset() - base_offset).is_ok();
+            assert!(fits, "offset {} overflows the index of {}", header.last_offset(), path.display());
+            found.push(header);
+        }
     }
     found.sort_unstable_by_key(|header| (header.base_offset, header.crc));
     found
