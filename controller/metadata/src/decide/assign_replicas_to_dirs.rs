@@ -112,10 +112,6 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
     if !is_concerned || !report.is_current(context.image, broker.id, broker.epoch) {
         return None;
     }
-    // The last known leader reports just before it is unfenced, and may lead then. If it stays fenced, the next report elects.
-    if broker.fenced && report.loss.is_none() && partition.last_known_elr.first() == Some(&broker.id) {
-        return None;
-    }
 
     leadership::elect(context, topic, report.partition_id, partition, |change, _| {
         if report.loss.is_some() && partition.replicas.len() > 1 {

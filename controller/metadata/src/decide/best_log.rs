@@ -105,9 +105,14 @@ impl<'a> Candidates<'a> {
         }
 
         let highest = ranks.iter().max()?;
-        let best = self.replicas.iter().zip(&ranks).filter(|(replica, rank)| *rank == highest && replica.may_lead());
-        // Of equal logs Kafka's choice leads.
-        best.map(|(replica, _)| replica.id).min_by_key(|id| Some(*id) != self.last_leader)
+        // Of equal logs the last leader's leads, as in Kafka. It reports while it is still fenced, so the election waits for it.
+        if let Some(leader) = self.last_leader().filter(|leader| self.rank(leader).as_ref() == Some(highest))
+            && leader.is_directory_online
+        {
+            return leader.is_active.then_some(leader.id);
+        }
+        let mut ranked = self.replicas.iter().zip(&ranks);
+        ranked.find(|(replica, rank)| *rank == highest && replica.may_lead()).map(|(replica, _)| replica.id)
     }
 
     /// The best choice among the replicas that can lead now.

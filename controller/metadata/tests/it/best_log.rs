@@ -128,9 +128,9 @@ fn the_log_with_the_last_epoch_and_then_the_highest_end_leads_once_all_have_repo
 }
 
 #[test]
-fn the_last_known_leader_that_starts_with_an_equal_log_leads_unless_it_stays_fenced() {
+fn the_last_known_leader_that_starts_with_an_equal_log_is_waited_for() {
     let log = (&[(0, 0)][..], 10);
-    for (is_unfenced, expected) in [(true, 3), (false, 1)] {
+    for (is_unfenced, expected) in [(true, 3), (false, NO_LEADER)] {
         let mut outage = Outage::new();
         outage.fence(3);
         assert_eq!([1, 2, 3].map(|id| outage.report(id, log)), [NO_LEADER; 3]);
