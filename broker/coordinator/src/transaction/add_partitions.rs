@@ -14,7 +14,7 @@ use super::request::TransactionReply;
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
 use super::transition::Transaction;
-use super::{TransactionShard, refuse};
+use super::{EPOCH_BUMP_VERSION, TransactionShard, refuse};
 use crate::shard::{Moment, Outcome, ProducerIdAndEpoch};
 
 impl TransactionShard {
@@ -34,9 +34,11 @@ impl TransactionShard {
             Ok(transaction) => transaction,
             Err(error) => return refuse(error),
         };
+        // Without a new epoch, the request may be about the next transaction, which only a newer coordinator knows. A record proves
+        // that there is no such coordinator: a former leader cannot replicate it.
         let is_known = transaction.state == TransactionState::Ongoing
             && transaction.partitions().is_some_and(|known| partitions::contain(known, more));
-        if is_known {
+        if is_known && version >= EPOCH_BUMP_VERSION {
             return Outcome::reply(TransactionReply::Done);
         }
         let value = transaction.extended(more, version, at.wall);

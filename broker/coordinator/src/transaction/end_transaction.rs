@@ -31,11 +31,8 @@ use super::request::{TransactionEffect, TransactionReply};
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
 use super::transition::{LAST_EPOCH, Transaction};
-use super::{TransactionShard, TransactionSoft, refuse};
+use super::{EPOCH_BUMP_VERSION, TransactionShard, TransactionSoft, refuse};
 use crate::shard::{Moment, Outcome, ProducerIdAndEpoch};
-
-/// From this version on an end raises the epoch.
-const EPOCH_BUMP_VERSION: i16 = 2;
 
 impl TransactionShard {
     /// EndTxn.
@@ -60,7 +57,17 @@ impl TransactionShard {
             verdict_without_epoch_bump(transaction, producer, result)
         };
         match verdict {
-            Ok(Verdict::HasEnded) => Outcome::reply(TransactionReply::Producer(transaction.producer())),
+            Ok(Verdict::HasEnded) => {
+                let mut outcome = Outcome::reply(TransactionReply::Producer(transaction.producer()));
+                // Without a new epoch, the request may be about the next transaction, which only a newer coordinator knows.
+                // A former leader cannot replicate this record, and so never confirms that commit.
+                if version < EPOCH_BUMP_VERSION {
+                    outcome
+                        .records
+                        .push(TransactionRecord { transactional_id, value: Some(transaction.value.clone()) });
+                }
+                outcome
+            }
             Ok(Verdict::Ends) => self.end(at, transactional_id, transaction, result, version, new_producer_id),
             Err(error) => refuse(error),
         }

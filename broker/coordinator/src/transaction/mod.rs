@@ -44,6 +44,9 @@ use transition::Transaction;
 
 use crate::weight::{Kept, Weigh, fits};
 
+/// From this `transaction.version` on, the end of a transaction raises the epoch of its producer.
+const EPOCH_BUMP_VERSION: i16 = 2;
+
 /// The transactions of one partition of `__transaction_state`.
 #[derive(Debug)]
 pub struct TransactionShard {

@@ -188,6 +188,10 @@ impl Client {
         self.try_to_ask(coordinator, key, version, request).await
     }
 
+    pub(crate) fn forget_coordinator(&mut self) {
+        self.coordinator = None;
+    }
+
     pub(crate) fn leader(&self, partition: i32) -> Option<i32> {
         self.leaders.get(&partition).copied()
     }

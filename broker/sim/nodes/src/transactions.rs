@@ -66,6 +66,8 @@ struct Producer {
     client: Client,
     version: Version,
     is_wide: bool,
+    /// It often looks its coordinator up again, and so meets former coordinators that a cut keeps from the news.
+    is_forgetful: bool,
     id: i64,
     epoch: i16,
     sequences: [i32; PARTITIONS as usize],
@@ -81,7 +83,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, version: Version) {
         Client::new(brokers, WIDE_TOPIC).create_topic_on(WIDE_PARTITIONS, &[1, 2, 3], &[]).await;
     }
 
-    let mut producer = Producer { client, version, is_wide, id: -1, epoch: -1, sequences: [0; 2] };
+    let is_forgetful = cluster.world.has(Kind::Cut);
+    let mut producer = Producer { client, version, is_wide, is_forgetful, id: -1, epoch: -1, sequences: [0; 2] };
     producer.begin().await;
     let (mut ends, mut left) = (BTreeMap::new(), CALM_TRANSACTIONS);
     for number in (version as u32..).step_by(2) {
@@ -218,6 +221,9 @@ impl Producer {
         request: &impl Encodable,
         code: impl Fn(&T) -> i16,
     ) -> Result<T, ResponseError> {
+        if self.is_forgetful && rand::random() {
+            self.client.forget_coordinator();
+        }
         loop {
             let answer =
                 self.client.ask_coordinator(Coordinator::Transaction, self.version.name(), key, version, request).await;

@@ -111,13 +111,36 @@ fn partitions_join_once_and_only_for_the_present_producer() {
     driver.add(first, &[1], 0).unwrap();
     driver.add(first, &[0, 1], 0).unwrap();
     let written = driver.log.len();
-    driver.add(first, &[1], 0).unwrap();
+    driver.add(first, &[1], 2).unwrap();
     assert_eq!(driver.log.len(), written);
     assert_eq!(driver.value().transaction_partitions, Some(topic(&[0, 1])));
     assert_eq!(driver.add(producer(1001, 0), &[0], 0), Err(Error::InvalidProducerIdMapping));
     assert_eq!(driver.add(producer(1000, 1), &[0], 0), Err(Error::ProducerFenced));
     driver.end(first, Commit, 0).unwrap();
     assert_eq!(driver.add(first, &[0], 0), Err(Error::ConcurrentTransactions));
+}
+
+/// A network cut hid the change of leader from a coordinator. It took the producer's next transaction for the one that it knew,
+/// and agreed at once. The records then joined the earlier transaction, and its marker committed them.
+#[test]
+fn a_repeated_request_of_a_producer_that_keeps_its_epoch_is_answered_only_with_a_record() {
+    let mut driver = Driver::new(2);
+    let first = driver.init(None).unwrap();
+    for result in [Commit, Abort] {
+        driver.add(first, &[0, 1], 0).unwrap();
+        let (written, began) = (driver.log.len(), driver.value().transaction_start_timestamp_ms);
+        driver.now += 1000;
+        driver.add(first, &[1], 0).unwrap();
+        assert_eq!((driver.log.len(), driver.value().transaction_start_timestamp_ms), (written + 1, began));
+        assert_eq!(driver.value().transaction_partitions, Some(topic(&[0, 1])));
+
+        driver.end(first, result, 0).unwrap();
+        driver.settle();
+        let (written, ended) = (driver.log.len(), driver.value().clone());
+        assert_eq!(driver.end(first, result, 0), Ok(first));
+        assert_eq!((driver.log.len(), driver.value()), (written + 1, &ended));
+        assert_eq!(driver.settle(), []);
+    }
 }
 
 #[test]
