@@ -16,8 +16,7 @@ fn the_compatibility_page_says_what_is_served() {
 
 /// The fixed parts of the log lines in the first column of the tables: `…` stands for what varies.
 fn explained_lines(page: &str) -> Vec<&str> {
-    let (_, tables) = page.split_once("\n## Log lines\n").expect("the page has a part about log lines");
-    let cells = tables.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
+    let cells = page.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let lines = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
     lines.flat_map(|line| line.split('…')).map(|part| part.trim_matches([' ', ':', ';', '.', ','])).collect()
 }
@@ -43,7 +42,7 @@ fn code(folder: PathBuf) -> String {
 #[test]
 fn the_operations_page_explains_log_lines_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(root.join("docs/operations.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/log-lines.md")).unwrap();
     let folders = ["broker/src", "broker/storage/src", "broker/coordinator/src", "broker/net/src", "controller/src"];
     let code: String = folders.map(|folder| code(root.join(folder))).concat();
     let explained = explained_lines(&page);
