@@ -121,7 +121,7 @@ async fn announce(broker: &Broker, place: Place, variables: &[(String, String)],
         provision::create_scram_user(node, *mechanism, user).await;
     }
     let topics = provision::topics(variables).unwrap_or_else(|error| {
-        tracing::error!(target: "milena", "{error}");
+        tracing::error!(target: "milena", "none of the listed topics is created: {error}");
         Vec::new()
     });
     let waiting = provision::create_topics(node, topics).await;

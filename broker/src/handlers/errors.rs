@@ -35,7 +35,7 @@ pub(super) fn code_of(error: &PartitionError) -> ResponseError {
             ResponseError::KafkaStorageError
         }
         PartitionError::Storage(error) => {
-            tracing::error!(target: "kafka.server.ReplicaManager", "{error}");
+            tracing::error!(target: "kafka.server.ReplicaManager", "a request failed in the log of a partition: {error}");
             ResponseError::KafkaStorageError
         }
     }

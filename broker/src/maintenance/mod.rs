@@ -156,7 +156,7 @@ impl Due {
         let directories = node.replicas.directories();
         for deletion in node.replicas.due_deletions(log_dir, node.clock.monotonic()) {
             if let Err(error) = deletion.execute(disk) {
-                tracing::error!(target: "kafka.log.LogManager", "{error}");
+                tracing::error!(target: "kafka.log.LogManager", "cannot remove deleted files: {error}");
                 if error.is_device_failure() {
                     directories.fail(log_dir, &error);
                 }

@@ -519,7 +519,7 @@ impl Directories {
         }
         let dir = self.all[log_dir].dir.write().take();
         if let Some(Err(error)) = dir.map(|dir| dir.close(broker_epoch)) {
-            tracing::error!(target: "kafka.log.LogManager", "{error}");
+            tracing::error!(target: "kafka.log.LogManager", "cannot close a log dir: {error}");
         }
     }
 

@@ -145,7 +145,7 @@ impl Presence {
             if roster != copy
                 && let Err(error) = self.change_note(|note| note.roster = Some(roster))
             {
-                tracing::error!(target: LOG, "{error}");
+                tracing::error!(target: LOG, "cannot store the copy of the roster: {error}");
             }
             sleep(LOOK_AGAIN).await;
         }
