@@ -36,13 +36,13 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Longest time in milliseconds for which a record may stay in memory only before the log is written to stable storage."),
     ConfigDef::new("follower.replication.throttled.replicas", ConfigType::List, Some(""))
         .valid(Validator::Custom(throttled_replicas))
-        .doc("Replicas whose copying is slowed down on the followers, as partition:broker pairs, or \"*\" for all. Quotas are not served yet, so it has no effect."),
+        .doc("Replicas whose copying is slowed down on the followers, as partition:broker pairs, or \"*\" for all. The broker config follower.replication.throttled.rate sets the rate."),
     ConfigDef::new("index.interval.bytes", ConfigType::Int, Some("4096"))
         .valid(Validator::AtLeast(0))
         .doc("Bytes of records between two entries of a segment's offset index. A smaller value finds an offset sooner and makes the index larger."),
     ConfigDef::new("leader.replication.throttled.replicas", ConfigType::List, Some(""))
         .valid(Validator::Custom(throttled_replicas))
-        .doc("Replicas whose copying is slowed down on the leaders, as partition:broker pairs, or \"*\" for all. Quotas are not served yet, so it has no effect."),
+        .doc("Replicas whose copying is slowed down on the leaders, as partition:broker pairs, or \"*\" for all. The broker config leader.replication.throttled.rate sets the rate."),
     ConfigDef::new("local.retention.bytes", ConfigType::Long, Some("-2"))
         .valid(Validator::AtLeast(-2))
         .doc("Most bytes of a partition that stay on local disks when the rest lies in remote storage; -2 means the value of retention.bytes. Tiered storage is not served, so it has no effect."),
