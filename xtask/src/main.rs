@@ -30,7 +30,7 @@ struct Arguments {
 enum Task {
     /// What Milena costs beside Apache Kafka: a table, and JSON in `target/bench`.
     Bench(bench::Options),
-    /// Format, lints and house rules.
+    /// Format, lints, the documentation of the code, and house rules.
     Check,
     /// All tests; installs what they need first.
     Test {
@@ -38,7 +38,7 @@ enum Task {
         #[arg(long)]
         fast: bool,
     },
-    /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf) and does nothing else.
+    /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf, cargo-deny) and does nothing else.
     Tools,
     /// Builds the Debian package in `target/package`.
     Package {
@@ -86,7 +86,7 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
-    /// Simulates the replication of a partition: three brokers, the controller and clients in one loop, decided by a seed.
+    /// Simulates the replication of a partition: four brokers, the controller and clients in one loop, decided by a seed.
     Simulate {
         /// Runs this many seeds.
         #[arg(long, default_value_t = 1_000)]
@@ -94,7 +94,7 @@ enum Task {
         /// Begins with this seed.
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// Plants a bug, which must be found: one of the names in docs/replication.md, or `all`.
+        /// Plants a bug, which must be found: one of the names in docs/planted-bugs.md, or `all`.
         #[arg(long)]
         planted: Option<String>,
     },
@@ -139,7 +139,7 @@ enum Task {
     },
     /// Rolls a cluster under load from the binary of an earlier commit to the present one, and back.
     Upgrade {
-        /// The earlier commit. The default is the one of format version 2.
+        /// The earlier commit. The default is release 0.1.0.
         #[arg(long, default_value = "79ed68f")]
         from: String,
     },

@@ -75,9 +75,7 @@ impl Background {
         let (sender, events) = mpsc::channel();
         thread::spawn(move || {
             for Job { name, command } in jobs {
-                let mut nice = Command::new("nice");
-                nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
-                run_one(Job { name, command: nice }, &sender);
+                run_one(Job { name, command: with_lowest_priority(&command) }, &sender);
             }
         });
         Self(events)
@@ -87,6 +85,18 @@ impl Background {
     pub(crate) fn ended(self) -> impl Iterator<Item = Ended> {
         self.0.into_iter().filter_map(|event| if let Event::Ended(ended) = event { Some(ended) } else { None })
     }
+}
+
+fn with_lowest_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).current_dir(workspace());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
 }
 
 fn next(waiting: &Mutex<VecDeque<Job>>) -> Option<Job> {
@@ -158,6 +168,14 @@ mod tests {
         let ended = run_all(vec![meet("a", "b"), meet("b", "a")], 2);
         assert!(ended.iter().all(|ended| ended.failure.is_none()));
         std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_job_in_the_background_keeps_its_variables() {
+        let mut job = shell("variables", r#"test "$GIVEN" = yes && test -z "$HOME""#);
+        job.command.env("GIVEN", "yes").env_remove("HOME");
+        let failures: Vec<_> = Background::start(vec![job]).ended().map(|ended| ended.failure).collect();
+        assert_eq!(failures, [None]);
     }
 
     #[test]

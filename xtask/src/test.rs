@@ -50,17 +50,19 @@ const BUILD_BROKER_WITH_BUGS: [&str; 8] = [
 
 const FORMAT: &str = "format (cargo fmt --all --check)";
 const LINTS: &str = "lints (cargo clippy -D warnings)";
+const DOCUMENTATION: &str = "documentation of the code (cargo doc -D warnings)";
 const TESTS: &str = "build of the tests";
 
 /// The test programs that take longest. They begin first, so that none of them runs alone at the end.
 const LONG_TESTS: [&str; 2] = ["broker: hostile", "xtask: bench"];
 
-/// Format, lints and the rules of the house.
+/// Format, lints, the documentation of the code, and the rules of the house.
 pub(crate) fn check() -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("format and lints");
     gate.check(FORMAT, &mut format());
     gate.check(LINTS, &mut lints());
+    gate.check(DOCUMENTATION, &mut documentation());
     gate.section("house rules");
     for package in packages_with_house_test()? {
         gate.tests(&mut cargo(["test", "--quiet", "-p", &package, "--test", "house"]))?;
@@ -113,6 +115,8 @@ pub(crate) fn test() -> Outcome<bool> {
     // These only compute, and the tests below often wait.
     let background = Background::start(vec![
         job(LINTS, lints()),
+        job(DOCUMENTATION, documentation()),
+        job("licences and duplicates of dependencies (cargo deny)", dependencies()),
         job("lints of compat-tests/kafka-tests (javac -Xlint:all -Werror)", java_lints),
         job("simulated replication", simulate_command(GATE_SEEDS, 0, None)),
         job("simulated replication with planted bugs", simulate_command(GATE_SEEDS, 0, Some("all"))),
@@ -346,6 +350,19 @@ fn format() -> Command {
 
 fn lints() -> Command {
     cargo(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])
+}
+
+fn documentation() -> Command {
+    let mut command = cargo(["doc", "--workspace", "--no-deps", "--keep-going"]);
+    command.env("RUSTDOCFLAGS", "-D warnings");
+    command
+}
+
+/// Advisories are left out: they need a database from the network, and change without a commit.
+fn dependencies() -> Command {
+    let mut command = Command::new(Tools::at_default().cargo_deny());
+    command.args(["--locked", "--workspace", "check", "bans", "licenses", "sources"]).current_dir(workspace());
+    command
 }
 
 fn nothing_may_be_skipped() -> bool {

@@ -4,6 +4,7 @@
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
+mod cargo_deny;
 mod containers;
 
 use std::{
@@ -129,6 +130,7 @@ impl Tools {
         tools.install_kafkajs()?;
         tools.install_telegraf()?;
         tools.install_for_containers()?;
+        tools.install_cargo_deny()?;
         Ok(tools)
     }
 
