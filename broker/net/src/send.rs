@@ -1,6 +1,6 @@
 //! Writing an answer: pieces of memory gathered into one `writev`, file ranges handed to the kernel by `sendfile`.
 //!
-//! A file range below [`COPY_BELOW_BYTES`] is read and sent with its neighbours: one system call either way, and no
+//! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: one system call either way, and no
 //! second packet. A range whose source has no descriptor (a simulated disk) is read in bounded steps.
 //! With TLS, everything is gathered and encrypted in bounded steps.
 //! A range that turns out shorter than promised after its header left is an error: the connection must be closed.

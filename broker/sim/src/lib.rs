@@ -5,7 +5,7 @@
 //! a network that delays, loses and reorders, crashes that lose what was not synced, pauses, controller failovers,
 //! reassignments of the three replicas, and for half of the seeds compaction and retention.
 //!
-//! After every step all [`invariants`] are checked. At the end every fault is healed, and the partition must become whole.
+//! After every step all `invariants` are checked. At the end every fault is healed, and the partition must become whole.
 //! The same seed gives the same bytes of trace. [`Planted`] bugs show that the invariants would notice.
 //!
 //! Absent: Raft (the metadata log is one list of images; a failover loses requests and answers), transactions, groups.

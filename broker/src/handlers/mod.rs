@@ -1,6 +1,6 @@
 //! From a frame to an answer: one file for every API, one table for what is served.
 //!
-//! [`apis!`] makes the dispatch, the ApiVersions answer and `docs/compatibility.md` from the same lines. Handlers
+//! `apis!` makes the dispatch, the ApiVersions answer and `docs/compatibility.md` from the same lines. Handlers
 //! never import each other; what two share lives in a module named after it. A handler is a flat ladder of checks, then one call.
 
 #![deny(unused_variables, unused_must_use, reason = "a handler must check the permissions that it is given")]

@@ -2,7 +2,7 @@
 //!
 //! An old version is nearly always the crate's lowest one, the *floor*, with some fields missing. So a request's body
 //! is rewritten to the floor's form and the crate decodes it; an answer is encoded at the floor and rewritten to the
-//! old form. What to rewrite follows from the schema's table alone ([`transcode`]). Where an old version says
+//! old form. What to rewrite follows from the schema's table alone (`transcode`). Where an old version says
 //! something that the floor cannot, a codec of its own does it: [`list_offsets`], [`offset_commit`]. Produce and Fetch
 //! have hand-written codecs for all versions ([`crate::produce_request`], [`crate::fetch_response`]); the message sets
 //! in them are the concern of others.
