@@ -7,9 +7,9 @@ use milena_sasl::{ClientError, ClientExchange, ClientStep, Login, Opening};
 use milena_tls::Tls;
 use tokio::time::{Instant, timeout};
 
-use crate::identity_provider::{now_ms, renew_token};
+use crate::identity_provider::now_ms;
 use crate::tls::HANDSHAKE_TIMEOUT;
-use crate::{ConnectionSetup, PeerStream};
+use crate::{ConnectionSetup, PeerStream, token};
 
 /// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
 const SASL_ANSWER_BYTES_MAX: usize = 512 * 1024;
@@ -46,14 +46,23 @@ impl Connector {
     /// As [`PeerStream::connect`]. [`io::ErrorKind::PermissionDenied`] with a [`TlsFailure`](crate::TlsFailure) or a
     /// [`ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
     pub async fn open(&self, host: &str, port: u16) -> io::Result<PeerStream> {
-        if let Some(provider) = self.sasl.as_ref().and_then(|sasl| sasl.login.provider()) {
-            renew_token(provider).await.map_err(|reason| denied(ClientError::Failed(reason)))?;
-        }
+        self.log_in().await?;
         let mut stream = self.setup.connect(host, port).await?;
         if self.tls.is_some() || self.sasl.is_some() {
             timeout(HANDSHAKE_TIMEOUT.max(self.setup.timeout), Box::pin(self.secure(&mut stream, host))).await??;
         }
         Ok(stream)
+    }
+
+    /// Gets a token from the identity provider, if the login needs one. [`open`](Self::open) does this, too.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::PermissionDenied`] with a [`ClientError`], unless a later call may succeed.
+    pub async fn log_in(&self) -> io::Result<()> {
+        let Some(provider) = self.sasl.as_ref().and_then(|sasl| sasl.login.provider()) else { return Ok(()) };
+        token::renew(provider).await.map_err(|failure| {
+            if failure.is_retriable { io::Error::other(failure) } else { denied(ClientError::Failed(failure.reason)) }
+        })
     }
 
     async fn secure(&self, stream: &mut PeerStream, host: &str) -> io::Result<()> {

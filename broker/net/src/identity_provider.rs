@@ -6,14 +6,11 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_sasl::oauth::{Endpoint, Need, Provider};
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use milena_sasl::oauth::{Endpoint, Failure};
 use ureq::tls::{Certificate, TlsConfig};
 
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Reads the file or sends a GET. With `request` (an `Authorization` header and a body) it sends a POST. Blocks.
 pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u8>, Box<dyn Error>> {
@@ -22,7 +19,7 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     }
     let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).max_redirects(0).proxy(None);
     let config = if endpoint.url.starts_with("http:") { config } else { config.tls_config(tls(endpoint)?) };
-    let agent = config.build().new_agent();
+    let agent = config.http_status_as_error(false).build().new_agent();
     let mut response = match request {
         None => agent.get(&endpoint.url).call()?,
         Some((authorization, form)) => agent
@@ -32,29 +29,11 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
             .content_type("application/x-www-form-urlencoded")
             .send(form)?,
     };
-    Ok(response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?)
-}
-
-/// Fetches a token if one is due. The caller waits only if there is no valid token.
-pub(crate) async fn renew_token(provider: &Arc<Provider>) -> Result<(), String> {
-    let need = loop {
-        match provider.need(now_ms()) {
-            Need::Wait => sleep(LOOK_AGAIN).await,
-            need => break need,
-        }
-    };
-    let provider = Arc::clone(provider);
-    let renew = move || {
-        let fetched = fetch(&provider.endpoint, provider.request());
-        provider.take(fetched.map_err(|error| error.to_string()), now_ms())
-    };
-    match need {
-        Need::Nothing | Need::Wait => {}
-        Need::Soon => drop(spawn_blocking(renew)),
-        Need::Now => spawn_blocking(renew).await.map_err(|error| error.to_string())??,
-        Need::Failed(reason) => return Err(reason),
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+    match response.status().as_u16() {
+        status @ 400.. => Err(Failure::of_answer(status, &body.unwrap_or_default()).into()),
+        _ => Ok(body?),
     }
-    Ok(())
 }
 
 /// The wall clock, by which tokens expire.

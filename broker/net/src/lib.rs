@@ -2,7 +2,7 @@
 //!
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
 //! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
-//! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, [`activity`] tells when a connection is idle,
+//! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
 //! [`memory`] bounds the bytes under way by the rules of `budget`. Nothing here decides what a frame means.
 
 pub mod activity;
@@ -19,6 +19,7 @@ pub mod send;
 mod setup;
 pub mod socket;
 mod tls;
+mod token;
 
 pub use activity::Activity;
 pub use budget::{RequestRoom, Room};

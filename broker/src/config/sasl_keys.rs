@@ -6,7 +6,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
     (
         "this broker has its own times for asking an identity provider",
-        &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh.", "sasl.login.retry."],
+        &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh."],
     ),
     ("an identity provider is asked with a client secret", &["sasl.oauthbearer.assertion."]),
 ];

@@ -9,6 +9,7 @@
 //! Kafka accepts unsigned tokens if no handler is configured. Here its development handler must be named for that.
 
 mod endpoint;
+mod failure;
 mod jwks;
 mod jwt;
 mod provider;
@@ -16,6 +17,7 @@ mod signed;
 pub(crate) mod unsigned;
 
 pub use endpoint::Endpoint;
+pub use failure::Failure;
 pub use jwks::Jwks;
 pub(crate) use jwt::Rejection;
 pub use provider::{Need, Provider};

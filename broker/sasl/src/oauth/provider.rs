@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
-use super::Endpoint;
 use super::jwt::Jwt;
+use super::{Endpoint, Failure};
 use crate::jaas::Modules;
 use crate::mechanism::Mechanism::OAuthBearer;
 use crate::secret::Secret;
@@ -30,6 +31,10 @@ const RETRY_MS: i64 = 1_000;
 pub struct Provider {
     /// Where tokens are issued.
     pub endpoint: Endpoint,
+    /// The first pause before a request is repeated.
+    pub backoff: Duration,
+    /// The time for all repetitions.
+    pub backoff_max: Duration,
     /// The `Authorization` header and the body of the token request; `None` if the token comes from a file.
     request: Option<(Secret, String)>,
     extensions: BTreeMap<String, Secret>,
@@ -42,7 +47,7 @@ struct State {
     expiry_ms: i64,
     next_fetch_ms: i64,
     is_fetching: bool,
-    failure: Option<String>,
+    failure: Option<Failure>,
 }
 
 /// Whether a new token must be fetched for an authentication.
@@ -57,7 +62,7 @@ pub enum Need {
     /// There is no valid one, and a fetch is under way.
     Wait,
     /// There is no valid one, and the last fetch has failed for this reason.
-    Failed(String),
+    Failed(Failure),
 }
 
 impl Provider {
@@ -82,7 +87,9 @@ impl Provider {
             request = Some((authorization, format!("grant_type=client_credentials{}", scope.unwrap_or_default())));
         }
         let extensions = modules.with_prefix(OAuthBearer, "extension_");
-        Ok(Self { endpoint, request, extensions, state: Mutex::default() })
+        let backoff = Duration::from_millis(settings.number("sasl.login.retry.backoff.ms", 100)?.max(1));
+        let backoff_max = Duration::from_millis(settings.number("sasl.login.retry.backoff.max.ms", 10_000)?);
+        Ok(Self { endpoint, backoff, backoff_max, request, extensions, state: Mutex::default() })
     }
 
     /// Returns the `Authorization` header and the body of the token request.
@@ -105,18 +112,23 @@ impl Provider {
         }
     }
 
-    /// Takes the outcome of a fetch. After an error the old token stays.
-    pub fn take(&self, fetched: Result<Vec<u8>, String>, now_ms: i64) -> Result<(), String> {
-        match fetched.and_then(|answer| self.read(&answer).map_err(str::to_owned)) {
+    /// Takes the outcome of a fetch. After an error the old token stays. A login that never had a token fails for good,
+    /// as Kafka's client does at its start.
+    pub fn take(&self, fetched: Result<Vec<u8>, Failure>, now_ms: i64) -> Result<(), Failure> {
+        // A token file may be empty while it is replaced.
+        let unreadable = |reason: &str| Failure { reason: reason.to_owned(), is_retriable: true };
+        match fetched.and_then(|answer| self.read(&answer).map_err(unreadable)) {
             Ok((token, expiry_ms)) => {
                 let next_fetch_ms = expiry_ms.saturating_sub(expiry_ms.saturating_sub(now_ms) / 5);
                 *self.state() = State { token, expiry_ms, next_fetch_ms, ..State::default() };
                 Ok(())
             }
-            Err(reason) => {
+            Err(Failure { reason, is_retriable }) => {
                 let mut state = self.state();
                 (state.is_fetching, state.next_fetch_ms) = (false, now_ms + RETRY_MS);
-                Err(state.failure.insert(format!("{URL} gives no token: {reason}")).clone())
+                let reason = format!("{URL} gives no token: {reason}");
+                let is_retriable = is_retriable && !state.token.expose().is_empty();
+                Err(state.failure.insert(Failure { reason, is_retriable }).clone())
             }
         }
     }

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 
 use super::{keys, module};
 use crate::mechanism::Mechanism::OAuthBearer;
-use crate::oauth::{Need, Provider};
+use crate::oauth::{Failure, Need, Provider};
 use crate::{ConfigError, Login};
 
 const ACCOUNT: &str = "clientId=app clientSecret='pen&cil'";
@@ -54,6 +54,15 @@ fn a_token_is_renewed_early_and_outlasts_a_provider_that_fails() {
     assert!(provider.message().contains(&token(100)));
     let needs = [99_999, 100_000, 100_500].map(|now| provider.need(now));
     assert_eq!(needs, [Need::Nothing, Need::Failed(reason), Need::Now]);
+}
+
+#[test]
+fn an_outage_is_retriable_only_after_the_first_token() {
+    let provider = provider(ACCOUNT, &[]).unwrap();
+    let is_retriable = |status| provider.take(Err(Failure::of_answer(status, b"")), 0).unwrap_err().is_retriable;
+    assert!(!is_retriable(503));
+    provider.take(Ok(format!(r#"{{"access_token":"{}"}}"#, token(100)).into()), 0).unwrap();
+    assert_eq!([503, 401].map(is_retriable), [true, false]);
 }
 
 #[test]

@@ -139,6 +139,14 @@ impl Client {
         }
     }
 
+    /// Gets a token from the identity provider, if the settings name one. The first request would do this, too.
+    ///
+    /// # Errors
+    /// The provider refuses, or does not answer within `sasl.login.retry.backoff.max.ms`.
+    pub async fn log_in(&self) -> Result<(), Error> {
+        self.settings.connector.log_in().await.map_err(|error| security::connection_error("The login failed", &error))
+    }
+
     /// Gives each operation this time from now on.
     pub fn set_operation_timeout(&mut self, milliseconds: u64) {
         self.settings.operation_timeout = Duration::from_millis(milliseconds);

@@ -111,8 +111,10 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    pub(crate) fn new(mut client: Client, topic: &str, properties: &Properties) -> Result<Self, Error> {
+    /// Reads the settings and logs in, so that a failed login comes before the first record.
+    pub(crate) async fn new(mut client: Client, topic: &str, properties: &Properties) -> Result<Self, Error> {
         let config = Config::read(properties)?;
+        client.log_in().await?;
         client.set_operation_timeout(config.block_max.as_millis() as u64);
         Ok(Self {
             client,

@@ -95,7 +95,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     }
     let reader = LineReader::new(shell.merged(&options, "reader-config", "reader-property")?).map_err(End::of_class)?;
     let properties = producer_properties(&options, shell)?;
-    let producer = Producer::new(client_with(&options, &properties)?, &topic, &properties).map_err(End::of_class)?;
+    let producer = Producer::new(client_with(&options, &properties)?, &topic, &properties).await.map_err(End::of_class)?;
 
     // The thread cannot be stopped while it waits for a line. It gets a weak sender, so that Ctrl-C can end the channel.
     let (sender, records) = mpsc::channel(LINES_AHEAD);

@@ -51,7 +51,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let transaction_time = Duration::from_millis(positive(&options, "transaction-duration-ms")?.unwrap_or(3_000));
     let properties = producer_properties(&options, shell)?;
     let client = client_with(&options, &properties)?;
-    let mut producer = Producer::new(client, options.required("topic")?, &properties).map_err(End::of_class)?;
+    let mut producer = Producer::new(client, options.required("topic")?, &properties).await.map_err(End::of_class)?;
     if load.warmup_count > 0 {
         let later = "Steady state results will print after the complete test summary.";
         shell.say(format_args!("Warmup first {} records. {later}", load.warmup_count));

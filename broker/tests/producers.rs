@@ -1,0 +1,116 @@
+//! The producer tools deliver all input that Kafka's deliver, and say why if they cannot.
+
+#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::process::{Child, Command, Output, Stdio};
+
+use milena::Broker;
+use milena::config::{Sources, load};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
+/// The answer of an identity provider: an unsigned token for `ann` that expires in 2100.
+const TOKEN: &str = r#"{"access_token":"eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9."}"#;
+
+/// A broker whose first listener is open. The tools run in its directory.
+struct Node {
+    broker: Broker,
+    dir: TempDir,
+}
+
+impl Node {
+    async fn start(more: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("server.properties");
+        let text = format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}/data\n{more}", dir.path().display());
+        std::fs::write(&file, text).unwrap();
+        let config = load(&Sources { file: Some(file), ..Sources::default() }).unwrap().config;
+        Self { broker: Broker::start(config).await.unwrap(), dir }
+    }
+
+    async fn with_sasl(more: &str) -> Self {
+        Self::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\n{more}")).await
+    }
+
+    /// A tool for the topic `t`, at the listener of this number.
+    fn tool(&self, listener: usize, words: &str) -> Command {
+        let mut command = Command::new("/usr/bin/env");
+        command.args(["--default-signal", env!("CARGO_BIN_EXE_milena")]).args(words.split(' '));
+        command.args(["--topic", "t", "--bootstrap-server", &self.broker.addresses()[listener].to_string()]);
+        command.current_dir(&self.dir).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    fn write(&self, file: &str, text: impl AsRef<[u8]>) {
+        std::fs::write(self.dir.path().join(file), text).unwrap();
+    }
+
+    /// The number of records in the topic.
+    fn records(&self) -> usize {
+        let printed = String::from_utf8(self.tool(0, "get-offsets").output().unwrap().stdout).unwrap();
+        printed.lines().map(|line| line.rsplit(':').next().unwrap().parse::<usize>().unwrap()).sum()
+    }
+}
+
+fn feed(command: &mut Command, input: &str) -> Child {
+    let mut child = command.spawn().unwrap();
+    // A tool that fails does not read its input.
+    let _ = child.stdin.as_mut().unwrap().write_all(input.as_bytes());
+    child
+}
+
+fn run(command: &mut Command, input: &str) -> Output {
+    feed(command, input).wait_with_output().unwrap()
+}
+
+/// An identity provider that gives these answers in turn.
+fn identity_provider(answers: Vec<(u16, &'static str)>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/token", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for ((status, body), socket) in answers.into_iter().zip(listener.incoming()) {
+            let mut socket = BufReader::new(socket.unwrap());
+            assert!(socket.by_ref().lines().any(|line| line.unwrap().is_empty()));
+            socket.read_exact(&mut [0; "grant_type=client_credentials".len()]).unwrap();
+            write!(socket.get_mut(), "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        }
+    });
+    url
+}
+
+/// One 503 cost all lines, and the exit code was 0 after every failure of the provider.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_fetched_with_retries_before_the_first_line() {
+    let node = Node::with_sasl(&format!(
+        "sasl.enabled.mechanisms=OAUTHBEARER\n\
+         listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config={OAUTH}.OAuthBearerLoginModule required;\n\
+         listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=\
+         {OAUTH}.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"
+    ))
+    .await;
+    let produce = |answers, more: &str| {
+        let keys = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+             sasl.jaas.config={OAUTH}.OAuthBearerLoginModule required clientId=a clientSecret=b;\n\
+             sasl.login.callback.handler.class={OAUTH}.OAuthBearerLoginCallbackHandler\n\
+             sasl.oauthbearer.token.endpoint.url={}\n{more}",
+            identity_provider(answers)
+        );
+        node.write("client", keys);
+        let output =
+            run(&mut node.tool(1, "console-producer --timeout 0 --command-config client"), &"line\n".repeat(100));
+        (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!(produce(vec![(503, ""), (429, ""), (200, TOKEN)], ""), (0, String::new()));
+    assert_eq!(node.records(), 100);
+
+    let refusal = r#"{"error":"invalid_client","error_description":"AADSTS7000215: wrong secret\r\nTrace ID: 1"}"#;
+    let (code, said) = produce(vec![(401, refusal), (200, TOKEN)], "");
+    assert_eq!((code, said.lines().count()), (1, 1), "{said}");
+    assert!(said.contains("HTTP status 401: invalid_client: AADSTS7000215: wrong secret"), "{said}");
+    assert_eq!(produce(vec![(503, ""), (200, TOKEN)], "sasl.login.retry.backoff.max.ms=0").0, 1);
+    assert_eq!(node.records(), 100);
+}
