@@ -79,7 +79,7 @@ struct ServerArguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Format the log directories, or tell about them, as kafka-storage.sh
-    #[command(subcommand)]
+    #[command(subcommand, args_override_self = true)]
     Storage(storage::Command),
     /// Stop the brokers that --daemon or kafka-server-start.sh started; with $LOG_DIR, only those that print there
     Stop(stop::Arguments),
@@ -125,7 +125,13 @@ pub fn run(
     if let Some((tool, arguments)) = tools::meant(&arguments) {
         return tools::run(tool, &arguments);
     }
-    let arguments = normalized(arguments);
+    let mut arguments = normalized(arguments);
+    if is_storage(&arguments) {
+        match storage::rewritten(&arguments.split_off(2)) {
+            Ok(options) => arguments.extend(options),
+            Err(message) => return fail(&message),
+        }
+    }
     let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
         Err(error) => {
@@ -198,6 +204,8 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
             let script = tools::OTHER_SCRIPTS.iter().find(|(script, _)| name.starts_with(script));
             normalized.push(argument);
             normalized.extend(script.and_then(|(_, command)| *command).map(OsString::from));
+        } else if is_storage(&normalized) {
+            normalized.push(argument);
         } else if normalized.len() == 1
             && let Some((_, command)) =
                 tools::OTHER_SCRIPTS.iter().find(|(script, _)| script.trim_start_matches("kafka-") == text)
@@ -210,6 +218,11 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
         }
     }
     normalized
+}
+
+/// `storage` has short options, and so its own rules for a single dash.
+fn is_storage(arguments: &[OsString]) -> bool {
+    arguments.get(1).is_some_and(|command| command == "storage")
 }
 
 /// The one line that says what went wrong.

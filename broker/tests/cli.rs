@@ -109,6 +109,35 @@ fn format_refuses_what_is_formatted_unless_told_to_ignore_it() {
     assert_eq!(node.meta_properties("a"), before);
 }
 
+/// Confluent's Ansible roles write `-t=ID`.
+#[test]
+fn format_takes_options_in_all_spellings_of_argparse4j() {
+    let node = Node::with_voters();
+    assert_eq!(node.storage(&["format", "-t", CLUSTER_ID]).0, 0);
+    let file = node.dir.path().join("arguments");
+    std::fs::write(&file, format!("-t\r\n{CLUSTER_ID}\n-g\n")).unwrap();
+    for line in [
+        "-g -t=ID",
+        "-g -tID",
+        "-gt ID",
+        "-gtID",
+        "--ignore --cluster=ID",
+        "-ignore-formatted -cluster-id ID",
+        "-g -g -t other -t ID",
+        "-g -t ID -c=FILE -r=3.9 -f=group.version=0",
+        "-g -t ID -cFILE -r3.9 -fgroup.version=0 -S=SCRAM-SHA-256=[name=a,password=b]",
+        &format!("@{}", file.display()),
+    ] {
+        let words = if line.starts_with('@') { line.to_owned() } else { line.replace("ID", CLUSTER_ID) };
+        let words = format!("format {words}").replace("FILE", node.file.to_str().unwrap());
+        let done = "All of the log directories are already formatted.\n";
+        assert_eq!(node.storage(&words.split(' ').collect::<Vec<_>>()), (0, done.to_owned(), String::new()), "{line}");
+    }
+    let dashed = Node::with_voters();
+    assert_eq!(dashed.storage(&["format", "-t", "-abcdefghijklmnopqrstw"]).0, 0);
+    assert!(dashed.meta_properties("a").unwrap().contains("cluster.id=-abc"));
+}
+
 #[test]
 fn format_asks_how_the_quorum_begins() {
     let dynamic = Node::new("controller.quorum.bootstrap.servers=localhost:9093\n");

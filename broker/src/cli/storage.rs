@@ -8,6 +8,7 @@ mod beginning;
 mod levels;
 mod meta_properties;
 mod recover;
+mod words;
 
 use std::{
     collections::BTreeSet,
@@ -26,6 +27,7 @@ use super::{fail, say};
 use beginning::Beginning;
 use levels::Levels;
 use meta_properties::MetaProperties;
+pub(super) use words::rewritten;
 
 /// The subcommands of kafka-storage.sh.
 #[derive(Debug, Subcommand)]
