@@ -283,6 +283,9 @@ fn arguments_that_people_try_first_get_an_answer_that_helps() {
         &[],
         "--port is no option: write --override listeners=PLAINTEXT://localhost:9092",
     );
+    let meant = "topic is neither a command nor a file: did you mean milena topics?";
+    refused_start(dir.path(), &["topic"], &[], meant);
+    refused_start(dir.path(), &["topic", "--bootstrap-server", "localhost:1", "--list"], &[], meant);
     refused_start(dir.path(), &["node.id=3"], &[], "node.id=3 is no file: write --override node.id=3");
     refused_start(dir.path(), &["-node.id=3"], &[], "--node.id is no option: write --override node.id=3");
     refused_start(

@@ -1,18 +1,30 @@
 //! Answers to command lines that miss what a broker takes, as people type them at first.
 
-use std::ffi::OsString;
+use std::{collections::BTreeSet, ffi::OsString, path::Path};
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{
+    CommandFactory as _,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+use milena_tools::TOOLS;
 
-use crate::config::of_option;
+use crate::config::{distance, of_option};
 
-use super::property;
-
-/// Words that are a command and no file.
-const COMMANDS: [&str; 7] = ["storage", "check", "health", "docker", "stop", "version", "help"];
+use super::{Cli, property};
 
 /// One line for an argument that a start does not take; `None` where clap's own answer is as good.
 pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
+    let cli = Cli::command();
+    let is_command = |word: &str| word == "help" || cli.find_subcommand(word).is_some();
+    let arguments: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
+    let first = *arguments.first()?;
+    if is_command(first) {
+        return None;
+    }
+    if !first.starts_with('-') && !Path::new(first).exists() && !similar(first).is_empty() {
+        return on_missing_file(first);
+    }
+
     // A second file is for clap a command that stands in the wrong place.
     let unexpected = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
@@ -20,8 +32,7 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
         _ => None,
     };
     let Some(ContextValue::String(unexpected)) = unexpected else { return None };
-    let arguments: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
-    if COMMANDS.contains(arguments.first()?) || COMMANDS.contains(&unexpected.as_str()) {
+    if is_command(unexpected) {
         return None;
     }
     unexpected_argument(unexpected, &arguments)
@@ -29,8 +40,11 @@ pub(super) fn on(error: &clap::Error, arguments: &[OsString]) -> Option<String> 
 
 /// One line for a file that does not exist and has no name of a file.
 pub(super) fn on_missing_file(name: &str) -> Option<String> {
+    let similar = similar(name);
     if property(name).is_ok() {
         Some(format!("{name} is no file: write --override {name}"))
+    } else if !similar.is_empty() {
+        Some(format!("{name} is neither a command nor a file: did you mean milena {}?", similar.join(" or milena ")))
     } else if !name.contains(['.', '/']) {
         Some(format!(
             "{name} is neither a command nor a file: milena with or without a file starts a broker, and milena help lists \
@@ -38,6 +52,20 @@ pub(super) fn on_missing_file(name: &str) -> Option<String> {
         ))
     } else {
         None
+    }
+}
+
+/// The commands and tools that differ from `word` by a letter or two, or else those that have it as a part.
+fn similar(word: &str) -> Vec<String> {
+    let word = word.trim_start_matches("kafka-").trim_end_matches(".sh").to_ascii_lowercase();
+    let cli = Cli::command();
+    let commands = cli.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name);
+    let names: BTreeSet<String> = commands.chain(TOOLS.iter().map(|(tool, _)| *tool)).map(str::to_owned).collect();
+    let has_part = |name: &String| word.len() > 3 && name.split('-').any(|part| part.starts_with(&word));
+    let nearest = names.iter().min_by_key(|name| distance(&word, name));
+    match nearest.filter(|name| distance(&word, name) <= (name.len() / 3).min(2)) {
+        Some(name) => vec![name.clone()],
+        None => names.into_iter().filter(has_part).collect(),
     }
 }
 
@@ -106,6 +134,10 @@ mod tests {
         for (name, expected) in [
             ("node.id=2", Some("node.id=2 is no file: ")),
             ("start", Some("start is neither a command nor a file: ")),
+            ("topic", Some("topic is neither a command nor a file: did you mean milena topics?")),
+            ("kafka-topic.sh", Some("kafka-topic.sh is neither a command nor a file: did you mean milena topics?")),
+            ("stroage", Some("stroage is neither a command nor a file: did you mean milena storage?")),
+            ("produce", Some("produce is neither a command nor a file: did you mean milena console-producer or ")),
             ("server.properties", None),
             ("config/server", None),
         ] {

@@ -27,7 +27,7 @@ pub(crate) fn of_option(option: &str) -> Option<String> {
 }
 
 /// How many letters must be inserted, removed or replaced to make one name of the other.
-fn distance(one: &str, other: &str) -> usize {
+pub(crate) fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (index, letter) in one.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], index + 1);
