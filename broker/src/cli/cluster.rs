@@ -1,12 +1,12 @@
 //! `milena cluster`: several brokers on this machine, for whoever wants to try a cluster.
 //!
-//! Each is a process of its own with a properties file as a real node has it, so that one can be killed and started again. They
-//! get their ports from the system at every start.
+//! Each is a process of its own with a properties file as a real node has it, so that one can be killed and started again. A
+//! node keeps the ports in its file from start to start. A new node gets free ports from the system.
 
 use std::{
     fmt::Write as _,
     fs::{self, File},
-    io,
+    io::{self, Write as _},
     net::TcpListener,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
@@ -18,6 +18,7 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{daemon, fail, say, signals::Signals};
+use crate::config;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -29,6 +30,9 @@ pub(super) struct Arguments {
     /// The directory for their files, data and output
     #[arg(long, default_value = "milena-cluster")]
     dir: PathBuf,
+    /// The port of the first broker; the others get the next ones. Without it they keep their ports, or get free ones
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
 }
 
 /// One of the brokers.
@@ -82,13 +86,13 @@ async fn serve(arguments: &Arguments) -> io::Result<ExitCode> {
 /// Starts all processes. Each has a pipe that tells when it serves.
 fn start(arguments: &Arguments) -> io::Result<(Vec<Node>, Vec<io::PipeReader>)> {
     let count = usize::from(arguments.nodes);
-    let ports = free_ports(2 * count)?;
+    let ports = choose_ports(arguments)?;
     let (brokers, controllers) = ports.split_at(count);
     let voters = (1..).zip(controllers).map(|(id, port): (u16, _)| format!("{id}@localhost:{port}"));
     let voters = voters.collect::<Vec<_>>().join(",");
     let (mut nodes, mut pipes) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for (id, (broker, controller)) in (1..).zip(brokers.iter().zip(controllers)) {
-        let file = arguments.dir.join(format!("node-{id}.properties"));
+        let file = file_of(arguments, id);
         let output = arguments.dir.join(format!("node-{id}.log"));
         let data = std::path::absolute(arguments.dir.join(format!("node-{id}")))?;
         fs::write(&file, properties(id, &voters, *broker, *controller, &data))?;
@@ -109,10 +113,41 @@ fn start(arguments: &Arguments) -> io::Result<(Vec<Node>, Vec<io::PipeReader>)> 
     Ok((nodes, pipes))
 }
 
-/// All are held until the last one is found, so that they differ.
-fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let sockets = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;
-    sockets.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
+fn file_of(arguments: &Arguments, id: u16) -> PathBuf {
+    arguments.dir.join(format!("node-{id}.properties"))
+}
+
+/// The ports of all brokers, then those of all controllers. All are held until the last one is found, so that they differ.
+fn choose_ports(arguments: &Arguments) -> io::Result<Vec<u16>> {
+    let bind = |port| TcpListener::bind(("127.0.0.1", port));
+    let mut sockets = Vec::new();
+    for listener in ["PLAINTEXT", "CONTROLLER"] {
+        for id in 1..=arguments.nodes {
+            sockets.push(if let Some(first) = arguments.port.filter(|_| listener == "PLAINTEXT") {
+                let refuse = |reason: String| io::Error::other(format!("--port {first}: node {id} {reason}"));
+                let port =
+                    first.checked_add(id - 1).ok_or_else(|| refuse("would need a port above 65535".to_owned()))?;
+                Some(bind(port).map_err(|error| refuse(format!("cannot use port {port}: {error}")))?)
+            } else if let Some(port) = former_port(&file_of(arguments, id), listener) {
+                let tell = |error: &io::Error| {
+                    let _ = writeln!(io::stderr(), "Node {id} gets a new port in place of {port}: {error}");
+                };
+                bind(port).inspect_err(tell).ok()
+            } else {
+                None
+            });
+        }
+    }
+
+    let sockets = sockets.into_iter().map(|socket| socket.map_or_else(|| bind(0), Ok));
+    sockets.collect::<io::Result<Vec<_>>>()?.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
+}
+
+/// The port of a listener in the file of the last start.
+fn former_port(file: &Path, listener: &str) -> Option<u16> {
+    let keys = config::properties::parse(&fs::read(file).ok()?).ok()?;
+    let address = keys.get("listeners")?.split(',').find_map(|address| address.strip_prefix(listener))?;
+    address.rsplit(':').next()?.parse().ok()
 }
 
 fn properties(id: u16, voters: &str, broker: u16, controller: u16, data: &Path) -> String {
@@ -176,5 +211,29 @@ fn stop(mut nodes: Vec<Node>) {
     }
     for mut node in nodes {
         let _ = node.process.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_the_given_one_or_the_former_one_or_a_free_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let arguments = |nodes, port| Arguments { nodes, dir: dir.path().to_owned(), port };
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = socket.local_addr().unwrap().port();
+        let former = choose_ports(&arguments(1, None)).unwrap();
+        let file = file_of(&arguments(1, None), 1);
+        fs::write(&file, properties(1, "", former[0], former[1], dir.path())).unwrap();
+        assert_eq!(choose_ports(&arguments(1, None)).unwrap(), former);
+
+        fs::write(&file, properties(1, "", taken, former[1], dir.path())).unwrap();
+        let ports = choose_ports(&arguments(2, None)).unwrap();
+        assert!(ports[0] != taken && ports[2] == former[1], "{ports:?}");
+        assert_eq!(choose_ports(&arguments(1, Some(former[0]))).unwrap(), former);
+        let refused = choose_ports(&arguments(1, Some(taken))).unwrap_err().to_string();
+        assert!(refused.contains(&format!("node 1 cannot use port {taken}")), "{refused}");
     }
 }
