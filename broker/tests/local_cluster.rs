@@ -6,14 +6,29 @@
 mod client;
 
 use std::io::{BufRead as _, BufReader};
+use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use client::Client;
+use client::{Client, PATIENCE};
 
 fn pid(text: &str) -> Pid {
     Pid::from_raw(text.parse().unwrap()).unwrap()
+}
+
+/// A cluster that has grown from one node has such a topic.
+fn check_the_warning_of_single_replicas(server: &str, log: &Path) {
+    let words = "topics --create --topic __consumer_offsets --replication-factor 1 --bootstrap-server";
+    let created = Command::new(env!("CARGO_BIN_EXE_milena")).args(words.split(' ')).arg(server).output().unwrap();
+    assert!(created.status.success(), "{created:?}");
+    let began = Instant::now();
+    while !std::fs::read_to_string(log).unwrap().contains("milena replicate --replication-factor 3 --topic __consumer_")
+    {
+        assert!(began.elapsed() < PATIENCE, "no warning");
+        std::thread::sleep(Duration::from_millis(50));
+    }
 }
 
 #[test]
@@ -41,6 +56,7 @@ fn a_local_cluster_survives_a_killed_broker_and_stops_as_one() {
     assert!(String::from_utf8_lossy(&second.stderr).contains("runs in milena-cluster already"), "{second:?}");
 
     Client::connect(servers[0]).create_topic("before", 3, &[]);
+    check_the_warning_of_single_replicas(servers[0], &dir.path().join("milena-cluster/node-2.log"));
     kill_process(pids[0], Signal::KILL).unwrap();
     let said = lines.find(|line| line.contains("has ended")).unwrap();
     assert!(

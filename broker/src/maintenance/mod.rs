@@ -6,6 +6,7 @@
 pub(crate) mod cleaner;
 mod moves;
 pub(crate) mod reports;
+mod single_replicas;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +63,7 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
     let mut producers = every(i64::from(settings.producer_id_expiration_check_interval_ms));
     let mut memory = every(RELEASE_MEMORY_MS);
     let mut makes_room = false;
+    let mut single_replicas = single_replicas::SingleReplicas::default();
     let mut steps: Vec<Steps> = node.replicas.directories().iter().map(|_| Steps::default()).collect();
     let cleaner = tokio::spawn(cleaner::run(Arc::clone(&node), stop.clone()));
     let moves = tokio::spawn(moves::run(Arc::clone(&node), stop.clone()));
@@ -80,6 +82,7 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
             high_watermarks: high_watermarks.take(now_ms),
             producers: producers.take(now_ms),
         };
+        single_replicas.check(&node.image());
         if memory.take(now_ms) {
             // Only a panic makes it fail.
             let _ = crate::env::spawn_blocking(crate::process_memory::release_freed).await;
