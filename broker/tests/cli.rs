@@ -522,6 +522,23 @@ fn check_tells_where_values_come_from_and_starts_nothing() {
 }
 
 #[test]
+fn the_sample_configuration_has_no_fault_with_or_without_its_examples() {
+    let dir = tempfile::tempdir().unwrap();
+    let sample = include_str!("../../config/server.properties");
+    let enabled = sample
+        .lines()
+        .map(|line| line.strip_prefix('#').filter(|rest| rest.starts_with(char::is_lowercase)).unwrap_or(line));
+    for text in [sample.to_owned(), enabled.collect::<Vec<_>>().join("\n")] {
+        std::fs::write(dir.path().join("sample"), text).unwrap();
+        let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
+        let (code, out, err) =
+            outcome(&check.args(["check", "sample"]).current_dir(&dir).env_clear().output().unwrap());
+        assert_eq!((code, err.as_str()), (0, ""));
+        assert!(!out.contains("warning") && !out.contains("no effect"), "{out}");
+    }
+}
+
+#[test]
 fn a_daemon_that_cannot_start_says_why_and_exits_1() {
     let node = Node::new("num.partitions=abc\n");
     let logs = node.dir.path().join("logs");
