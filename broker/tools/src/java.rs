@@ -1,4 +1,4 @@
-//! Java's regular expressions and Java's way to print numbers and dates.
+//! Java's regular expressions, and Java's ways to split lists and to print numbers and dates.
 
 use std::fmt::{Debug, LowerExp};
 
@@ -62,6 +62,12 @@ fn translate(mut rest: &str) -> String {
         };
     }
     translated + rest
+}
+
+/// The parts of a list as `String.split` gives them: without empty ones at the end.
+pub(crate) fn split(list: &str, separator: char) -> impl Iterator<Item = &str> {
+    let trimmed = list.trim_end_matches(separator);
+    trimmed.split(separator).filter(move |_| list.is_empty() || !trimmed.is_empty())
 }
 
 /// A `float` or `double` as `toString` prints it.

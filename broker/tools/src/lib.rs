@@ -8,6 +8,8 @@
 //! Output differs from Kafka's in two things: there are no stack traces, and `--help` has descriptions of its own. Where
 //! Kafka prints in the order of a hash map, lines are sorted.
 
+#[cfg(test)]
+mod accepted;
 pub mod client;
 mod consumer;
 mod csv;

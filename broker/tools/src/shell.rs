@@ -32,6 +32,12 @@ impl Shell {
         Self { stdout: BufWriter::new(io::stdout().lock()), progress: Progress::new(), read_properties }
     }
 
+    /// A shell for a test that reads no properties file.
+    #[cfg(test)]
+    pub(crate) fn without_files() -> Self {
+        Self::new(|_| unreachable!("the test names no file"))
+    }
+
     /// Prints a line, or several.
     pub(crate) fn say(&mut self, text: impl Display) {
         self.progress.erase();

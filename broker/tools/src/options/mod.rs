@@ -3,6 +3,8 @@
 //! `--topic a`, `--topic=a`, `-topic a` and, if no other option begins so, `--top a` are the same. An option that needs a
 //! value takes the next word whatever it is. An option may be repeated where the tool reads all its values. Words that
 //! belong to no option are kept: some tools have a command there.
+//!
+//! A few tools use argparse4j. There the last of several values counts, and `-i3` is `-i 3`.
 
 mod usage;
 
@@ -86,9 +88,17 @@ impl Deprecation {
     };
 }
 
+/// The Java library that reads the options of Kafka's tool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Library {
+    Joptsimple,
+    Argparse4j,
+}
+
 /// What was typed.
 #[derive(Debug)]
 pub(crate) struct Options {
+    library: Library,
     known: Vec<Opt>,
     /// Options in their order: the index in `known`, and the value.
     found: Vec<(usize, Option<String>)>,
@@ -101,9 +111,14 @@ pub(crate) struct Options {
 impl Options {
     /// Reads the arguments of a tool. Without any, or with `--help`, it ends with `purpose` and all options.
     pub(crate) fn parse(purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
+        Self::parse_as(Library::Joptsimple, purpose, known, arguments)
+    }
+
+    /// As [`parse`](Self::parse), with the rules of either library.
+    pub(crate) fn parse_as(library: Library, purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
         let bootstrap_server = known.iter().position(|option| option.names[0] == "bootstrap-server");
         let known = known.iter().copied().chain(bootstrap_server.map(|_| ZOOKEEPER)).chain([HELP, VERSION]).collect();
-        let mut options = Self { known, found: Vec::new(), words: Vec::new(), names_ensemble: false };
+        let mut options = Self { library, known, found: Vec::new(), words: Vec::new(), names_ensemble: false };
         options.read(arguments)?;
         if arguments.is_empty() || options.has("help") {
             return Err(options.usage(purpose));
@@ -123,7 +138,8 @@ impl Options {
     /// As [`parse`](Self::parse), for the tools that Kafka builds on argparse4j: their `--help` succeeds.
     pub(crate) fn parse_with_commands(purpose: &str, known: &[Opt], arguments: &[String]) -> Result<Self, End> {
         let is_help = arguments.iter().any(|word| word == "--help" || word == "-h");
-        Self::parse(purpose, known, arguments).map_err(|end| if is_help { End::said(end.stderr) } else { end })
+        Self::parse_as(Library::Argparse4j, purpose, known, arguments)
+            .map_err(|end| if is_help { End::said(end.stderr) } else { end })
     }
 
     fn read(&mut self, arguments: &[String]) -> Result<(), End> {
@@ -141,7 +157,8 @@ impl Options {
                 Some((name, value)) => (name, Some(value.to_owned()).filter(|value| !value.is_empty())),
                 None => (option.trim_start_matches('-'), None),
             };
-            let index = self.find(name).ok_or_else(|| End::failed(format!("{name} is not a recognized option")))?;
+            let found = self.find(name).map(|index| (index, given)).or_else(|| self.short_with_value(option));
+            let (index, given) = found.ok_or_else(|| End::failed(format!("{name} is not a recognized option")))?;
             let value = match self.known[index].value {
                 Value::None => None,
                 _ if given.is_some() => given,
@@ -164,6 +181,13 @@ impl Options {
             let mut candidates = (0..self.known.len()).filter(|index| !name.is_empty() && begins(&self.known[*index]));
             candidates.next().filter(|_| candidates.next().is_none())
         })
+    }
+
+    /// The option of one letter that `word` begins with, and the rest of the word as its value.
+    fn short_with_value(&self, word: &str) -> Option<(usize, Option<String>)> {
+        let (letter, value) = word.split_at_checked(1).filter(|_| self.library == Library::Argparse4j)?;
+        let index = self.known.iter().position(|it| it.value != Value::None && it.names.contains(&letter))?;
+        Some((index, Some(value.to_owned())))
     }
 
     fn values_of(&self, name: &str) -> impl Iterator<Item = Option<&str>> {
@@ -211,6 +235,7 @@ impl Options {
         match self.values(name)[..] {
             [] => Ok(None),
             [value] => Ok(Some(value)),
+            [.., last] if self.library == Library::Argparse4j => Ok(Some(last)),
             _ => Err(End::failed(format!("Found multiple arguments for option {name}, but you asked for only one"))),
         }
     }
@@ -343,5 +368,13 @@ mod tests {
         refuses("--help --foo", "foo is not a recognized option");
         refuses("--list --help", "This tool is a test.");
         assert_eq!(parse("--version").unwrap_err().exit_code, 0);
+    }
+
+    #[test]
+    fn argparse4j_takes_the_last_value_and_one_that_touches_its_letter() {
+        let words = ["-b", "a:1", "-bb:2"].map(str::to_owned);
+        let options = Options::parse_with_commands("", &KNOWN, &words).unwrap();
+        assert_eq!(options.value("bootstrap-server"), Ok(Some("b:2")));
+        refuses("-bb:2", "bb:2 is not a recognized option");
     }
 }

@@ -129,44 +129,45 @@ fn changes(options: &Options, shell: &Shell) -> Result<Changes, End> {
         return Err(End::failed(message));
     }
     let removed = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
+    let removed = removed.filter(|key| !key.is_empty());
     let mut changes: Changes = removed.map(|key| (key.trim().to_owned(), None)).collect();
     let set = match file {
         Some(file) => shell.properties(file)?,
         None => added.map(added_configs).transpose()?.unwrap_or_default(),
     };
-    changes.extend(set.into_iter().map(|(key, value)| (key, Some(value))));
-    let is_odd = |key: &&String| !key.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
-    match changes.keys().find(is_odd) {
-        Some(key) => Err(End::failed(format!("Invalid character found for config key: {key}"))),
-        None => Ok(changes),
+    let is_odd = |key: &&String| !key.chars().all(|it| it.is_ascii_alphanumeric() || "$._-".contains(it));
+    if let Some(key) = set.keys().find(is_odd) {
+        return Err(End::failed(format!("Invalid character found for config key: {key}")));
     }
+    changes.extend(set.into_iter().map(|(key, value)| (key, Some(value))));
+    Ok(changes)
 }
 
 /// Reads `k1=v1,k2=[v1,v2]`.
 fn added_configs(list: &str) -> Result<BTreeMap<String, String>, End> {
-    let mut is_in_brackets = false;
-    let mut is_outside = |it: char| {
-        is_in_brackets = (is_in_brackets || it == '[') && it != ']';
-        !is_in_brackets
+    let mut pairs = split_outside_brackets(list, ',');
+    while !list.is_empty() && pairs.pop_if(|pair| pair.is_empty()).is_some() {}
+    let pair = |(pair, number): (&str, usize)| match split_outside_brackets(pair, '=')[..] {
+        [key, value] => Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned())),
+        // The text may be a part of a password.
+        _ => Err(End::failed(format!(
+            "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+             \"key=[val1,val2]\" to group values which contain commas.\nEntry {number} of --add-config has another format."
+        ))),
     };
-    // Commas and equal signs that separate something become characters that no config has.
-    let marked: String = list
-        .chars()
-        .map(|it| match (it, is_outside(it)) {
-            (',', true) => '\0',
-            ('=', true) => '\u{1}',
-            _ => it,
-        })
-        .collect();
-    let pair = |pair: &str| {
-        let (key, value) = pair.split_once('\u{1}').filter(|(_, value)| !value.contains('\u{1}'))?;
-        Some((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
-    };
-    marked.split('\0').map(pair).collect::<Option<_>>().ok_or_else(|| {
-        End::failed(
-            "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\".",
-        )
-    })
+    pairs.into_iter().zip(1..).map(pair).collect()
+}
+
+/// Splits at each separator, unless the next bracket behind it is a closing one.
+fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
+    let mut is_inside = false;
+    let parts = text.rsplit(|char| {
+        is_inside = char == ']' || is_inside && char != '[';
+        char == separator && !is_inside
+    });
+    let mut parts: Vec<&str> = parts.collect();
+    parts.reverse();
+    parts
 }
 
 /// Configs of a broker are asked of this broker, unless the client speaks with controllers.
@@ -318,4 +319,14 @@ mod tests {
             .with_synonyms(vec![synonym(1, "1"), synonym(5, "2")]);
         assert_eq!(line(&config), "  a=null sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:a=1, DEFAULT_CONFIG:a=2}");
     }
+
+    #[test]
+fn lists_of_configs_are_read_as_kafka_reads_them() {
+    for option in ["add-config", "delete-config"] {
+        crate::accepted::check(option, |list| {
+            let changes = changes(&crate::accepted::options(&OPTIONS, option, list), &Shell::without_files()).ok()?;
+            Some(changes.into_iter().map(|(key, value)| format!("{key}={}", value.unwrap_or_default())).collect())
+        });
+    }
+}
 }

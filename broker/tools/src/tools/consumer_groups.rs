@@ -3,6 +3,7 @@
 //! What brokers refuse is told on standard output, and the exit code stays 0, as with Kafka's tool.
 
 mod describe;
+mod offsets_file;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use regex::Regex;
 use crate::{
     client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name},
     groups::{GROUP_TYPES, list},
+    java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
@@ -165,7 +167,7 @@ async fn list_groups(client: &mut Client, options: &Options, shell: &mut Shell) 
 fn known<'a>(options: &Options, option: &str, valid: &[&'a str]) -> Result<Vec<&'a str>, End> {
     let Some(list) = options.value(option)? else { return Ok(Vec::new()) };
     let known = |word: &str| valid.iter().find(|valid| valid.eq_ignore_ascii_case(word.trim())).copied();
-    list.split(',').map(known).collect::<Option<_>>().ok_or_else(|| {
+    java::split(list, ',').map(known).collect::<Option<_>>().ok_or_else(|| {
         let what = if option == "type" { "types" } else { option };
         options.usage(format!("Invalid {what} list '{list}'. Valid {what} are: {}", valid.join(", ")))
     })
@@ -326,4 +328,12 @@ mod tests {
              TOPIC           PARTITION  STATUS         \na               1          Successful     "
         );
     }
+
+    #[test]
+fn states_are_read_as_kafka_reads_them() {
+    crate::accepted::check("state", |list| {
+        let states = known(&crate::accepted::options(&OPTIONS, "state", list), "state", &STATES).ok()?;
+        Some(states.into_iter().map(str::to_owned).collect())
+    });
+}
 }

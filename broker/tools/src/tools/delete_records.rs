@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 
 use crate::{
     client::{Client, Error, TopicPartition, by_topic, check, topic_name},
-    json_file,
+    json_file::JsonFile,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, value},
     shell::{End, Shell},
 };
@@ -29,7 +29,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let purpose = "This tool helps to delete records of the given partitions down to the specified offset.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
     options.required("bootstrap-server")?;
-    let offsets = offsets(&json_file::read(options.required("offset-json-file")?)?)?;
+    let offsets = offsets(&JsonFile::read(options.required("offset-json-file")?)?)?;
     let mut client = shell.client(&options)?;
     shell.say("Executing records delete operation");
     let mut left = offsets;
@@ -47,14 +47,15 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Ok(())
 }
 
-fn offsets(json: &serde_json::Value) -> Result<BTreeMap<TopicPartition, i64>, End> {
-    if json.get("version").is_some_and(|version| *version != 1) {
-        return Err(End::failed(format!("Not supported version field value {}", json["version"])));
+fn offsets(file: &JsonFile) -> Result<BTreeMap<TopicPartition, i64>, End> {
+    file.check_version()?;
+    if !file.has("partitions") {
+        return Err(file.error("Missing partitions field"));
     }
     let mut offsets = BTreeMap::new();
     let mut duplicates = Vec::new();
-    for (partition, row) in json_file::partitions(json, "Missing partitions field")? {
-        let offset = row["offset"].as_i64().ok_or_else(|| End::failed("a partition has no offset"))?;
+    for (partition, row) in file.partitions()? {
+        let offset = row.field("offset", "a number", serde_json::Value::as_i64)?;
         if offsets.insert(partition.clone(), offset).is_some() {
             duplicates.push(partition.to_string());
         }
@@ -108,6 +109,7 @@ mod tests {
     #[test]
     fn each_partition_has_one_offset() {
         let row = |partition| json!({"topic": "a", "partition": partition, "offset": 7});
+        let offsets = |json: &serde_json::Value| offsets(&JsonFile::parse("a.json", &json.to_string())?);
         let read = offsets(&json!({"partitions": [row(0), row(1)], "version": 1})).unwrap();
         assert_eq!(read[&TopicPartition::new("a", 1)], 7);
         let message = |json| offsets(&json).unwrap_err().stderr;
@@ -115,7 +117,15 @@ mod tests {
             message(json!({"partitions": [row(1), row(1)]})),
             "Offset json file contains duplicate topic partitions: a-1"
         );
-        assert_eq!(message(json!({"partitions": [], "version": 2})), "Not supported version field value 2");
-        assert_eq!(message(json!({})), "Missing partitions field");
+        assert_eq!(message(json!({"partitions": [], "version": 2})), "Not supported version field value 2 in a.json");
+        assert_eq!(message(json!({})), "Missing partitions field in a.json");
     }
+
+    #[test]
+fn files_are_read_as_kafka_reads_them() {
+    crate::accepted::check("delete-records", |text| {
+        let offsets = offsets(&JsonFile::parse("", text).ok()?).ok()?;
+        Some(offsets.iter().map(|(partition, offset)| format!("{partition} {offset}")).collect())
+    });
+}
 }

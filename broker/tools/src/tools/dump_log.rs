@@ -13,6 +13,7 @@ use std::{
 };
 
 use crate::{
+    java,
     options::{Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
@@ -44,7 +45,7 @@ fn dump_all(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
                    seemingly corrupt log segment.";
     let options = Options::parse(purpose, OPTIONS, arguments)?;
     let (decoder, mut findings) = (Decoder::of(&options)?, BTreeMap::new());
-    for file in options.required("files")?.split_terminator(',') {
+    for file in java::split(options.required("files")?, ',') {
         shell.say(format_args!("Dumping {file}"));
         let mut dump = Dump { path: Path::new(file), options: &options, shell, findings: &mut findings };
         match file.rsplit_once('.').map(|(_, suffix)| suffix) {

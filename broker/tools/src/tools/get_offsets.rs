@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     client::{TopicPartition, check},
+    java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
     topic_filter::{TopicFilter, is_internal},
@@ -127,11 +128,11 @@ fn wanted(options: &Options) -> Result<Vec<Rule>, End> {
         if topic.is_some() || partitions.is_some() {
             return Err(End::failed("--topic-partitions cannot be used with --topic or --partitions"));
         }
-        return rules.split(',').map(rule).collect();
+        return java::split(rules, ',').map(rule).collect();
     }
-    let partitions = match partitions.filter(|list| !list.is_empty()) {
+    let partitions = match partitions.filter(|list| !list.trim_matches(',').is_empty()) {
         None => ALL,
-        Some(list) => Partitions::These(list.split(',').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
+        Some(list) => Partitions::These(java::split(list, ',').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
             let message = "--partitions expects a comma separated list of numeric partition ids, but received:";
             End::failed(format!("{message} {list}"))
         })?),
@@ -181,4 +182,16 @@ mod tests {
         assert_eq!(time("-1"), Ok(-1));
         assert!(time("soon").unwrap_err().stderr.starts_with("Malformed time argument soon. "));
     }
+
+    #[test]
+fn partitions_are_chosen_as_kafka_chooses_them() {
+    for option in ["topic-partitions", "partitions"] {
+        crate::accepted::check(option, |list| {
+            let rules = wanted(&crate::accepted::options(&OPTIONS, option, list)).ok()?;
+            let all = ["a", "b"].into_iter().flat_map(|topic| (0..4).map(move |index| (topic, index)));
+            let chosen = all.filter(|(topic, index)| rules.iter().any(|rule| rule.allows(topic, *index)));
+            Some(chosen.map(|(topic, index)| format!("{topic}-{index}")).collect())
+        });
+    }
+}
 }

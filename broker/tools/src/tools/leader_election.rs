@@ -6,7 +6,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::Topic
 
 use crate::{
     client::{Client, Error, To, TopicPartition, by_topic, check, topic_name},
-    json_file,
+    json_file::JsonFile,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -88,8 +88,11 @@ fn partitions(options: &Options) -> Result<Option<Vec<TopicPartition>>, End> {
         return Ok(Some(vec![TopicPartition::new(topic, partition)]));
     }
     let Some(file) = options.value("path-to-json-file")? else { return Ok(None) };
-    let json = json_file::read(file)?;
-    let rows = json_file::partitions(&json, "Replica election data is missing \"partitions\" field")?;
+    let file = JsonFile::read(file)?;
+    if !file.has("partitions") {
+        return Err(file.error("Replica election data is missing \"partitions\" field"));
+    }
+    let rows = file.partitions()?;
     let mut partitions: Vec<TopicPartition> = rows.into_iter().map(|(partition, _)| partition).collect();
     partitions.sort();
     if let Some([twice, _]) = partitions.windows(2).find(|pair| pair[0] == pair[1]) {

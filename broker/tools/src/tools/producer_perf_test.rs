@@ -12,7 +12,7 @@ use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use crate::{
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Library, Opt, Options, flag, value},
     producer::{Outcome, Producer, Sent},
     properties::Properties,
     shell::{End, Shell, client_with},
@@ -44,7 +44,7 @@ const OPTIONS: &[Opt] = &[
 const RENAMED: [(&str, &str); 2] = [("producer-props", "command-property"), ("producer.config", "command-config")];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let mut options = Options::parse("This tool is used to verify the producer performance.", OPTIONS, arguments)?;
+    let mut options = Options::parse_as(Library::Argparse4j, "This tool is used to verify the producer performance.", OPTIONS, arguments)?;
     let load = Arc::new(Load::of(&options, shell)?);
     shell.rename(&mut options, &RENAMED, Deprecation::USUAL)?;
     let interval = Duration::from_millis(positive(&options, "reporting-interval")?.unwrap_or(5_000));

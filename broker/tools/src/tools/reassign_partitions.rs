@@ -17,7 +17,8 @@ use rand::seq::SliceRandom;
 
 use crate::{
     client::{Client, Error, error::code},
-    json_file,
+    java,
+    json_file::JsonFile,
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     progress,
     shell::{End, Shell},
@@ -110,11 +111,11 @@ fn action(options: &Options) -> Result<&'static str, End> {
 
 async fn generate(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let id = |word: &str| word.parse().map_err(|_| End::failed(format!("For input string: \"{word}\"")));
-    let ids: Vec<i32> = options.required("broker-list")?.split_terminator(',').map(id).collect::<Result<_, _>>()?;
+    let ids: Vec<i32> = java::split(options.required("broker-list")?, ',').map(id).collect::<Result<_, _>>()?;
     if let Some(twice) = duplicates(&ids, ", ") {
         return Err(End::failed(format!("Broker list contains duplicate entries: [{twice}]")));
     }
-    let json = json_file::read(options.required("topics-to-move-json-file")?)?;
+    let json = JsonFile::read(options.required("topics-to-move-json-file")?)?;
     let current = current_plan(client, &plan::topics_to_move(&json)?).await?;
     let (nodes, uses_racks) = (requests::nodes(client).await?, !options.has("disable-rack-aware"));
     let with_rack = |id: &i32| Some((*id, nodes.get(id)?.rack.as_deref().filter(|_| uses_racks)));
@@ -259,7 +260,7 @@ async fn show_progress(client: &mut Client, ongoing: &Ongoing, shell: &mut Shell
 }
 
 fn read_plan(options: &Options) -> Result<Plan, End> {
-    Plan::read(&json_file::read(options.required(PLAN_FILE)?)?)
+    Plan::read(&JsonFile::read(options.required(PLAN_FILE)?)?)
 }
 
 fn move_timeout(options: &Options) -> Result<Duration, End> {

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 
 use crate::{
     client::{Client, Error, To, check, error::code, text, topic_name},
+    java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
     topic_filter::{TopicFilter, is_internal},
@@ -192,7 +193,7 @@ fn unless_moved(error: Error) -> Error {
 }
 
 fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
-    let configs = options.values("config").into_iter().map(|config| match config.split('=').collect::<Vec<_>>()[..] {
+    let configs = options.values("config").into_iter().map(|config| match java::split(config.trim_end(), '=').collect::<Vec<_>>()[..] {
         [key, value] if !value.trim().is_empty() => {
             Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
         }
@@ -225,8 +226,8 @@ fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
 fn assignment(options: &Options) -> Result<Option<Vec<Vec<i32>>>, End> {
     let Some(list) = options.value("replica-assignment")?.filter(|list| !list.is_empty()) else { return Ok(None) };
     let mut partitions: Vec<Vec<i32>> = Vec::new();
-    for entry in list.split(',') {
-        let ids = entry.split(':').map(|id| {
+    for entry in java::split(list, ',') {
+        let ids = java::split(entry, ':').map(|id| {
             id.trim().parse().map_err(|_| End::failed(format!("For input string: \"{}\"", id.trim())))
         });
         let brokers: Vec<i32> = ids.collect::<Result<_, _>>()?;
@@ -349,4 +350,16 @@ mod tests {
         );
         assert!(check_options(&options(&format!("{server} --describe --if-exists --topic a")), "describe").is_ok());
     }
+
+    #[test]
+fn assignments_and_configs_are_read_as_kafka_reads_them() {
+    crate::accepted::check("replica-assignment", |list| {
+        let partitions = assignment(&crate::accepted::options(&OPTIONS, "replica-assignment", list)).ok()?;
+        Some(vec![format!("{:?}", partitions.unwrap_or_default())])
+    });
+    crate::accepted::check("topic-config", |pair| {
+        let configs = new_topic("t", &crate::accepted::options(&OPTIONS, "config", pair)).ok()?.configs;
+        configs.iter().map(|config| Some(format!("{}={}", config.name, config.value.as_ref()?))).collect()
+    });
+}
 }

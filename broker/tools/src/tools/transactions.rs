@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 
 use crate::{
     client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name},
-    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, value},
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Library, Opt, Options, value},
     shell::{End, Shell},
     table::tabbed,
 };
@@ -50,7 +50,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
          recover from hanging transactions. Commands: {}",
         COMMANDS.join(", ")
     );
-    let options = Options::parse(&purpose, &OPTIONS, arguments)?;
+    let options = Options::parse_as(Library::Argparse4j, &purpose, &OPTIONS, arguments)?;
     let command = options.command(&COMMANDS)?;
     let mut client = shell.client(&options)?;
     match command {

@@ -1,18 +1,16 @@
 //! `kafka-consumer-groups.sh --reset-offsets`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use regex::Regex;
 
-use super::{chosen, error_text, failed};
+use super::{chosen, error_text, failed, offsets_file};
 use crate::{
     client::{Client, Error, TopicPartition, check, error::code, timestamp},
     consumer::time_before,
-    csv::{fields, quoted},
     groups::{commit, committed, describe},
+    java,
     options::Options,
     shell::{End, Shell},
 };
@@ -31,8 +29,7 @@ enum Place {
     /// The first offset since then; also `timestamp::EARLIEST` and `LATEST`.
     Time(i64),
     Committed,
-    /// Offsets of each group.
-    These(BTreeMap<String, Offsets>),
+    These(Vec<offsets_file::Row>),
 }
 
 pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
@@ -74,7 +71,11 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         }
         plan.insert(group, offsets);
     }
-    shell.say(if export { csv(&plan, options.values("group").len() == 1) } else { table(&plan) });
+    let is_of_one_group = options.values("group").len() == 1;
+    shell.say(if export { offsets_file::export(&plan, is_of_one_group) } else { table(&plan) });
+    if export && !is_of_one_group {
+        offsets_file::warnings(&plan).for_each(|warning| shell.complain(warning));
+    }
     Ok(())
 }
 
@@ -95,10 +96,7 @@ fn place(options: &Options, groups: &[String]) -> Result<Place, End> {
         "to-earliest" => Place::Time(timestamp::EARLIEST),
         "to-latest" => Place::Time(timestamp::LATEST),
         "to-current" => Place::Committed,
-        _ => {
-            let file = fs::read_to_string(text).map_err(|error| End::failed(format!("{text}: {error}")))?;
-            Place::These(from_csv(&file, groups)?)
-        }
+        _ => Place::These(offsets_file::read(text, groups)?),
     })
 }
 
@@ -106,8 +104,18 @@ fn place(options: &Options, groups: &[String]) -> Result<Place, End> {
 fn time(text: &str) -> Option<i64> {
     let (_, clock) = text.split_once('T')?;
     let has_zone = clock.contains(['+', '-', 'Z']);
-    let time: Timestamp = format!("{text}{}", if has_zone { "" } else { "Z" }).parse().ok()?;
+    let text = format!("{text}{}", if has_zone { "" } else { "Z" });
+    let time: Timestamp = text.parse().ok().or_else(|| as_iso_8601(&text)?.parse().ok())?;
     Some(time.as_millisecond())
+}
+
+/// Java's `SimpleDateFormat` takes numbers of any width and blanks before them, and ignores text after the zone.
+fn as_iso_8601(text: &str) -> Option<String> {
+    let pattern = r"^N-N-NTN:N:N\.N[ \t]*(Z|[+-]\d\d(?::\d\d)?)".replace('N', r"[ \t]*(\d+)");
+    let (_, [numbers @ .., zone]) = Regex::new(&pattern).expect("the pattern is valid").captures(text)?.extract::<8>();
+    let [year, month, day, hour, minute, second, ms] = numbers.map(|number| number.parse::<u16>().ok());
+    let ms = ms.filter(|ms| *ms < 1000)?;
+    Some(format!("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{ms:03}{zone}", year?, month?, day?, hour?, minute?, second?))
 }
 
 /// The partitions that were named as `topic` or `topic:0,1`. They must exist.
@@ -133,17 +141,33 @@ pub(super) async fn partitions(client: &mut Client, topics: &[&str]) -> Result<B
 /// The partitions of `topic:0,1`; `None` for a topic alone.
 pub(super) fn listed(argument: &str) -> Option<Result<BTreeSet<TopicPartition>, Error>> {
     let (name, list) = argument.split_once(':')?;
+    let list = list.trim_end_matches(':');
     let partition = |index: &str| {
         let message = format!("Invalid partition '{index}' specified in topic arg '{argument}''");
         Ok(TopicPartition::new(name, index.parse().map_err(|_| Error::local("InvalidRequestException", message))?))
     };
-    Some(list.split(',').map(partition).collect())
+    Some(java::split(list, ',').map(partition).collect())
 }
 
 fn missing<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Option<Error> {
     let list = partitions.map(ToString::to_string).collect::<Vec<_>>().join(",");
     let message = format!("The partitions \"{list}\" do not exist");
     (!list.is_empty()).then(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some(&message)).at_once())
+}
+
+/// Refuses the first row of a file that names no existing partition.
+async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<(), Error> {
+    let names: BTreeSet<&str> = rows.iter().map(|row| &*row.partition.topic).collect();
+    let topics = client.topics(Some(&Vec::from_iter(names)), false).await?;
+    for offsets_file::Row { place, partition, .. } in rows {
+        let error = match topics.get(&partition.topic) {
+            Some(Ok(topic)) if topic.leaders.get(partition.partition as usize).is_some() => continue,
+            Some(Err(error)) if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => error.clone(),
+            _ => missing([partition].into_iter()).expect("one partition is missing"),
+        };
+        return Err(Error { message: format!("{error} ({place})"), ..error });
+    }
+    Ok(())
 }
 
 async fn planned(
@@ -153,12 +177,14 @@ async fn planned(
     place: &Place,
     shell: &mut Shell,
 ) -> Result<Offsets, End> {
-    if let Place::These(plans) = place {
-        let Some(plan) = plans.get(group) else {
+    if let Place::These(rows) = place {
+        let rows: Vec<_> = rows.iter().filter(|row| row.group == group).collect();
+        if rows.is_empty() {
             shell.say(error_text(&format!("No reset plan for group {group} found")));
             return Ok(Offsets::new());
-        };
-        return within_range(client, plan.clone(), shell).await;
+        }
+        client.operation("describeTopics", async |client| check_rows(client, &rows).await).await.map_err(failed)?;
+        return within_range(client, rows.iter().map(|row| (row.partition.clone(), row.offset)).collect(), shell).await;
     }
     let present = client.operation("listConsumerGroupOffsets", async |client| committed(client, group).await);
     let present: Offsets = present
@@ -239,32 +265,6 @@ async fn within_range(client: &mut Client, mut offsets: Offsets, shell: &mut She
     Ok(offsets)
 }
 
-/// Lines `topic,partition,offset`, or `group,topic,partition,offset` if there are several groups.
-fn csv(plan: &BTreeMap<String, Offsets>, is_of_one_group: bool) -> String {
-    let rows = plan.iter().flat_map(|(group, offsets)| {
-        offsets.iter().map(move |(TopicPartition { topic, partition }, offset)| {
-            let group = if is_of_one_group { String::new() } else { quoted(group) + "," };
-            format!("{group}{},{partition},{offset}\n", quoted(topic))
-        })
-    });
-    rows.collect()
-}
-
-fn from_csv(file: &str, groups: &[String]) -> Result<BTreeMap<String, Offsets>, End> {
-    let mut plans: BTreeMap<String, Offsets> = BTreeMap::new();
-    for line in file.lines().filter(|line| !line.trim().is_empty()) {
-        let fields = fields(line);
-        let (group, row) = match (&fields[..], groups) {
-            (row, [group]) | ([group, row @ ..], _) if row.len() == 3 => (group, row),
-            _ => return Err(End::failed(format!("this line is not of the form topic,partition,offset: {line}"))),
-        };
-        let numbers = row[1].parse().ok().zip(row[2].parse().ok());
-        let (partition, offset) = numbers.ok_or_else(|| End::failed(format!("this line lacks numbers: {line}")))?;
-        plans.entry(group.to_owned()).or_default().insert(TopicPartition::new(&row[0], partition), offset);
-    }
-    Ok(plans)
-}
-
 fn table(plan: &BTreeMap<String, Offsets>) -> String {
     let group_width = plan.keys().map(String::len).max().unwrap_or_default().max(15);
     let topics = plan.values().flat_map(|offsets| offsets.keys().map(|partition| partition.topic.len()));
@@ -286,14 +286,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_is_exported_and_read_again() {
-        let offsets = Offsets::from([(TopicPartition::new("a", 0), 5), (TopicPartition::new("a", 1), 7)]);
-        let plan = BTreeMap::from([("g".to_owned(), offsets)]);
-        assert_eq!(csv(&plan, true), "a,0,5\na,1,7\n");
-        assert_eq!(from_csv(&csv(&plan, true), &["g".to_owned()]), Ok(plan.clone()));
-        assert_eq!(from_csv(&csv(&plan, false), &["g".to_owned(), "h".to_owned()]), Ok(plan.clone()));
-        assert!(from_csv("a,0", &["g".to_owned()]).is_err());
-        assert!(from_csv("a,b,c", &["g".to_owned()]).is_err());
+    fn a_plan_is_shown_as_a_table() {
+        let plan = BTreeMap::from([("g".to_owned(), Offsets::from([(TopicPartition::new("a", 1), 7)]))]);
         assert!(table(&plan).ends_with("\ng               a               1          7"));
     }
 
@@ -303,4 +297,12 @@ mod tests {
         assert_eq!(time("2023-11-14T23:13:22.000+01:00"), Some(1_700_000_002_000));
         assert_eq!(time("2023-11-14"), None);
     }
+
+    #[test]
+fn times_and_partitions_are_read_as_kafka_reads_them() {
+    crate::accepted::check("to-datetime", |text| Some(vec![time(text)?.to_string()]));
+    crate::accepted::check("topic-and-partitions", |text| {
+        Some(listed(text)?.ok()?.iter().map(ToString::to_string).collect())
+    });
+}
 }

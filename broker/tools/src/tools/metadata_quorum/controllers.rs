@@ -100,6 +100,7 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<Listener>, End
     let configured = ["advertised.listeners", "listeners"].into_iter().filter_map(|key| properties.get(key));
     let all: Vec<&str> = configured.flat_map(|list| list.split(',')).map(str::trim).collect();
     names
+        .trim_end_matches(',')
         .split(',')
         .map(|name| {
             let name = name.trim().to_uppercase();

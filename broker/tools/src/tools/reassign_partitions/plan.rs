@@ -5,9 +5,9 @@ use std::{
     fmt::{self, Display},
 };
 
-use serde_json::Value;
+use serde_json::{Value, from_value};
 
-use crate::{client::TopicPartition, json_file, shell::End};
+use crate::{client::TopicPartition, json_file::{Entry, JsonFile}, shell::End};
 
 /// In `log_dirs`: the broker chooses.
 const ANY_DIR: &str = "any";
@@ -36,17 +36,16 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn read(json: &Value) -> Result<Self, End> {
-        check_version(json)?;
-        let rows = json_file::partitions(json, "Partition reassignment list cannot be empty")?;
+    pub(super) fn read(file: &JsonFile) -> Result<Self, End> {
+        file.check_version()?;
+        let rows = file.partitions()?;
         if let Some(twice) = duplicates(rows.iter().map(|(partition, _)| partition), ",") {
             return Err(End::failed(format!("Partition reassignment contains duplicate topic partitions: {twice}")));
         }
         let mut plan = Self::default();
         for (partition, row) in rows {
-            let wrong = |error| End::failed(format!("{row}: {error}"));
-            let brokers: Vec<i32> = serde_json::from_value(row["replicas"].clone()).map_err(wrong)?;
-            let dirs: Option<Vec<String>> = serde_json::from_value(row["log_dirs"].clone()).map_err(wrong)?;
+            let brokers: Vec<i32> = row.field("replicas", "a list of numbers", |it| from_value(it.clone()).ok())?;
+            let dirs: Option<Vec<String>> = row.field("log_dirs", "a list of strings", |it| from_value(it.clone()).ok())?;
             if let Some(dirs) = dirs.as_ref().filter(|dirs| dirs.len() != brokers.len()) {
                 return Err(End::failed(format!(
                     "Size of replicas list {brokers:?} is different from size of log dirs list [{}] for partition {partition}",
@@ -104,11 +103,9 @@ pub(super) fn replicas(partition: &TopicPartition, brokers: &[i32]) -> impl Iter
 }
 
 /// The topics in the file of `--topics-to-move-json-file`.
-pub(super) fn topics_to_move(json: &Value) -> Result<BTreeSet<&str>, End> {
-    check_version(json)?;
-    let rows = json["topics"].as_array().into_iter().flatten();
-    let topics = rows.map(|row| row["topic"].as_str().ok_or_else(|| End::failed(format!("{row} names no topic"))));
-    let topics: Vec<&str> = topics.collect::<Result<_, _>>()?;
+pub(super) fn topics_to_move(file: &JsonFile) -> Result<BTreeSet<&str>, End> {
+    file.check_version()?;
+    let topics: Vec<&str> = file.entries("topics")?.iter().map(Entry::topic).collect::<Result<_, _>>()?;
     match duplicates(&topics, ", ") {
         Some(twice) => Err(End::failed(format!("List of topics to reassign contains duplicate entries: [{twice}]"))),
         None => Ok(topics.into_iter().collect()),
@@ -139,11 +136,6 @@ pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> 
         (partition.clone(), chosen.into_iter().map(|broker| brokers[broker].0).collect())
     });
     Ok(proposal.collect())
-}
-
-fn check_version(json: &Value) -> Result<(), End> {
-    let unknown = json.get("version").filter(|version| **version != 1);
-    unknown.map_or(Ok(()), |version| Err(End::failed(format!("Not supported version field value {version}"))))
 }
 
 /// The items that occur more than once, if any do.
@@ -185,6 +177,18 @@ mod tests {
     fn a_plan_is_written_as_it_is_read() {
         let text =
             r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2,1],"log_dirs":["any","/d"]}]}"#;
-        assert_eq!(Plan::read(&text.parse().unwrap()).unwrap().to_string(), text);
+        assert_eq!(Plan::read(&JsonFile::parse("", text).unwrap()).unwrap().to_string(), text);
     }
+
+    #[test]
+fn files_are_read_as_kafka_reads_them() {
+    crate::accepted::check("reassignment", |text| {
+        let plan = Plan::read(&JsonFile::parse("", text).ok()?).ok()?;
+        let replicas = plan.assignment.iter().map(|(partition, brokers)| format!("{partition} {brokers:?}"));
+        Some(replicas.chain(plan.dirs.iter().map(|(replica, dir)| format!("{replica} {dir}"))).collect())
+    });
+    crate::accepted::check("topics-to-move", |text| {
+        Some(topics_to_move(&JsonFile::parse("", text).ok()?).ok()?.into_iter().map(str::to_owned).collect())
+    });
+}
 }
