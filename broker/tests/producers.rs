@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 /// The answer of an identity provider: an unsigned token for `ann` that expires in 2100.
 const TOKEN: &str = r#"{"access_token":"eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9."}"#;
 
@@ -113,4 +114,23 @@ async fn a_token_is_fetched_with_retries_before_the_first_line() {
     assert!(said.contains("HTTP status 401: invalid_client: AADSTS7000215: wrong secret"), "{said}");
     assert_eq!(produce(vec![(503, ""), (200, TOKEN)], "sasl.login.retry.backoff.max.ms=0").0, 1);
     assert_eq!(node.records(), 100);
+}
+
+async fn node_with_a_user() -> Node {
+    let jaas = format!("listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} required user_ann=pencil;");
+    Node::with_sasl(&format!("sasl.enabled.mechanisms=PLAIN\n{jaas}")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reference_on_the_command_line_is_replaced_by_a_provider_of_the_file() {
+    let node = node_with_a_user().await;
+    node.write(
+        "client",
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nconfig.providers=env\n\
+         config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+    );
+    let words = "console-producer --sync --command-config client --command-property sasl.jaas.config=${env:LOGIN}";
+    let output = run(node.tool(1, words).env("LOGIN", format!("{PLAIN} required username=ann password=pencil;")), "a");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(node.records(), 1);
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, ffi::OsString, fs, io, os::unix::fs::symlink, path::Path, process::ExitCode};
 
-use milena_tools::{TOOLS, tool_named};
+use milena_tools::{PropertyRules, TOOLS, tool_named};
 
 use super::{fail, say};
 use crate::config::{properties, providers};
@@ -19,6 +19,11 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
 
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
 const CLUSTER_COMMANDS: [&str; 3] = ["cluster-id", "unregister", "list-endpoints"];
+
+const PROPERTY_RULES: PropertyRules = PropertyRules {
+    parse: |bytes| properties::parse(bytes).map_err(|error| error.to_string()),
+    resolve: |keys| providers::resolve(keys).map_err(|error| error.to_string()),
+};
 
 /// The tool that a command line is for, and the arguments of the tool.
 pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
@@ -38,13 +43,13 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
 
 /// Runs a tool.
 pub(super) fn run(tool: &str, arguments: &[String]) -> ExitCode {
-    milena_tools::run(tool, arguments, client_properties)
+    milena_tools::run(tool, arguments, PROPERTY_RULES)
 }
 
 /// Reads the properties file of a client.
 pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let mut keys = properties::parse(bytes).map_err(|error| error.to_string())?;
-    providers::resolve(&mut keys).map_err(|error| error.to_string())?;
+    let mut keys = (PROPERTY_RULES.parse)(bytes)?;
+    (PROPERTY_RULES.resolve)(&mut keys)?;
     Ok(keys)
 }
 

@@ -30,7 +30,7 @@ mod topic_filter;
 
 use std::process::ExitCode;
 
-pub use shell::ReadProperties;
+pub use shell::PropertyRules;
 pub use tools::TOOLS;
 
 use shell::{End, Shell};
@@ -46,12 +46,12 @@ pub fn tool_named(name: &str) -> Option<&'static str> {
 }
 
 /// Runs a tool of [`TOOLS`] and returns the exit code of the process.
-pub fn run(tool: &str, arguments: &[String], read_properties: ReadProperties) -> ExitCode {
+pub fn run(tool: &str, arguments: &[String], rules: PropertyRules) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return End::failed(error.to_string()).print(),
     };
-    let mut shell = Shell::new(read_properties);
+    let mut shell = Shell::new(rules);
     let ended = runtime.block_on(tools::start(tool, arguments, &mut shell));
     shell.flush();
     ended.map_or_else(|end| end.print(), |()| ExitCode::SUCCESS)

@@ -17,25 +17,33 @@ use crate::{
     properties::Properties,
 };
 
-/// Reads a properties file's keys and values.
-pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
+type Keys = BTreeMap<String, String>;
+
+/// The broker's rules for properties, which hold for clients, too.
+#[derive(Debug, Clone, Copy)]
+pub struct PropertyRules {
+    /// Reads a file's keys and values.
+    pub parse: fn(&[u8]) -> Result<Keys, String>,
+    /// Replaces references such as `${file:path:key}` by what the `config.providers` find.
+    pub resolve: fn(&mut Keys) -> Result<(), String>,
+}
 
 /// Standard output, and what client options need.
 pub(crate) struct Shell {
     stdout: BufWriter<StdoutLock<'static>>,
     progress: Progress,
-    read_properties: ReadProperties,
+    rules: PropertyRules,
 }
 
 impl Shell {
-    pub(crate) fn new(read_properties: ReadProperties) -> Self {
-        Self { stdout: BufWriter::new(io::stdout().lock()), progress: Progress::new(), read_properties }
+    pub(crate) fn new(rules: PropertyRules) -> Self {
+        Self { stdout: BufWriter::new(io::stdout().lock()), progress: Progress::new(), rules }
     }
 
     /// A shell for a test that reads no properties file.
     #[cfg(test)]
     pub(crate) fn without_files() -> Self {
-        Self::new(|_| unreachable!("the test names no file"))
+        Self::new(PropertyRules { parse: |_| unreachable!("the test names no file"), resolve: |_| Ok(()) })
     }
 
     /// Prints a line, or several.
@@ -114,20 +122,29 @@ impl Shell {
     }
 
     fn client_of(&self, options: &Options, list: &str, servers: Servers) -> Result<Client, End> {
-        new_client(options, &self.file_of(options, "command-config")?, list, servers)
+        let mut properties = self.file_of(options, "command-config")?;
+        self.resolve(&mut properties.0)?;
+        new_client(options, &properties, list, servers)
+    }
+
+    /// A client with these settings, for the brokers of `--bootstrap-server` or else of `bootstrap.servers`. It replaces
+    /// the references in `properties`.
+    pub(crate) fn client_with(&self, options: &Options, properties: &mut Properties) -> Result<Client, End> {
+        self.resolve(&mut properties.0)?;
+        let list = options.value("bootstrap-server")?.or(properties.get("bootstrap.servers")).unwrap_or_default();
+        new_client(options, properties, list, Servers::Brokers)
+    }
+
+    /// Replaces the references in all values. A provider and its references may come from different options.
+    pub(crate) fn resolve(&self, keys: &mut BTreeMap<String, String>) -> Result<(), End> {
+        (self.rules.resolve)(keys).map_err(End::failed)
     }
 
     /// The keys and values of a properties file.
     pub(crate) fn properties(&self, file: &str) -> Result<BTreeMap<String, String>, End> {
         let bytes = std::fs::read(file).map_err(|error| End::failed(format!("{file}: {error}")))?;
-        (self.read_properties)(&bytes).map_err(|error| End::failed(format!("{file}: {error}")))
+        (self.rules.parse)(&bytes).map_err(|error| End::failed(format!("{file}: {error}")))
     }
-}
-
-/// A client with these settings, for the brokers of `--bootstrap-server` or else of `bootstrap.servers`.
-pub(crate) fn client_with(options: &Options, properties: &Properties) -> Result<Client, End> {
-    let list = options.value("bootstrap-server")?.or(properties.get("bootstrap.servers")).unwrap_or_default();
-    new_client(options, properties, list, Servers::Brokers)
 }
 
 fn new_client(options: &Options, properties: &Properties, list: &str, servers: Servers) -> Result<Client, End> {

@@ -16,7 +16,7 @@ use crate::{
     },
     properties::Properties,
     records::Record,
-    shell::{End, Shell, client_with, impatience, interruption},
+    shell::{End, Shell, impatience, interruption},
 };
 use formatter::Formatter;
 
@@ -72,10 +72,11 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let subscription = subscription(&options)?;
     options.required("bootstrap-server")?;
     shell.rename(&mut options, &RENAMED, DEPRECATION)?;
-    let properties = consumer_properties(&options, shell)?;
+    let mut properties = consumer_properties(&options, shell)?;
     let mut printer = Printer::new(&options, shell)?;
+    let client = shell.client_with(&options, &mut properties)?;
     let mut consumer =
-        Consumer::new(client_with(&options, &properties)?, subscription, &properties).map_err(End::of_class)?;
+        Consumer::new(client, subscription, &properties).map_err(End::of_class)?;
     if consumer.is_classic_member() {
         shell.complain(PROTOCOL_HINT);
     }

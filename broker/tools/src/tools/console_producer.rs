@@ -18,7 +18,7 @@ use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, Opt, Options, flag, optional, value},
     producer::{Outcome, Producer, Record},
     properties::Properties,
-    shell::{End, Shell, client_with, impatience, interruption},
+    shell::{End, Shell, impatience, interruption},
 };
 use reader::LineReader;
 
@@ -94,8 +94,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         return Err(End::failed(format!("This tool cannot load the Java class {class}")));
     }
     let reader = LineReader::new(shell.merged(&options, "reader-config", "reader-property")?).map_err(End::of_class)?;
-    let properties = producer_properties(&options, shell)?;
-    let producer = Producer::new(client_with(&options, &properties)?, &topic, &properties).await.map_err(End::of_class)?;
+    let mut properties = producer_properties(&options, shell)?;
+    let client = shell.client_with(&options, &mut properties)?;
+    let producer = Producer::new(client, &topic, &properties).await.map_err(End::of_class)?;
 
     // The thread cannot be stopped while it waits for a line. It gets a weak sender, so that Ctrl-C can end the channel.
     let (sender, records) = mpsc::channel(LINES_AHEAD);

@@ -13,7 +13,7 @@ use crate::{
         value,
     },
     properties::Properties,
-    shell::{End, Shell, client_with},
+    shell::{End, Shell},
     table,
 };
 
@@ -54,8 +54,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     options.requires_either("topic", "include")?;
     options.requires_either("messages", "num-records")?;
     shell.rename(&mut options, &[("messages", "num-records"), ("consumer.config", "command-config")], DEPRECATION)?;
-    let (properties, is_detailed) = (consumer_properties(&options, shell)?, options.has("show-detailed-stats"));
-    let mut consumer = Consumer::new(client_with(&options, &properties)?, Subscription::of(&options)?, &properties)?;
+    let (mut properties, is_detailed) = (consumer_properties(&options, shell)?, options.has("show-detailed-stats"));
+    let client = shell.client_with(&options, &mut properties)?;
+    let mut consumer = Consumer::new(client, Subscription::of(&options)?, &properties)?;
     let start = date(&options)?;
     if !options.has("hide-header") {
         shell.say(format_args!("{}, {COLUMNS}", if is_detailed { "time, threadId" } else { "start.time, end.time" }));

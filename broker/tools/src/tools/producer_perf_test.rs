@@ -15,7 +15,7 @@ use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Library, Opt, Options, flag, value},
     producer::{Outcome, Producer, Sent},
     properties::Properties,
-    shell::{End, Shell, client_with},
+    shell::{End, Shell},
     table,
 };
 use load::Load;
@@ -49,8 +49,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     shell.rename(&mut options, &RENAMED, Deprecation::USUAL)?;
     let interval = Duration::from_millis(positive(&options, "reporting-interval")?.unwrap_or(5_000));
     let transaction_time = Duration::from_millis(positive(&options, "transaction-duration-ms")?.unwrap_or(3_000));
-    let properties = producer_properties(&options, shell)?;
-    let client = client_with(&options, &properties)?;
+    let mut properties = producer_properties(&options, shell)?;
+    let client = shell.client_with(&options, &mut properties)?;
     let mut producer = Producer::new(client, options.required("topic")?, &properties).await.map_err(End::of_class)?;
     if load.warmup_count > 0 {
         let later = "Steady state results will print after the complete test summary.";

@@ -21,7 +21,8 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
         let message = "You must supply the configuration file of the controller you are adding when using add-controller.";
         return Err(End::failed(message));
     };
-    let properties = shell.properties(file)?;
+    let mut properties = shell.properties(file)?;
+    shell.resolve(&mut properties)?;
     let id = node_id(&properties)?;
     let listeners = listeners(&properties)?;
     let directory = metadata_directory(&properties)?;
