@@ -134,3 +134,15 @@ async fn a_reference_on_the_command_line_is_replaced_by_a_provider_of_the_file()
     assert!(output.status.success(), "{output:?}");
     assert_eq!(node.records(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jaas_file_may_have_system_properties_and_a_comment_in_latin1() {
+    let node = node_with_a_user().await;
+    node.write("client", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN");
+    let section = format!("KafkaClient {{ {PLAIN} required username=ann password=\"${{pw}}\"; }};");
+    node.write("jaas", [b"// f\xfcr\r", section.as_bytes()].concat());
+    let mut producer = node.tool(1, "console-producer --sync --command-config client");
+    let output = run(producer.env("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas -Dpw=pencil"), "a");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(node.records(), 1);
+}

@@ -7,9 +7,9 @@
 //!
 //! Errors do not quote the text: after a misplaced quote any word may be a part of a password.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
-use std::str::Chars;
 
 use crate::mechanism::Mechanism;
 use crate::secret::Secret;
@@ -32,9 +32,16 @@ pub fn path_in(kafka_opts: &str) -> Option<&str> {
 pub struct JaasFile(BTreeMap<String, Vec<Module>>);
 
 impl JaasFile {
-    /// Reads the text of a file.
-    pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        let mut tokens = tokens(text)?;
+    /// Reads a file. As in Java, bytes that are not UTF-8 become U+FFFD, so a comment may have any encoding.
+    pub fn parse(bytes: impl AsRef<[u8]>) -> Result<Self, ConfigError> {
+        let (mut tokens, lines) = tokens(&String::from_utf8_lossy(bytes.as_ref()));
+        Self::of_tokens(&mut tokens).map_err(|error| {
+            let line = lines.iter().rev().nth(tokens.len()).unwrap_or(&1);
+            ConfigError(format!("line {line}: {error}"))
+        })
+    }
+
+    fn of_tokens(tokens: &mut Tokens) -> Result<Self, ConfigError> {
         let mut sections = BTreeMap::new();
         while let Some(first) = tokens.next() {
             let (Token::Text(name), Some(Token::Sign('{'))) = (first, tokens.next()) else {
@@ -42,7 +49,7 @@ impl JaasFile {
             };
             let mut modules = Vec::new();
             while tokens.next_if_eq(&Token::Sign('}')).is_none() {
-                modules.push(Module::parse(&mut tokens)?);
+                modules.push(Module::parse(tokens)?);
             }
             tokens.next_if_eq(&Token::Sign(';'));
             if sections.insert(name, modules).is_some() {
@@ -127,7 +134,7 @@ impl Modules {
 
     fn find(text: Option<&str>, file: Option<&JaasFile>, sections: &[&str]) -> Result<Option<Self>, ConfigError> {
         let modules = if let Some(text) = text {
-            let mut tokens = tokens(text)?;
+            let (mut tokens, _) = tokens(text);
             let module = Module::parse(&mut tokens)?;
             if tokens.next().is_some() {
                 return Err(invalid("JAAS config property contains several login modules, should be 1 module"));
@@ -175,40 +182,42 @@ enum Token {
 
 type Tokens = Peekable<std::vec::IntoIter<Token>>;
 
-fn tokens(text: &str) -> Result<Tokens, ConfigError> {
-    let is_in_word = |char: &char| !char.is_whitespace() && !"{};=\"'/".contains(*char);
-    let mut chars = text.trim_start_matches('\u{feff}').chars().peekable();
-    let mut tokens = Vec::new();
+/// The tokens of a text, and the line of each.
+fn tokens(text: &str) -> (Tokens, Vec<usize>) {
+    let is_blank = |char: char| char <= ' ' || char.is_whitespace();
+    let is_in_word = |char: &char| !is_blank(*char) && !"{};=\"'/".contains(*char);
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let line = Cell::new(1);
+    let mut chars = text.chars().inspect(|char| line.set(line.get() + usize::from(*char == '\n'))).peekable();
+    let (mut tokens, mut lines) = (Vec::new(), Vec::new());
     while let Some(first) = chars.next() {
+        let first_line = line.get();
         match first {
             '{' | '}' | ';' | '=' => tokens.push(Token::Sign(first)),
-            '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first)?)),
+            '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first))),
             '/' if chars.next_if_eq(&'*').is_some() => {
                 while chars.next().is_some_and(|char| char != '*' || chars.next_if_eq(&'/').is_none()) {}
             }
             // For Java's `StreamTokenizer` one slash begins a comment, too.
             '/' => while chars.next_if(|char| *char != '\n').is_some() {},
-            _ if first.is_whitespace() => {}
+            _ if is_blank(first) => {}
             _ => tokens.push(Token::Text(std::iter::successors(Some(first), |_| chars.next_if(is_in_word)).collect())),
         }
+        lines.resize(tokens.len(), first_line);
     }
-    Ok(tokens.into_iter().peekable())
+    (tokens.into_iter().peekable(), lines)
 }
 
-/// The text up to the closing quote, with the escapes of `StreamTokenizer`.
-fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, ConfigError> {
+/// The text up to the closing quote or the end of the line, with the escapes of `StreamTokenizer`.
+fn quoted(chars: &mut Peekable<impl Iterator<Item = char>>, quote: char) -> String {
     let mut text = String::new();
-    while let Some(char) = chars.next_if(|char| *char != '\n') {
-        match char {
-            '\\' => text.extend(escaped(chars)),
-            _ if char == quote => return Ok(text),
-            _ => text.push(char),
-        }
+    while let Some(char) = chars.next().filter(|char| ![quote, '\n'].contains(char)) {
+        text.extend(if char == '\\' { escaped(chars) } else { Some(char) });
     }
-    Err(invalid("a quote is not closed in JAAS config"))
+    text
 }
 
-fn escaped(chars: &mut Peekable<Chars<'_>>) -> Option<char> {
+fn escaped(chars: &mut Peekable<impl Iterator<Item = char>>) -> Option<char> {
     Some(match chars.next()? {
         'a' => '\x07',
         'b' => '\x08',

@@ -72,7 +72,7 @@ fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigEr
 fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
     let Some(path) = milena_sasl::jaas::path_in(&config.kafka_opts) else { return Ok(None) };
     let unreadable = |error: &dyn std::fmt::Display| ConfigError(format!("cannot read the JAAS file {path}: {error}"));
-    let text = match std::fs::read_to_string(path) {
+    let text = match std::fs::read(path) {
         // Kafka's images demand the option even if keys hold all JAAS text, and Kafka then does not open the file.
         Err(error) if config.static_config.keys().any(|key| key.ends_with(".sasl.jaas.config")) => {
             tracing::warn!("{}", unreadable(&error));

@@ -22,6 +22,29 @@ fn values_are_read_as_java_reads_them() {
     }
 }
 
+/// `Accepted.java` beside the table tells how it is made.
+#[test]
+fn files_are_read_as_java_reads_them() {
+    let table = include_str!("../../../tools/golden/accepted.txt");
+    let cases: Vec<&str> = table.lines().filter_map(|line| line.strip_prefix("jaas-file\t")).collect();
+    assert!(!cases.is_empty());
+    for case in cases {
+        let (latin1, expected): (String, Vec<String>) = serde_json::from_str(case).unwrap();
+        let file = JaasFile::parse(latin1.chars().map(|char| char as u8).collect::<Vec<_>>()).expect(case);
+        let modules = Modules::of_client(Settings::of(&keys(&[]), Plain).unwrap(), Some(&file)).expect(case);
+        let options = modules.with_prefix(Plain, "").into_iter();
+        let mut found: Vec<String> = options.map(|(name, value)| format!("{name}={}", value.expose())).collect();
+        found.sort();
+        assert_eq!(found, expected, "{case}");
+    }
+}
+
+#[test]
+fn an_error_in_a_file_names_its_line() {
+    let error = JaasFile::parse("// a\rKafkaClient {\r\n  a.Module required\n  a=b\n};\n").unwrap_err();
+    assert_eq!(error.0, "line 5: JAAS config entry not terminated by semi-colon");
+}
+
 #[test]
 fn the_key_wins_over_the_listeners_section_and_that_over_the_common_one() {
     let [common, own, key] = ["'${common}'", "own", "key"].map(|word| module(Plain, &format!("password={word}")));

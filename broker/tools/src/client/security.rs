@@ -51,8 +51,9 @@ fn jaas_file(properties: &BTreeMap<String, String>) -> Result<Option<JaasFile>, 
     let options = env::var("KAFKA_OPTS").unwrap_or_default();
     let path = jaas::path_in(&options).filter(|_| !properties.contains_key("sasl.jaas.config"));
     let Some(path) = path else { return Ok(None) };
-    let text = fs::read_to_string(path).map_err(|error| invalid(format!("{path}: {error}")))?;
-    JaasFile::parse(&text).map(Some).map_err(invalid)
+    let bytes = fs::read(path).map_err(|error| invalid(format!("{path}: {error}")))?;
+    let file = JaasFile::parse(bytes).map_err(|error| invalid(format!("{path}: {error}")))?;
+    Ok(Some(file.with_properties(&options)))
 }
 
 fn invalid(reason: impl ToString) -> Error {
