@@ -146,3 +146,14 @@ async fn a_jaas_file_may_have_system_properties_and_a_comment_in_latin1() {
     assert!(output.status.success(), "{output:?}");
     assert_eq!(node.records(), 1);
 }
+
+/// A request had a batch of every partition, whatever their sum. The broker closed the connection until all had expired.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_stays_below_max_request_size() {
+    let node = Node::start("num.partitions=10\nsocket.request.max.bytes=50000").await;
+    let words =
+        "console-producer --command-property max.request.size=40000 --command-property delivery.timeout.ms=60000";
+    let output = run(&mut node.tool(0, words), &format!("{}\n", "x".repeat(999)).repeat(300));
+    assert_eq!((output.status.code(), &*output.stderr), (Some(0), &b""[..]));
+    assert_eq!(node.records(), 300);
+}

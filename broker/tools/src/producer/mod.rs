@@ -249,6 +249,7 @@ impl Producer {
         self.prepare().await?;
         let mut trouble = Ok(());
         let mut by_leader: BTreeMap<i32, Windows> = BTreeMap::new();
+        let mut request_bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.len() > 0) {
             let Some(Some(leader)) = self.leaders.get(*partition) else {
                 trouble = Err(Error::new(code::LEADER_NOT_AVAILABLE, None));
@@ -257,6 +258,13 @@ impl Producer {
             if let Entry::Vacant(entry) = self.links.entry(leader.node) {
                 entry.insert(self.client.link(leader.node).await?);
             }
+            // A broker closes the connection at a request above its own limit. What does not fit waits for the next round.
+            let taken = request_bytes.entry(leader.node).or_default();
+            let bytes = queue.largest_batch_bytes(&self.config) + BATCH_OVERHEAD;
+            if *taken > 0 && *taken + bytes > self.config.request_bytes_max {
+                continue;
+            }
+            *taken += bytes;
             queue.identity = queue.identity.or(self.identity);
             by_leader.entry(leader.node).or_default().insert(*partition, queue.window(&self.config));
         }

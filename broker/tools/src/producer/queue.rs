@@ -85,6 +85,11 @@ impl Queue {
         batch.bytes += record.bytes();
     }
 
+    /// The most that the next window adds to one request, without compression.
+    pub(super) fn largest_batch_bytes(&self, config: &Config) -> usize {
+        self.batches.iter().take(config.in_flight).map(|batch| batch.bytes).max().unwrap_or_default()
+    }
+
     /// The batches to send now, in order.
     pub(super) fn window(&mut self, config: &Config) -> Vec<Bytes> {
         // A broker that does not know the producer accepts any sequence: a second batch could overtake a refused first.
