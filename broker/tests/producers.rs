@@ -5,6 +5,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 use milena::Broker;
 use milena::config::{Sources, load};
@@ -156,4 +157,19 @@ async fn a_request_stays_below_max_request_size() {
     let output = run(&mut node.tool(0, words), &format!("{}\n", "x".repeat(999)).repeat(300));
     assert_eq!((output.status.code(), &*output.stderr), (Some(0), &b""[..]));
     assert_eq!(node.records(), 300);
+}
+
+/// A closed terminal or SSH session cost the lines that waited for `linger.ms`.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lines_that_were_read_are_sent_at_sighup() {
+    let node = Node::start("").await;
+    let mut producer = feed(&mut node.tool(0, "console-producer --timeout 100000"), "a\n");
+    let _open = producer.stdin.take();
+    // The first line creates the topic.
+    let began = Instant::now();
+    while !node.tool(0, "topics --describe").output().unwrap().status.success() {
+        assert!(began.elapsed() < Duration::from_mins(1), "the line is not read");
+    }
+    kill_process(Pid::from_child(&producer), Signal::HUP).unwrap();
+    assert_eq!((producer.wait().unwrap().code(), node.records()), (Some(129), 1));
 }

@@ -3,8 +3,9 @@
 //! `nohup` starts a program with SIGHUP ignored, and a shell script starts what stands before `&` with SIGINT ignored. A
 //! JVM leaves such a signal ignored, and so does this broker. Whoever installs a handler must have looked before.
 
-use std::{fs, future::pending, io};
+use std::{future::pending, io};
 
+use milena_tools::unless_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal that arrived, and the exit code that a JVM gives it.
@@ -29,11 +30,6 @@ const FILE_SIZE: i32 = 25;
 impl Signals {
     /// Installs the handlers, once in a process: a second call would see the first one's.
     pub(super) fn install() -> io::Result<Self> {
-        let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
-        let unless_ignored = |kind: SignalKind| {
-            let is_ignored = ignored >> (kind.as_raw_value() - 1) & 1 == 1;
-            if is_ignored { Ok(None) } else { signal(kind).map(Some) }
-        };
         Ok(Self {
             terminate: unless_ignored(SignalKind::terminate())?,
             interrupt: unless_ignored(SignalKind::interrupt())?,
@@ -63,25 +59,5 @@ async fn heard(signal: Option<&mut Signal>) {
             signal.recv().await;
         }
         None => pending().await,
-    }
-}
-
-/// The set of ignored signals in `/proc/<pid>/status`: bit 0 is signal 1.
-fn ignored(status: &str) -> u64 {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_kernel_lists_ignored_signals_as_bits() {
-        assert_eq!(
-            ignored("Name:\tmilena\nSigBlk:\t00000000000000ff\nSigIgn:\t0000000000001003\nSigCgt:\t0\n"),
-            0x1003
-        );
-        assert_eq!(ignored(""), 0);
     }
 }

@@ -24,6 +24,7 @@ mod progress;
 mod properties;
 mod records;
 mod shell;
+mod signals;
 mod table;
 mod tools;
 mod topic_filter;
@@ -31,6 +32,7 @@ mod topic_filter;
 use std::process::ExitCode;
 
 pub use shell::PropertyRules;
+pub use signals::unless_ignored;
 pub use tools::TOOLS;
 
 use shell::{End, Shell};

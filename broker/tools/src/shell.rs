@@ -5,10 +5,7 @@ use std::{
     fmt::Display,
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
-    time::Duration,
 };
-
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     client::{Client, Error, Servers, Settings, addresses},
@@ -153,26 +150,6 @@ fn new_client(options: &Options, properties: &Properties, list: &str, servers: S
         return Ok(Client::through_zookeeper(settings, list, warn));
     }
     Ok(Client::new(settings, addresses(list)?, servers, warn))
-}
-
-/// Catches SIGINT and SIGTERM from now on. The future ends with the next one, and gives the exit code of a JVM.
-pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
-    let catch = |kind| signal(kind).map_err(|error| End::failed(error.to_string()));
-    let (mut interrupt, mut terminate) = (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?);
-    Ok(async move {
-        let exit_code = tokio::select! {
-            _ = interrupt.recv() => 130,
-            _ = terminate.recv() => 143,
-        };
-        End { exit_code, ..End::said("") }
-    })
-}
-
-/// Ends with a further signal while a tool finishes its work. The first second does not count: `timeout` sends its
-/// signal twice, to the process and to its group.
-pub(crate) async fn impatience() -> Result<End, End> {
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    Ok(interruption()?.await)
 }
 
 fn warn(line: &str) {

@@ -16,7 +16,8 @@ use crate::{
     },
     properties::Properties,
     records::Record,
-    shell::{End, Shell, impatience, interruption},
+    shell::{End, Shell},
+    signals::{impatience, interruption},
 };
 use formatter::Formatter;
 

@@ -18,7 +18,8 @@ use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, Opt, Options, flag, optional, value},
     producer::{Outcome, Producer, Record},
     properties::Properties,
-    shell::{End, Shell, impatience, interruption},
+    shell::{End, Shell},
+    signals::{impatience, interruption},
 };
 use reader::LineReader;
 

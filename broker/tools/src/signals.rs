@@ -1,0 +1,54 @@
+//! The signals at which a producer or consumer finishes its work and ends.
+
+use std::{fs, io, time::Duration};
+
+use futures_util::future::OptionFuture;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::shell::End;
+
+/// Catches SIGINT, SIGTERM and SIGHUP from now on. The future ends with the next one, and gives the exit code of a JVM.
+pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
+    let failed = |error: io::Error| End::failed(error.to_string());
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    let mut hangup = unless_ignored(SignalKind::hangup()).map_err(failed)?;
+    Ok(async move {
+        let exit_code = tokio::select! {
+            _ = interrupt.recv() => 130,
+            _ = terminate.recv() => 143,
+            Some(_) = OptionFuture::from(hangup.as_mut().map(Signal::recv)) => 129,
+        };
+        End { exit_code, ..End::said("") }
+    })
+}
+
+/// Ends with a further signal while a tool finishes its work. The first second does not count: `timeout` sends its
+/// signal twice, to the process and to its group.
+pub(crate) async fn impatience() -> Result<End, End> {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    Ok(interruption()?.await)
+}
+
+/// Catches a signal, unless the process was started to ignore it, as `nohup` does with SIGHUP.
+pub fn unless_ignored(kind: SignalKind) -> io::Result<Option<Signal>> {
+    let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
+    if ignored >> (kind.as_raw_value() - 1) & 1 == 1 { Ok(None) } else { signal(kind).map(Some) }
+}
+
+/// The set of ignored signals in `/proc/<pid>/status`: bit 0 is signal 1.
+fn ignored(status: &str) -> u64 {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernel_lists_ignored_signals_as_bits() {
+        let status = "Name:\tmilena\nSigBlk:\t00000000000000ff\nSigIgn:\t0000000000001003\nSigCgt:\t0\n";
+        assert_eq!([ignored(status), ignored("")], [0x1003, 0]);
+    }
+}
