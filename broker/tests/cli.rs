@@ -315,7 +315,7 @@ impl Running {
             command.arg(&node.file).env_clear().stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let mut lines = Vec::new();
-        while !lines.last().is_some_and(|line: &String| line.contains(" Ready. Next: ")) {
+        while !lines.last().is_some_and(|line: &String| line.contains(" Ready. Next: milena topics ")) {
             let mut line = String::new();
             if stdout.read_line(&mut line).unwrap() == 0 {
                 let mut stderr = String::new();
@@ -352,7 +352,8 @@ fn acls_survive_a_kill_and_denials_are_logged_on_one_line() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n",
     );
     let tool = |broker: &Running, words: &str| {
-        let address = broker.lines.last().unwrap().split(' ').skip_while(|word| *word != "-b").nth(1).unwrap();
+        let address =
+            broker.lines.last().unwrap().split(' ').skip_while(|word| *word != "--bootstrap-server").nth(1).unwrap();
         outcome(&milena(&words.split(' ').chain(["--bootstrap-server", address]).collect::<Vec<_>>())).0
     };
     let broker = Running::start(&node);
