@@ -494,6 +494,22 @@ fn a_daemon_serves_when_its_command_has_ended_until_it_is_stopped() {
 }
 
 #[test]
+fn a_daemon_says_what_it_waits_for() {
+    let silent = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [two, three] = silent.each_ref().map(|socket| socket.local_addr().unwrap());
+    let node = Node::new(&format!("controller.quorum.voters=1@127.0.0.1:0,2@{two},3@{three}\n"));
+    let logs = node.dir.path().join("logs");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    command.arg("-daemon").arg(&node.file).env_clear().env("LOG_DIR", &logs).stderr(Stdio::piped());
+    let mut daemon = command.spawn().unwrap();
+    let mut said = String::new();
+    BufReader::new(daemon.stderr.take().unwrap()).read_line(&mut said).unwrap();
+    with_log_dir(&logs, &["stop"]);
+    daemon.wait().unwrap();
+    assert!(said.starts_with("Waiting for "), "{said}");
+}
+
+#[test]
 fn check_tells_where_values_come_from_and_starts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let file = "log.dirs=data\nssl.key.password=secret\nnum.partition=3\n";

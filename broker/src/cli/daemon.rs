@@ -4,7 +4,8 @@
 //! the end of the shell reaches it. What it prints is added to `kafkaServer.out` in `$LOG_DIR`, or in `logs`. Its
 //! standard input is the writing end of a pipe: one byte says that clients are served, the pipe's end that the broker has
 //! ended. So this command knows whether the start failed, where Kafka's script returns at once. It does not wait for a
-//! long recovery: an init script with a time limit would kill the broker.
+//! long recovery: an init script with a time limit would kill the broker. While it waits, it repeats the broker's log lines
+//! that begin with "Waiting" on standard error.
 
 use std::{
     ffi::OsString,
@@ -23,7 +24,9 @@ use super::{fail, say};
 pub(super) const OUTPUT: &str = "kafkaServer.out";
 
 /// How long the command waits for the broker to serve or fail. Init scripts allow a minute or more.
-const WAIT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
+const WAIT_SECONDS: i64 = 30;
+const WAIT: Timespec = Timespec { tv_sec: WAIT_SECONDS, tv_nsec: 0 };
+const SECOND: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// The directory that `$LOG_DIR` names.
 pub(super) fn log_dir(environment: &[(String, String)]) -> Option<&Path> {
@@ -74,14 +77,33 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
         .stderr(stderr)
         .process_group(0)
         .spawn()?;
-    match wait(ready, WAIT)? {
-        Told::Serves => return Ok(Started::Serves(broker.id())),
-        Told::Nothing => return Ok(Started::NotYet(broker.id())),
-        Told::Ended => {}
+
+    let mut said = String::new();
+    for _ in 0..WAIT_SECONDS {
+        match wait(&ready, SECOND)? {
+            Told::Serves => return Ok(Started::Serves(broker.id())),
+            Told::Ended => {
+                let status = broker.wait()?;
+                let printed = printed(output, printed_before)?;
+                let last = printed.lines().rfind(|line| !line.trim().is_empty());
+                return Ok(Started::Failed(last.map_or_else(|| format!("it ended with {status}"), str::to_owned)));
+            }
+            Told::Nothing => {
+                let printed = printed(output, printed_before).unwrap_or_default();
+                if let Some(awaited) = awaited(&printed).filter(|awaited| *awaited != said) {
+                    let _ = writeln!(io::stderr(), "{awaited}");
+                    awaited.clone_into(&mut said);
+                }
+            }
+        }
     }
-    let status = broker.wait()?;
-    let last = last_line(output, printed_before)?;
-    Ok(Started::Failed(last.unwrap_or_else(|| format!("it ended with {status}"))))
+    Ok(Started::NotYet(broker.id()))
+}
+
+/// The last log line that begins with "Waiting", without its time, level and logger.
+fn awaited(printed: &str) -> Option<&str> {
+    let mut messages = printed.lines().filter_map(|line| line.split_once("] INFO ")?.1.rsplit_once(" ("));
+    Some(messages.rfind(|(message, _)| message.starts_with("Waiting "))?.0)
 }
 
 /// What the pipe from the broker has told.
@@ -94,23 +116,22 @@ enum Told {
 
 /// Waits until a broker that was started with `--background` serves; false if it ended or took longer than [`WAIT`].
 pub(super) fn is_ready(pipe: io::PipeReader) -> bool {
-    matches!(wait(pipe, WAIT), Ok(Told::Serves))
+    matches!(wait(&pipe, WAIT), Ok(Told::Serves))
 }
 
-fn wait(mut ready: io::PipeReader, limit: Timespec) -> io::Result<Told> {
+fn wait(mut ready: &io::PipeReader, limit: Timespec) -> io::Result<Told> {
     if poll(&mut [PollFd::new(&ready, PollFlags::IN)], Some(&limit))? == 0 {
         return Ok(Told::Nothing);
     }
     Ok(if ready.read(&mut [0])? == 1 { Told::Serves } else { Told::Ended })
 }
 
-fn last_line(output: &Path, from: u64) -> io::Result<Option<String>> {
+fn printed(output: &Path, from: u64) -> io::Result<String> {
     let mut file = File::open(output)?;
     file.seek(SeekFrom::Start(from))?;
     let mut printed = Vec::new();
     file.read_to_end(&mut printed)?;
-    let printed = String::from_utf8_lossy(&printed);
-    Ok(printed.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned))
+    Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
 /// Tells the waiting command that clients are served. It may be gone, and then nobody needs to know.
@@ -127,15 +148,15 @@ mod tests {
     #[test]
     fn a_broker_that_neither_serves_nor_fails_in_time_is_still_starting() {
         let (ready, broker) = io::pipe().unwrap();
-        assert_eq!(wait(ready, Timespec { tv_sec: 0, tv_nsec: 0 }).unwrap(), Told::Nothing);
+        assert_eq!(wait(&ready, Timespec { tv_sec: 0, tv_nsec: 0 }).unwrap(), Told::Nothing);
         drop(broker);
 
         let (ready, mut broker) = io::pipe().unwrap();
         broker.write_all(b"\n").unwrap();
-        assert_eq!(wait(ready, WAIT).unwrap(), Told::Serves);
+        assert_eq!(wait(&ready, WAIT).unwrap(), Told::Serves);
 
         let (ready, broker) = io::pipe().unwrap();
         drop(broker);
-        assert_eq!(wait(ready, WAIT).unwrap(), Told::Ended);
+        assert_eq!(wait(&ready, WAIT).unwrap(), Told::Ended);
     }
 }
