@@ -154,13 +154,14 @@ impl Options {
                 continue;
             };
             let (name, given) = match option.trim_start_matches('-').split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned()).filter(|value| !value.is_empty())),
+                Some((name, value)) => (name, Some(value.to_owned())),
                 None => (option.trim_start_matches('-'), None),
             };
             let found = self.find(name).map(|index| (index, given)).or_else(|| self.short_with_value(option));
             let (index, given) = found.ok_or_else(|| End::failed(format!("{name} is not a recognized option")))?;
             let value = match self.known[index].value {
                 Value::None => None,
+                Value::Optional(_) if given.is_some() => given.filter(|value| !value.is_empty()),
                 _ if given.is_some() => given,
                 Value::Required(_) => Some(arguments.next().cloned().ok_or_else(|| {
                     End::failed(format!("Option {} requires an argument", self.known[index].names[0]))
@@ -335,6 +336,13 @@ mod tests {
         let options = parse("--state --list").unwrap();
         assert!(options.has("state") && options.has("list"));
         assert_eq!(parse("--state stable").unwrap().values("state"), ["stable"]);
+    }
+
+    /// `--topic=$UNSET` took the next option as its value.
+    #[test]
+    fn nothing_behind_an_equal_sign_is_an_empty_value() {
+        let options = parse("--topic= --list --state= a").unwrap();
+        assert_eq!((options.values("topic"), options.has("list"), options.values("state")), (vec![""], true, vec![]));
     }
 
     #[test]

@@ -165,7 +165,7 @@ async fn list_groups(client: &mut Client, options: &Options, shell: &mut Shell) 
 
 /// The values of a list, spelled as brokers do.
 fn known<'a>(options: &Options, option: &str, valid: &[&'a str]) -> Result<Vec<&'a str>, End> {
-    let Some(list) = options.value(option)? else { return Ok(Vec::new()) };
+    let Some(list) = options.value(option)?.filter(|list| !list.is_empty()) else { return Ok(Vec::new()) };
     let known = |word: &str| valid.iter().find(|valid| valid.eq_ignore_ascii_case(word.trim())).copied();
     java::split(list, ',').map(known).collect::<Option<_>>().ok_or_else(|| {
         let what = if option == "type" { "types" } else { option };
