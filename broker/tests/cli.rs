@@ -384,6 +384,8 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
         command.args(["--default-signal", env!("CARGO_BIN_EXE_milena")]);
         let (ended, lines) = Running::start_as(command, &node).stop(signal);
         assert_eq!(ended, Some(code), "{name}: {lines:#?}");
+        let after_ready = lines.iter().skip_while(|line| !line.contains(" Ready. ")).nth(1).unwrap();
+        assert!(after_ready.contains("Terminating"), "Ready is not the last line of the start: {lines:#?}");
         in_order(
             &lines,
             &[
@@ -495,8 +497,12 @@ fn a_daemon_serves_when_its_command_has_ended_until_it_is_stopped() {
 
 #[test]
 fn a_daemon_says_what_it_waits_for() {
-    let silent = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [two, three] = silent.each_ref().map(|socket| socket.local_addr().unwrap());
+    // Nothing listens on these ports, and no other process gets them.
+    let absent = [(); 2].map(|()| socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap());
+    let [two, three] = absent.each_ref().map(|socket| {
+        socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        socket.local_addr().unwrap().as_socket().unwrap()
+    });
     let node = Node::new(&format!("controller.quorum.voters=1@127.0.0.1:0,2@{two},3@{three}\n"));
     let logs = node.dir.path().join("logs");
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));

@@ -4,8 +4,8 @@
 //! the end of the shell reaches it. What it prints is added to `kafkaServer.out` in `$LOG_DIR`, or in `logs`. Its
 //! standard input is the writing end of a pipe: one byte says that clients are served, the pipe's end that the broker has
 //! ended. So this command knows whether the start failed, where Kafka's script returns at once. It does not wait for a
-//! long recovery: an init script with a time limit would kill the broker. While it waits, it repeats the broker's log lines
-//! that begin with "Waiting" on standard error.
+//! long recovery: an init script with a time limit would kill the broker. While it waits, it repeats on standard error the log
+//! line that tells why.
 
 use std::{
     ffi::OsString,
@@ -78,7 +78,7 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
         .process_group(0)
         .spawn()?;
 
-    let mut said = String::new();
+    let (mut seen, mut said) = (String::new(), String::new());
     for _ in 0..WAIT_SECONDS {
         match wait(&ready, SECOND)? {
             Told::Serves => return Ok(Started::Serves(broker.id())),
@@ -90,20 +90,24 @@ fn spawn(arguments: &[OsString], output: &PathBuf) -> io::Result<Started> {
             }
             Told::Nothing => {
                 let printed = printed(output, printed_before).unwrap_or_default();
-                if let Some(awaited) = awaited(&printed).filter(|awaited| *awaited != said) {
+                let awaited = awaited(&printed).unwrap_or_default();
+                // A reason that lasts less than a second is not worth a line.
+                if !awaited.is_empty() && awaited == seen && awaited != said {
                     let _ = writeln!(io::stderr(), "{awaited}");
                     awaited.clone_into(&mut said);
                 }
+                awaited.clone_into(&mut seen);
             }
         }
     }
     Ok(Started::NotYet(broker.id()))
 }
 
-/// The last log line that begins with "Waiting", without its time, level and logger.
+/// Why a start does not go on: the last log line if it is a warning, or else the last that begins with "Waiting".
 fn awaited(printed: &str) -> Option<&str> {
-    let mut messages = printed.lines().filter_map(|line| line.split_once("] INFO ")?.1.rsplit_once(" ("));
-    Some(messages.rfind(|(message, _)| message.starts_with("Waiting "))?.0)
+    let mut lines = printed.lines().rev().filter_map(|line| Some(line.split_once("] ")?.1.rsplit_once(" (")?.0));
+    let warning = lines.clone().next()?.strip_prefix("WARN ");
+    warning.or_else(|| lines.find(|line| line.starts_with("INFO Waiting "))?.strip_prefix("INFO "))
 }
 
 /// What the pipe from the broker has told.
@@ -144,6 +148,15 @@ pub(super) fn ready() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_start_waits_for_what_the_log_names() {
+        let log =
+            |lines: &[&str]| lines.iter().map(|line| format!("[time] {line} (logger)\n")).collect::<Vec<_>>().concat();
+        assert_eq!(awaited(&log(&["WARN A key is unknown", "INFO Starting"])), None);
+        assert_eq!(awaited(&log(&["INFO Waiting for 2", "INFO Other"])), Some("Waiting for 2"));
+        assert_eq!(awaited(&log(&["INFO Waiting for 2", "WARN No leader (refused)"])), Some("No leader (refused)"));
+    }
 
     #[test]
     fn a_broker_that_neither_serves_nor_fails_in_time_is_still_starting() {

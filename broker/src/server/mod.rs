@@ -96,13 +96,25 @@ impl BoundListener {
 /// `connections_max` is what there are descriptors for.
 ///
 /// Owned by `Broker`; every task it starts ends with it.
-pub async fn serve(
+pub fn serve(
     node: Arc<Node>,
     listeners: Vec<BoundListener>,
     connections_max: usize,
     stop: watch::Receiver<bool>,
+) -> impl Future<Output = ()> {
+    // Before the task runs, so that the limit is logged before the last line of the start.
+    let room = memory_limit::room(&node.config);
+    accept_all(node, room, listeners, connections_max, stop)
+}
+
+async fn accept_all(
+    node: Arc<Node>,
+    room: milena_net::Room,
+    listeners: Vec<BoundListener>,
+    connections_max: usize,
+    stop: watch::Receiver<bool>,
 ) {
-    let memory = Memory::new(memory_limit::room(&node.config));
+    let memory = Memory::new(room);
     let names: Vec<Arc<str>> = listeners.iter().map(|listener| Arc::clone(&listener.name)).collect();
     let doors = Doors::new(&node, &memory, &names, connections_max);
     let changes = node.live.changes();
