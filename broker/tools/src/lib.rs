@@ -18,6 +18,7 @@ mod groups;
 mod internal_records;
 mod java;
 mod json_file;
+mod lag;
 mod options;
 mod producer;
 mod progress;

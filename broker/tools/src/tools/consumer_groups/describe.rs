@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{chosen, error_text, failed};
 use crate::{
-    client::{Client, Error, Node, TopicPartition, timestamp},
-    groups::{Committed, Group, committed, describe},
+    client::{Client, Node, TopicPartition},
+    groups::{Group, describe},
+    lag::{self, Progress},
     options::Options,
     shell::{End, Shell},
     table::padded,
@@ -31,7 +32,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
                 shell.say(state(group, nodes.await.map_err(failed)?.get(&group.coordinator), verbose));
             }
         } else {
-            let rows = client.operation("listOffsets", async |client| offsets_of(client, group).await).await;
+            let rows = client.operation("listOffsets", async |client| lag::of_group(client, group).await).await;
             let rows = rows.map_err(failed)?;
             if note(group, shell) && !rows.is_empty() {
                 shell.say(offsets(&group.id, &rows, verbose));
@@ -58,64 +59,20 @@ fn note(group: &Group, shell: &mut Shell) -> bool {
     true
 }
 
-/// A partition that the group owns or has an offset for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Row {
-    /// `None` for a member without partitions.
-    partition: Option<TopicPartition>,
-    committed: Option<Committed>,
-    end: Option<i64>,
-    /// Member id, host and client id.
-    owner: [String; 3],
-}
-
-async fn offsets_of(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
-    let committed = committed(client, &group.id).await?;
-    let owned = group.members.iter().flat_map(|member| &member.partitions);
-    let all: BTreeSet<TopicPartition> = owned.chain(committed.keys()).cloned().collect();
-    let times = client.led(all).await?.into_iter().map(|partition| (partition, timestamp::LATEST)).collect();
-    let ends = client.offsets(&times).await?;
-    let ends = ends.into_iter().filter_map(|(partition, end)| Some((partition, end.ok()?))).collect();
-    Ok(rows(group, &committed, &ends))
-}
-
-/// The partitions of each member, those with the most partitions first; then those that nobody owns.
-fn rows(
-    group: &Group,
-    committed: &BTreeMap<TopicPartition, Committed>,
-    ends: &BTreeMap<TopicPartition, i64>,
-) -> Vec<Row> {
-    let row = |partition: &TopicPartition, owner: &[String; 3]| Row {
-        partition: Some(partition.clone()),
-        committed: committed.get(partition).copied(),
-        end: ends.get(partition).copied(),
-        owner: owner.clone(),
-    };
-    let mut members: Vec<_> = group.members.iter().filter(|member| !member.partitions.is_empty()).collect();
-    members.sort_by_key(|member| std::cmp::Reverse(member.partitions.len()));
-    let mut rows = Vec::new();
-    for member in members {
-        let owner = [member.id.clone(), member.host.clone(), member.client_id.clone()];
-        let partitions: BTreeSet<&TopicPartition> = member.partitions.iter().collect();
-        rows.extend(partitions.into_iter().map(|partition| row(partition, &owner)));
-    }
-    let owned: BTreeSet<&TopicPartition> = group.members.iter().flat_map(|member| &member.partitions).collect();
-    let nobody = [MISSING; 3].map(str::to_owned);
-    rows.extend(
-        committed.keys().filter(|partition| !owned.contains(partition)).map(|partition| row(partition, &nobody)),
-    );
-    rows
-}
-
 fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-fn offsets(group: &str, rows: &[Row], verbose: bool) -> String {
-    let width = |text: fn(&Row) -> usize| rows.iter().map(text).max().unwrap_or_default().max(15);
+/// Member id, host and client id.
+fn owner<'a>(row: &Progress<'a>) -> [&'a str; 3] {
+    row.owner.map_or([MISSING; 3], |member| [&*member.id, &*member.host, &*member.client_id])
+}
+
+fn offsets(group: &str, rows: &[Progress<'_>], verbose: bool) -> String {
+    let width = |text: fn(&Progress<'_>) -> usize| rows.iter().map(text).max().unwrap_or_default().max(15);
     let group_width = group.len().max(15);
-    let topic_width = width(|row| row.partition.as_ref().map_or(0, |partition| partition.topic.len()));
-    let (id_width, host_width) = (width(|row| row.owner[0].len()), width(|row| row.owner[1].len()));
+    let topic_width = width(|row| row.partition.topic.len());
+    let (id_width, host_width) = (width(|row| owner(row)[0].len()), width(|row| owner(row)[1].len()));
     let line = |group: &str, place: [&str; 2], epoch: &str, numbers: [&str; 3], owner: [&str; 3]| {
         let ([topic, partition], [current, end, lag], [id, host, client]) = (place, numbers, owner);
         let epoch = if verbose { format!("{epoch:<15} ") } else { String::new() };
@@ -127,14 +84,12 @@ fn offsets(group: &str, rows: &[Row], verbose: bool) -> String {
     let numbers = ["CURRENT-OFFSET", "LOG-END-OFFSET", "LAG"];
     let mut text = line("GROUP", ["TOPIC", "PARTITION"], "LEADER-EPOCH", numbers, ["CONSUMER-ID", "HOST", "CLIENT-ID"]);
     for row in rows {
-        let topic = or_missing(row.partition.as_ref().map(|partition| &partition.topic));
-        let partition = or_missing(row.partition.as_ref().map(|partition| partition.partition));
+        let (topic, partition) = (&row.partition.topic, row.partition.partition.to_string());
         let current = row.committed.map(|committed| committed.offset);
-        let lag = or_missing(current.zip(row.end).map(|(current, end)| end - current));
+        let lag = or_missing(row.lag());
         let epoch = or_missing(row.committed.and_then(|committed| committed.leader_epoch));
         let (current, end) = (or_missing(current), or_missing(row.end));
-        let owner = row.owner.each_ref().map(String::as_str);
-        text += &line(group, [&topic, &partition], &epoch, [&current, &end, &lag], owner);
+        text += &line(group, [topic, &partition], &epoch, [&current, &end, &lag], owner(row));
     }
     text
 }
@@ -226,7 +181,7 @@ fn state(group: &Group, coordinator: Option<&Node>, verbose: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{client::Address, groups::Member};
+    use crate::{client::Address, groups::{Committed, Member}};
 
     fn group() -> Group {
         let member = |id: &str, partitions: &[i32]| Member {
@@ -246,7 +201,7 @@ mod tests {
         let offsets_of =
             BTreeMap::from([(TopicPartition::new("t", 0), committed(5)), (TopicPartition::new("t", 1), committed(6))]);
         let ends = BTreeMap::from([(TopicPartition::new("t", 0), 7), (TopicPartition::new("t", 2), 9)]);
-        let text = offsets("g", &rows(&group(), &offsets_of, &ends), false);
+        let text = offsets("g", &lag::combine(&group(), &offsets_of, &ends), false);
         let rows: Vec<Vec<&str>> = text.lines().skip(2).map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(rows[0], ["g", "t", "2", "-", "9", "-", "two", "/127.0.0.1", "client"]);
         assert_eq!(rows[2], ["g", "t", "1", "6", "-", "-", "one", "/127.0.0.1", "client"]);
