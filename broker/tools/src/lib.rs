@@ -20,6 +20,7 @@ mod java;
 mod json_file;
 mod lag;
 mod options;
+mod pattern;
 mod producer;
 mod progress;
 mod properties;

@@ -1,6 +1,6 @@
 //! Which topics a `--topic` means: a regular expression for whole names, as Kafka's `TopicFilter.IncludeList` reads it.
 
-use crate::{java::Pattern, shell::End};
+use crate::{consumer::Subscription, options::Options, pattern::Pattern, shell::End};
 
 /// Topics that Kafka itself writes.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
@@ -8,6 +8,14 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 /// Whether Kafka itself writes this topic.
 pub(crate) fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
+}
+
+/// What `--include` or `--topic` names for a consumer.
+pub(crate) fn subscription(options: &Options) -> Result<Subscription, End> {
+    Ok(match options.value("include")? {
+        Some(pattern) => Subscription::Matching(Box::new(Pattern::new(pattern).map_err(End::of_class)?)),
+        None => Subscription::Topic(options.required("topic")?.to_owned()),
+    })
 }
 
 /// A pattern for the names of topics.

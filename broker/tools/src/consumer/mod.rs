@@ -24,11 +24,9 @@ pub(crate) use config::time_before;
 use crate::{
     client::{Client, Error, Leader, Link, TopicPartition, Topics, check, error::code, timestamp},
     groups::{Committed, Positions, stable_offsets},
-    java::Pattern,
-    options::Options,
+    pattern::Pattern,
     properties::Properties,
     records::Record,
-    shell::End,
 };
 use config::{Config, GroupConfig};
 use fetch::{Fetched, Wanted, fetch, read};
@@ -43,16 +41,6 @@ pub(crate) enum Subscription {
     Matching(Box<Pattern>),
     /// One partition without a group, from an offset, `timestamp::EARLIEST` or `timestamp::LATEST`.
     Partition(TopicPartition, i64),
-}
-
-impl Subscription {
-    /// What `--include` or `--topic` names.
-    pub(crate) fn of(options: &Options) -> Result<Self, End> {
-        Ok(match options.value("include")? {
-            Some(pattern) => Self::Matching(Box::new(Pattern::new(pattern).map_err(End::of_class)?)),
-            None => Self::Topic(options.required("topic")?.to_owned()),
-        })
-    }
 }
 
 pub(crate) struct Consumer {

@@ -18,6 +18,7 @@ use crate::{
     records::Record,
     shell::{End, Shell},
     signals::{impatience, interruption},
+    topic_filter,
 };
 use formatter::Formatter;
 
@@ -103,7 +104,7 @@ fn subscription(options: &Options) -> Result<Subscription, End> {
         if options.has("offset") {
             return Err(options.usage("The partition is required when offset is specified."));
         }
-        return Subscription::of(options);
+        return topic_filter::subscription(options);
     };
     let topic =
         options.value("topic")?.ok_or_else(|| options.usage("The topic is required when partition is specified."))?;

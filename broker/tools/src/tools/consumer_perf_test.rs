@@ -6,7 +6,7 @@ use jiff::Zoned;
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    consumer::{Consumer, Subscription},
+    consumer::Consumer,
     java::format_date,
     options::{
         BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, optional,
@@ -14,7 +14,7 @@ use crate::{
     },
     properties::Properties,
     shell::{End, Shell},
-    table,
+    table, topic_filter,
 };
 
 const OPTIONS: &[Opt] = &[
@@ -56,7 +56,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     shell.rename(&mut options, &[("messages", "num-records"), ("consumer.config", "command-config")], DEPRECATION)?;
     let (mut properties, is_detailed) = (consumer_properties(&options, shell)?, options.has("show-detailed-stats"));
     let client = shell.client_with(&options, &mut properties)?;
-    let mut consumer = Consumer::new(client, Subscription::of(&options)?, &properties)?;
+    let mut consumer = Consumer::new(client, topic_filter::subscription(&options)?, &properties)?;
     let start = date(&options)?;
     if !options.has("hide-header") {
         shell.say(format_args!("{}, {COLUMNS}", if is_detailed { "time, threadId" } else { "start.time, end.time" }));

@@ -7,7 +7,7 @@ use tokio::{sync::mpsc::Sender, time::Instant};
 
 use super::positive;
 use crate::{
-    java::Pattern,
+    pattern::Pattern,
     options::Options,
     producer::Record,
     shell::{End, Shell},
