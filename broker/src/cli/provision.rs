@@ -10,11 +10,11 @@ use kafka_protocol::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
     },
 };
+use milena_client::{text, topic_name};
 use milena_metadata::{
     decide::{Operation, Response},
     scram::{ITERATIONS, ScramMechanism},
 };
-use milena_tools::client::{text, topic_name};
 
 use crate::{config::environment, node::Node};
 

@@ -17,8 +17,8 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable, StrBytes},
 };
+use milena_client::Settings;
 use milena_net::{Connector, PeerStream};
-use milena_tools::client::Settings;
 use tokio::time::{Instant, sleep};
 
 use super::{fail, say};

@@ -1,8 +1,9 @@
 //! JSON files that list partitions or topics. An error names the file and the place in it.
 
+use milena_client::TopicPartition;
 use serde_json::{Deserializer, Value};
 
-use crate::{client::TopicPartition, shell::End};
+use crate::shell::End;
 
 /// The first JSON value of a file.
 pub(crate) struct JsonFile {

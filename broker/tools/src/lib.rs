@@ -1,8 +1,7 @@
 //! Kafka's command line tools: the options, the output and the exit codes of Apache Kafka's scripts, without a JVM.
 //!
-//! Three layers. [`client`] asks brokers and controllers, with Kafka's retries; `producer` and `consumer` build on it.
-//! `options` reads the command line. A file in
-//! `tools` for each tool decides what to ask, and prints what Kafka prints; what it prints is made by functions without IO.
+//! `milena-client` asks brokers and controllers, and `options` reads the command line. A file in `tools` for each tool
+//! decides what to ask, and prints what Kafka prints; what it prints is made by functions without IO.
 //! The table in `tools/mod.rs` names all tools.
 //!
 //! Output differs from Kafka's in two things: there are no stack traces, and `--help` has descriptions of its own. Where
@@ -10,21 +9,13 @@
 
 #[cfg(test)]
 mod accepted;
-pub mod client;
-mod consumer;
 mod csv;
 pub mod feature_versions;
-mod groups;
 mod internal_records;
 mod java;
 mod json_file;
-mod lag;
 mod options;
-mod pattern;
-mod producer;
 mod progress;
-mod properties;
-mod records;
 mod shell;
 mod signals;
 mod table;

@@ -7,11 +7,11 @@ use std::{
     process::ExitCode,
 };
 
+use milena_client::{Client, Error, Servers, Settings, addresses, properties::Properties};
+
 use crate::{
-    client::{Client, Error, Servers, Settings, addresses},
     options::{Deprecation, Options},
     progress::Progress,
-    properties::Properties,
 };
 
 type Keys = BTreeMap<String, String>;

@@ -1,6 +1,8 @@
 //! Which topics a `--topic` means: a regular expression for whole names, as Kafka's `TopicFilter.IncludeList` reads it.
 
-use crate::{consumer::Subscription, options::Options, pattern::Pattern, shell::End};
+use milena_client::{consumer::Subscription, pattern::Pattern};
+
+use crate::{options::Options, shell::End};
 
 /// Topics that Kafka itself writes.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

@@ -5,11 +5,11 @@ mod requests;
 
 use std::collections::BTreeSet;
 
+use milena_client::{Client, Error};
 use milena_metadata::acl::PatternType;
 
 use self::bindings::{Bindings, Entry, Pattern};
 use crate::{
-    client::{Client, Error},
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
@@ -80,7 +80,8 @@ fn check_options(options: &Options) -> Result<&'static str, End> {
     let action = options
         .only_one_of(&["add", "remove", "list"])
         .ok_or_else(|| options.usage("Command must include exactly one action: --list, --add, --remove. "))?;
-    options.excludes("list", &["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"])?;
+    options
+        .excludes("list", &["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"])?;
     for role in ["producer", "consumer"] {
         options.excludes(role, &["operation", "deny-principal", "deny-host"])?;
     }

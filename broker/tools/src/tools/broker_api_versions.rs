@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVersion};
+use milena_client::{Node, To};
 use milena_protocol::api::{APIS, Api, find};
 
 use crate::{
-    client::{Node, To},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options},
     shell::{End, Shell},
 };

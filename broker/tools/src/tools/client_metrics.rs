@@ -1,10 +1,10 @@
 //! `kafka-client-metrics.sh` (`org.apache.kafka.tools.ClientMetricsCommand`). A subscription is a resource with three configs.
 
+use milena_client::{Client, Error};
 use milena_protocol::kafka_uuid;
 
 use super::configs::{self, Changes, Entity, Kind};
 use crate::{
-    client::{Client, Error},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -64,7 +64,8 @@ fn changes(options: &Options) -> Result<Changes, End> {
     if options.value("interval")?.is_some_and(|text| !text.is_empty() && text.parse::<i32>().is_err()) {
         return Err(End::failed("Invalid interval value. Enter an integer, or leave empty to reset."));
     }
-    let items = |option| options.values(option).into_iter().flat_map(|list| list.split(',')).filter(|it| !it.is_empty());
+    let items =
+        |option| options.values(option).into_iter().flat_map(|list| list.split(',')).filter(|it| !it.is_empty());
     let value = |option| Some(items(option).collect::<Vec<_>>().join(",")).filter(|value| !value.is_empty());
     let given = KEYS.into_iter().filter(|(option, _)| options.has(option));
     Ok(given.map(|(option, key)| (key.to_owned(), value(option))).collect())

@@ -1,9 +1,9 @@
 //! `kafka-cluster.sh` (`org.apache.kafka.tools.ClusterTool`).
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, describe_cluster_response::DescribeClusterBroker};
+use milena_client::{Client, Servers, To, check};
 
 use crate::{
-    client::{Client, Servers, To, check},
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -79,7 +79,7 @@ fn endpoints(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::text;
+    use milena_client::text;
 
     #[test]
     fn endpoints_stand_in_columns() {

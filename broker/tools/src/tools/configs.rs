@@ -12,10 +12,9 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResourceResult as Config,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
+use milena_client::{Client, Error, Servers, To, check, groups, text};
 
 use crate::{
-    client::{Client, Error, Servers, To, check, text},
-    groups,
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -321,12 +320,13 @@ mod tests {
     }
 
     #[test]
-fn lists_of_configs_are_read_as_kafka_reads_them() {
-    for option in ["add-config", "delete-config"] {
-        crate::accepted::check(option, |list| {
-            let changes = changes(&crate::accepted::options(&OPTIONS, option, list), &Shell::without_files()).ok()?;
-            Some(changes.into_iter().map(|(key, value)| format!("{key}={}", value.unwrap_or_default())).collect())
-        });
+    fn lists_of_configs_are_read_as_kafka_reads_them() {
+        for option in ["add-config", "delete-config"] {
+            crate::accepted::check(option, |list| {
+                let changes =
+                    changes(&crate::accepted::options(&OPTIONS, option, list), &Shell::without_files()).ok()?;
+                Some(changes.into_iter().map(|(key, value)| format!("{key}={}", value.unwrap_or_default())).collect())
+            });
+        }
     }
-}
 }

@@ -6,16 +6,19 @@ mod formatter;
 
 use std::{collections::BTreeSet, io::Write, ops::ControlFlow, time::Duration};
 
+use milena_client::{
+    TopicPartition,
+    consumer::{Consumer, Subscription},
+    properties::Properties,
+    records::Record,
+    timestamp,
+};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    client::{TopicPartition, timestamp},
-    consumer::{Consumer, Subscription},
     options::{
         BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, value,
     },
-    properties::Properties,
-    records::Record,
     shell::{End, Shell},
     signals::{impatience, interruption},
     topic_filter,
@@ -77,8 +80,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let mut properties = consumer_properties(&options, shell)?;
     let mut printer = Printer::new(&options, shell)?;
     let client = shell.client_with(&options, &mut properties)?;
-    let mut consumer =
-        Consumer::new(client, subscription, &properties).map_err(End::of_class)?;
+    let mut consumer = Consumer::new(client, subscription, &properties).map_err(End::of_class)?;
     if consumer.is_classic_member() {
         shell.complain(PROTOCOL_HINT);
     }

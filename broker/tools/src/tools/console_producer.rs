@@ -9,6 +9,10 @@ use std::{
     pin::pin,
 };
 
+use milena_client::{
+    producer::{Outcome, Producer, Record},
+    properties::Properties,
+};
 use tokio::sync::{
     mpsc::{self, Receiver, WeakSender},
     oneshot,
@@ -16,8 +20,6 @@ use tokio::sync::{
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, Opt, Options, flag, optional, value},
-    producer::{Outcome, Producer, Record},
-    properties::Properties,
     shell::{End, Shell},
     signals::{impatience, interruption},
 };
@@ -129,7 +131,8 @@ fn producer_properties(options: &Options, shell: &Shell) -> Result<Properties, E
     }
     // Kafka's tool also overrides a `compression.type` among the properties.
     let usual = if options.has("compression-codec") { "gzip" } else { "none" };
-    properties.set("compression.type", options.value("compression-codec")?.filter(|it| !it.is_empty()).unwrap_or(usual));
+    properties
+        .set("compression.type", options.value("compression-codec")?.filter(|it| !it.is_empty()).unwrap_or(usual));
     properties.set_default("client.id", "console-producer");
     properties.set_default("linger.ms", if io::stdin().is_terminal() { "0" } else { "1000" });
     properties.set_default("request.timeout.ms", "1500");

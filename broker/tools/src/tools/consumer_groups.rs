@@ -13,11 +13,14 @@ use kafka_protocol::messages::{
     list_groups_response::ListedGroup,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
+use milena_client::{
+    Client, Coordinated, Error, To, TopicPartition, by_topic, check,
+    groups::{GROUP_TYPES, list},
+    text, topic_name,
+};
 use regex::Regex;
 
 use crate::{
-    client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name},
-    groups::{GROUP_TYPES, list},
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
@@ -330,10 +333,10 @@ mod tests {
     }
 
     #[test]
-fn states_are_read_as_kafka_reads_them() {
-    crate::accepted::check("state", |list| {
-        let states = known(&crate::accepted::options(&OPTIONS, "state", list), "state", &STATES).ok()?;
-        Some(states.into_iter().map(str::to_owned).collect())
-    });
-}
+    fn states_are_read_as_kafka_reads_them() {
+        crate::accepted::check("state", |list| {
+            let states = known(&crate::accepted::options(&OPTIONS, "state", list), "state", &STATES).ok()?;
+            Some(states.into_iter().map(str::to_owned).collect())
+        });
+    }
 }

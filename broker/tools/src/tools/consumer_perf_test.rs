@@ -3,16 +3,15 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Zoned;
+use milena_client::{consumer::Consumer, properties::Properties};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    consumer::Consumer,
     java::format_date,
     options::{
         BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, Deprecation, NEW_CONSUMER, Opt, Options, flag, optional,
         value,
     },
-    properties::Properties,
     shell::{End, Shell},
     table, topic_filter,
 };

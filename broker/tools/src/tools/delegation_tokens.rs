@@ -10,10 +10,10 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use milena_client::{Client, To, check, text};
 use milena_protocol::principal::Principal;
 
 use crate::{
-    client::{Client, To, check, text},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
     table::padded,

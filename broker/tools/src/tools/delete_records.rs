@@ -6,9 +6,9 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
 };
+use milena_client::{Client, Error, TopicPartition, by_topic, check, topic_name};
 
 use crate::{
-    client::{Client, Error, TopicPartition, by_topic, check, topic_name},
     json_file::JsonFile,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, value},
     shell::{End, Shell},
@@ -75,7 +75,8 @@ async fn delete(
     let (leaders, mut passing) = client.find_leaders(asked.keys()).await?;
     for (leader, partitions) in leaders {
         let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
-            let row = |(index, offset)| DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
+            let row =
+                |(index, offset)| DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
             let partitions = partitions.into_iter().map(row).collect();
             DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
         };
@@ -122,10 +123,10 @@ mod tests {
     }
 
     #[test]
-fn files_are_read_as_kafka_reads_them() {
-    crate::accepted::check("delete-records", |text| {
-        let offsets = offsets(&JsonFile::parse("", text).ok()?).ok()?;
-        Some(offsets.iter().map(|(partition, offset)| format!("{partition} {offset}")).collect())
-    });
-}
+    fn files_are_read_as_kafka_reads_them() {
+        crate::accepted::check("delete-records", |text| {
+            let offsets = offsets(&JsonFile::parse("", text).ok()?).ok()?;
+            Some(offsets.iter().map(|(partition, offset)| format!("{partition} {offset}")).collect())
+        });
+    }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
-};
+use kafka_protocol::messages::{ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
+use milena_client::{Client, Error, To, check, text};
 
 use crate::{
-    client::{Client, Error, To, check, text},
     feature_versions::{FEATURES, LATEST, MetadataVersion},
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -18,7 +16,11 @@ const OPTIONS: [Opt; 9] = [
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     value(&["node-id"], "number", "describe: the node that is asked."),
-    value(&["feature"], "name=level", "The feature and its new level, or only its name to disable it. May be repeated."),
+    value(
+        &["feature"],
+        "name=level",
+        "The feature and its new level, or only its name to disable it. May be repeated.",
+    ),
     value(&["release-version"], "version", "Set all features to the levels of this release, such as 4.3."),
     value(&["metadata"], "version", "Deprecated: the new metadata.version, such as 4.3-IV0."),
     flag(&["unsafe"], "Downgrade even if metadata is lost."),
@@ -200,9 +202,10 @@ impl Update<'_> {
         match answer.await {
             Err(error) => self.changes.keys().map(|name| (name.clone(), error.clone())).collect(),
             Ok(answer) => {
-                let outcomes = answer.results.iter().map(|row| {
-                    (row.feature.to_string(), check(row.error_code, row.error_message.as_ref()))
-                });
+                let outcomes = answer
+                    .results
+                    .iter()
+                    .map(|row| (row.feature.to_string(), check(row.error_code, row.error_message.as_ref())));
                 outcomes.filter_map(|(name, outcome)| Some((name, outcome.err()?))).collect()
             }
         }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use milena_client::{TopicPartition, check};
+
 use crate::{
-    client::{TopicPartition, check},
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -132,10 +133,12 @@ fn wanted(options: &Options) -> Result<Vec<Rule>, End> {
     }
     let partitions = match partitions.filter(|list| !list.trim_matches(',').is_empty()) {
         None => ALL,
-        Some(list) => Partitions::These(java::split(list, ',').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
-            let message = "--partitions expects a comma separated list of numeric partition ids, but received:";
-            End::failed(format!("{message} {list}"))
-        })?),
+        Some(list) => {
+            Partitions::These(java::split(list, ',').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
+                let message = "--partitions expects a comma separated list of numeric partition ids, but received:";
+                End::failed(format!("{message} {list}"))
+            })?)
+        }
     };
     Ok(vec![Rule { topic: TopicFilter::new(topic.unwrap_or(".*"))?, partitions }])
 }
@@ -184,14 +187,14 @@ mod tests {
     }
 
     #[test]
-fn partitions_are_chosen_as_kafka_chooses_them() {
-    for option in ["topic-partitions", "partitions"] {
-        crate::accepted::check(option, |list| {
-            let rules = wanted(&crate::accepted::options(&OPTIONS, option, list)).ok()?;
-            let all = ["a", "b"].into_iter().flat_map(|topic| (0..4).map(move |index| (topic, index)));
-            let chosen = all.filter(|(topic, index)| rules.iter().any(|rule| rule.allows(topic, *index)));
-            Some(chosen.map(|(topic, index)| format!("{topic}-{index}")).collect())
-        });
+    fn partitions_are_chosen_as_kafka_chooses_them() {
+        for option in ["topic-partitions", "partitions"] {
+            crate::accepted::check(option, |list| {
+                let rules = wanted(&crate::accepted::options(&OPTIONS, option, list)).ok()?;
+                let all = ["a", "b"].into_iter().flat_map(|topic| (0..4).map(move |index| (topic, index)));
+                let chosen = all.filter(|(topic, index)| rules.iter().any(|rule| rule.allows(topic, *index)));
+                Some(chosen.map(|(topic, index)| format!("{topic}-{index}")).collect())
+            });
+        }
     }
-}
 }

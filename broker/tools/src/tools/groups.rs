@@ -1,9 +1,9 @@
 //! `kafka-groups.sh` (`org.apache.kafka.tools.GroupsCommand`).
 
 use kafka_protocol::messages::list_groups_response::ListedGroup;
+use milena_client::groups::{GROUP_TYPES, list};
 
 use crate::{
-    groups::{GROUP_TYPES, list},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -30,7 +30,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let wanted = Wanted::read(&options)?;
     let mut client = shell.client(&options)?;
     let groups = client.operation("listGroups", async |client| list(client, &[], &[]).await).await;
-    let groups = groups.map_err(|error| End::failed_aloud(format!("Error while executing groups command : {error}")))?;
+    let groups =
+        groups.map_err(|error| End::failed_aloud(format!("Error while executing groups command : {error}")))?;
     shell.say(table(groups.iter().filter(|group| wanted.includes(group))));
     Ok(())
 }
@@ -50,9 +51,7 @@ impl<'a> Wanted<'a> {
         }
         let named = |name: &str| GROUP_TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(name));
         let kind = match options.value("group-type")? {
-            Some(name) => {
-                Some(named(name).ok_or_else(|| End::failed("--group-type must be a valid group type."))?)
-            }
+            Some(name) => Some(named(name).ok_or_else(|| End::failed("--group-type must be a valid group type."))?),
             None => ["share", "streams"].into_iter().find(|name| options.has(name)).and_then(named),
         };
         Ok(Self { kind, protocol: options.value("protocol")?, consumers: options.has("consumer") })
@@ -80,14 +79,15 @@ fn table<'a>(groups: impl Iterator<Item = &'a ListedGroup>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::text;
+    use milena_client::text;
 
     #[test]
     fn filters_choose_by_type_and_protocol() {
         let group = |kind: &str, protocol: &str| {
             ListedGroup::default().with_group_type(text(kind)).with_protocol_type(text(protocol))
         };
-        let groups = [group("classic", ""), group("classic", "connect"), group("consumer", "consumer"), group("share", "share")];
+        let groups =
+            [group("classic", ""), group("classic", "connect"), group("consumer", "consumer"), group("share", "share")];
         let shown = |line: &str| {
             let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
             let options = Options::parse("", &OPTIONS, &words).unwrap();

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
+use milena_client::{Client, Error, To, TopicPartition, by_topic, check, topic_name};
 
 use crate::{
-    client::{Client, Error, To, TopicPartition, by_topic, check, topic_name},
     json_file::JsonFile,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -15,11 +15,7 @@ const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(&["admin.config"], "file", "Deprecated: use --command-config."),
-    value(
-        &["path-to-json-file"],
-        "file",
-        "The partitions: {\"partitions\": [{\"topic\": \"foo\", \"partition\": 1}]}",
-    ),
+    value(&["path-to-json-file"], "file", "The partitions: {\"partitions\": [{\"topic\": \"foo\", \"partition\": 1}]}"),
     value(&["topic"], "topic", "The topic of a single partition."),
     value(&["partition"], "number", "The index of this partition."),
     flag(&["all-topic-partitions"], "All partitions that need it."),
@@ -51,7 +47,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     };
     let partitions = partitions(&options)?;
     let mut client = shell.client(&options)?;
-    let elected = client.operation("electLeaders", async |client| elect(client, kind, partitions.as_deref()).await).await;
+    let elected =
+        client.operation("electLeaders", async |client| elect(client, kind, partitions.as_deref()).await).await;
     let outcomes = elected.map_err(|error| {
         let is_timeout = error.class.ends_with("TimeoutException");
         End::failed(if is_timeout { "Timeout waiting for election results".to_owned() } else { error.with_class() })

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use milena_client::{Client, Error, To, check};
 use serde_json::Value;
 
 use crate::{
-    client::{Client, Error, To, check},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
@@ -85,7 +85,8 @@ fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str
                 )
             });
             let partitions = partitions.collect::<Vec<_>>().join(",");
-            let error = check(dir.error_code, None).err().map_or_else(|| "null".to_owned(), |error| quoted(&error.class));
+            let error =
+                check(dir.error_code, None).err().map_or_else(|| "null".to_owned(), |error| quoted(&error.class));
             format!("{{\"partitions\":[{partitions}],\"error\":{error},\"logDir\":{}}}", quoted(&dir.log_dir))
         });
         dirs.collect::<Vec<_>>().join(",")
@@ -101,15 +102,15 @@ mod tests {
     };
 
     use super::*;
-    use crate::client::{text, topic_name};
+    use milena_client::{text, topic_name};
 
     #[test]
     fn json_has_the_order_of_kafka() {
         let partition = DescribeLogDirsPartition::default().with_partition_size(5);
-        let topic = |name| {
-            DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(vec![partition.clone()])
-        };
-        let dir = DescribeLogDirsResult::default().with_log_dir(text("/a\"b")).with_topics(vec![topic("a"), topic("b")]);
+        let topic =
+            |name| DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(vec![partition.clone()]);
+        let dir =
+            DescribeLogDirsResult::default().with_log_dir(text("/a\"b")).with_topics(vec![topic("a"), topic("b")]);
         let broken = DescribeLogDirsResult::default().with_error_code(56);
         let answer = DescribeLogDirsResponse::default().with_results(vec![dir, broken]);
         assert_eq!(

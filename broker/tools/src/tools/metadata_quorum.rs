@@ -7,10 +7,10 @@ use kafka_protocol::messages::{
     describe_quorum_request::{PartitionData as Partition, TopicData as Topic},
     describe_quorum_response::{PartitionData, ReplicaState},
 };
+use milena_client::{Client, Error, Servers, To, check, topic_name};
 use milena_protocol::kafka_uuid;
 
 use crate::{
-    client::{Client, Error, Servers, To, check, topic_name},
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
     table::tabbed,
@@ -29,7 +29,8 @@ const OPTIONS: [Opt; 9] = [
 ];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "This tool describes kraft metadata quorum status. Commands: describe, add-controller, remove-controller";
+    let purpose =
+        "This tool describes kraft metadata quorum status. Commands: describe, add-controller, remove-controller";
     let options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
     let command = options.command(&["describe", "add-controller", "remove-controller"])?;
     let mut client = shell.client_of_either(&options)?;
@@ -46,7 +47,9 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
         (true, true) => {
             return refuse("Only one of --status or --replication should be specified with describe sub-command");
         }
-        (false, false) => return refuse("One of --status or --replication must be specified with describe sub-command"),
+        (false, false) => {
+            return refuse("One of --status or --replication must be specified with describe sub-command");
+        }
         (true, false) if options.has("human-readable") => {
             return refuse("The option --human-readable is only supported along with --replication");
         }
@@ -144,10 +147,10 @@ fn node(replica: &ReplicaState, answer: &DescribeQuorumResponse) -> String {
         id if id.is_nil() => String::new(),
         id => format!(", \"directoryId\": \"{}\"", kafka_uuid::encode(id)),
     };
-    let listeners = answer.nodes.iter().filter(|node| node.node_id == replica.replica_id).flat_map(|node| &node.listeners);
-    let end_points: Vec<String> = listeners
-        .map(|listener| format!("\"{}\"", end_point(&listener.name, &listener.host, listener.port)))
-        .collect();
+    let listeners =
+        answer.nodes.iter().filter(|node| node.node_id == replica.replica_id).flat_map(|node| &node.listeners);
+    let end_points: Vec<String> =
+        listeners.map(|listener| format!("\"{}\"", end_point(&listener.name, &listener.host, listener.port))).collect();
     let end_points = match &end_points[..] {
         [] => String::new(),
         some => format!(", \"endpoints\": [{}]", some.join(", ")),
@@ -165,7 +168,7 @@ mod tests {
     use kafka_protocol::messages::describe_quorum_response::{Listener, Node};
 
     use super::*;
-    use crate::client::text;
+    use milena_client::text;
 
     fn quorum() -> PartitionData {
         let replica = |id: i32, end, caught_up| {
@@ -181,7 +184,8 @@ mod tests {
     #[test]
     fn the_leader_comes_first_and_observers_last() {
         let table = replication(&quorum(), None);
-        let rows: Vec<Vec<&str>> = table.lines().skip(1).map(|line| line.split('\t').map(str::trim).collect()).collect();
+        let rows: Vec<Vec<&str>> =
+            table.lines().skip(1).map(|line| line.split('\t').map(str::trim).collect()).collect();
         assert_eq!(rows[0][0..1], ["2"]);
         assert_eq!(rows[1][2..7], ["90", "10", "1000", "1000", "Follower"]);
         assert_eq!(rows[2][3..7], ["30", "-1", "-1", "Observer"]);
@@ -195,6 +199,9 @@ mod tests {
         let answer = DescribeQuorumResponse::default().with_nodes(vec![node]);
         let status = status("c", &quorum(), &answer);
         assert!(status.contains("MaxFollowerLag:         10\nMaxFollowerLagTimeMs:   200\n"), "{status}");
-        assert!(status.contains("[{\"id\": 1, \"endpoints\": [\"CONTROLLER://[::1]:9093\"]}, {\"id\": 2}]"), "{status}");
+        assert!(
+            status.contains("[{\"id\": 1, \"endpoints\": [\"CONTROLLER://[::1]:9093\"]}, {\"id\": 2}]"),
+            "{status}"
+        );
     }
 }

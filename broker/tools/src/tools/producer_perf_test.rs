@@ -7,14 +7,16 @@ mod statistics;
 
 use std::{sync::Arc, time::Duration};
 
+use milena_client::{
+    producer::{Outcome, Producer, Sent},
+    properties::Properties,
+};
 use milena_protocol::kafka_uuid;
 use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Library, Opt, Options, flag, value},
-    producer::{Outcome, Producer, Sent},
-    properties::Properties,
     shell::{End, Shell},
     table,
 };
@@ -44,7 +46,12 @@ const OPTIONS: &[Opt] = &[
 const RENAMED: [(&str, &str); 2] = [("producer-props", "command-property"), ("producer.config", "command-config")];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let mut options = Options::parse_as(Library::Argparse4j, "This tool is used to verify the producer performance.", OPTIONS, arguments)?;
+    let mut options = Options::parse_as(
+        Library::Argparse4j,
+        "This tool is used to verify the producer performance.",
+        OPTIONS,
+        arguments,
+    )?;
     let load = Arc::new(Load::of(&options, shell)?);
     shell.rename(&mut options, &RENAMED, Deprecation::USUAL)?;
     let interval = Duration::from_millis(positive(&options, "reporting-interval")?.unwrap_or(5_000));

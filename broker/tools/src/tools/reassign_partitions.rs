@@ -13,10 +13,10 @@ use std::{
     time::Duration,
 };
 
+use milena_client::{Client, Error, error::code};
 use rand::seq::SliceRandom;
 
 use crate::{
-    client::{Client, Error, error::code},
     java,
     json_file::JsonFile,
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},

@@ -8,9 +8,9 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
     delete_topics_request::DeleteTopicState,
 };
+use milena_client::{Client, Error, To, check, error::code, text, topic_name};
 
 use crate::{
-    client::{Client, Error, To, check, error::code, text, topic_name},
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -87,7 +87,8 @@ fn as_for_configs(options: &Options) -> Result<Vec<String>, End> {
     for name in ["zookeeper", "command-config", "delete-config"] {
         arguments.extend(options.values(name).into_iter().map(|value| format!("--{name}={value}")));
     }
-    let added: Vec<String> = options.values("config").into_iter().map(|pair| pair.replacen('=', "=[", 1) + "]").collect();
+    let added: Vec<String> =
+        options.values("config").into_iter().map(|pair| pair.replacen('=', "=[", 1) + "]").collect();
     arguments.extend((!added.is_empty()).then(|| format!("--add-config={}", added.join(","))));
     Ok(arguments)
 }
@@ -175,7 +176,8 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         );
     }
     let created = client.operation("createTopics", async |client| {
-        let request = CreateTopicsRequest::default().with_topics(vec![topic.clone()]).with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![topic.clone()]).with_timeout_ms(CHANGE_TIMEOUT_MS);
         let answer = client.ask(To::Controller, |_| request).await?;
         answer.topics.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(unless_moved)
     });
@@ -193,13 +195,15 @@ fn unless_moved(error: Error) -> Error {
 }
 
 fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
-    let configs = options.values("config").into_iter().map(|config| match java::split(config.trim_end(), '=').collect::<Vec<_>>()[..] {
-        [key, value] if !value.trim().is_empty() => {
-            Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
+    let configs = options.values("config").into_iter().map(|config| {
+        match java::split(config.trim_end(), '=').collect::<Vec<_>>()[..] {
+            [key, value] if !value.trim().is_empty() => {
+                Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
+            }
+            _ => Err(End::failed(
+                "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
+            )),
         }
-        _ => Err(End::failed(
-            "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
-        )),
     });
     let topic = CreatableTopic::default().with_name(topic_name(name)).with_configs(configs.collect::<Result<_, _>>()?);
     if let Some(partitions) = assignment(options)? {
@@ -227,14 +231,14 @@ fn assignment(options: &Options) -> Result<Option<Vec<Vec<i32>>>, End> {
     let Some(list) = options.value("replica-assignment")?.filter(|list| !list.is_empty()) else { return Ok(None) };
     let mut partitions: Vec<Vec<i32>> = Vec::new();
     for entry in java::split(list, ',') {
-        let ids = java::split(entry, ':').map(|id| {
-            id.trim().parse().map_err(|_| End::failed(format!("For input string: \"{}\"", id.trim())))
-        });
+        let ids = java::split(entry, ':')
+            .map(|id| id.trim().parse().map_err(|_| End::failed(format!("For input string: \"{}\"", id.trim()))));
         let brokers: Vec<i32> = ids.collect::<Result<_, _>>()?;
         let is_twice = |(index, id): (usize, &i32)| brokers[..index].contains(id).then(|| id.to_string());
         let duplicates: Vec<String> = brokers.iter().enumerate().filter_map(is_twice).collect();
         if !duplicates.is_empty() {
-            let message = format!("Partition replica lists may not contain duplicate entries: {}", duplicates.join(","));
+            let message =
+                format!("Partition replica lists may not contain duplicate entries: {}", duplicates.join(","));
             return Err(End::failed(message));
         }
         if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
@@ -263,12 +267,17 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), End> {
                 for topic in &mut topics {
                     let present = present.iter().find(|it| it.name.as_ref() == Some(&topic.name));
                     let present = present.map_or(0, |topic| topic.partitions.len());
-                    topic.assignments = Some(assignment.iter().skip(present).map(|brokers| new_partition(brokers)).collect());
+                    topic.assignments =
+                        Some(assignment.iter().skip(present).map(|brokers| new_partition(brokers)).collect());
                 }
             }
             let request = CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
             let answer = client.ask(To::Controller, |_| request).await?;
-            answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(unless_moved)
+            answer
+                .results
+                .iter()
+                .try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                .map_err(unless_moved)
         })
         .await?;
     Ok(())
@@ -352,14 +361,14 @@ mod tests {
     }
 
     #[test]
-fn assignments_and_configs_are_read_as_kafka_reads_them() {
-    crate::accepted::check("replica-assignment", |list| {
-        let partitions = assignment(&crate::accepted::options(&OPTIONS, "replica-assignment", list)).ok()?;
-        Some(vec![format!("{:?}", partitions.unwrap_or_default())])
-    });
-    crate::accepted::check("topic-config", |pair| {
-        let configs = new_topic("t", &crate::accepted::options(&OPTIONS, "config", pair)).ok()?.configs;
-        configs.iter().map(|config| Some(format!("{}={}", config.name, config.value.as_ref()?))).collect()
-    });
-}
+    fn assignments_and_configs_are_read_as_kafka_reads_them() {
+        crate::accepted::check("replica-assignment", |list| {
+            let partitions = assignment(&crate::accepted::options(&OPTIONS, "replica-assignment", list)).ok()?;
+            Some(vec![format!("{:?}", partitions.unwrap_or_default())])
+        });
+        crate::accepted::check("topic-config", |pair| {
+            let configs = new_topic("t", &crate::accepted::options(&OPTIONS, "config", pair)).ok()?.configs;
+            configs.iter().map(|config| Some(format!("{}={}", config.name, config.value.as_ref()?))).collect()
+        });
+    }
 }

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{
     describe_transactions_response::TransactionState,
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
+use milena_client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name};
 
 use crate::{
-    client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Library, Opt, Options, value},
     shell::{End, Shell},
     table::tabbed,
@@ -61,7 +61,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
                 producers: &[],
             };
             let listed = client.operation("listTransactions", async |client| list(client, &filter).await).await;
-            let rows: Vec<Vec<String>> = listed.map_err(failed("list transactions"))?.into_iter().map(Vec::from).collect();
+            let rows: Vec<Vec<String>> =
+                listed.map_err(failed("list transactions"))?.into_iter().map(Vec::from).collect();
             shell.say(tabbed(&["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], &rows));
         }
         "describe" => {

@@ -7,7 +7,7 @@ use std::{
 
 use milena_metadata::{
     acl::{AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD},
-    authorizer::{operations_of},
+    authorizer::operations_of,
 };
 
 use crate::{options::Options, shell::End};

@@ -9,10 +9,10 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use milena_client::{Client, Error, Servers, To, check, text};
 use milena_metadata::acl::{AclOperation, PatternType, Permission, ResourceType};
 
 use super::bindings::{Bindings, Entry, Pattern};
-use crate::client::{Client, Error, Servers, To, check, text};
 
 /// All ACLs of the resources that match a filter.
 pub(super) async fn describe(client: &mut Client, filter: &Pattern) -> Result<Bindings, Error> {

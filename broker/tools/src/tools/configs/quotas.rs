@@ -6,6 +6,7 @@ use kafka_protocol::messages::{
     describe_client_quotas_request::ComponentData,
     describe_client_quotas_response::EntryData as Quotas,
 };
+use milena_client::{Client, Error, To, check, text};
 use milena_metadata::{config_def::Value, quota::QuotaKind};
 
 use super::{
@@ -13,10 +14,7 @@ use super::{
     entity::{Entity, Kind},
     scram,
 };
-use crate::{
-    client::{Client, Error, To, check, text},
-    shell::{End, Shell},
-};
+use crate::shell::{End, Shell};
 
 /// The name of a kind in requests, and in what is printed.
 fn names(kind: Kind) -> (&'static str, &'static str) {

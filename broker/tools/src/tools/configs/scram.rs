@@ -9,13 +9,11 @@ use kafka_protocol::{
         describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as Credentials,
     },
 };
+use milena_client::{Client, Error, To, check, text};
 use milena_metadata::scram::{ITERATIONS, ScramMechanism};
 
 use super::Changes;
-use crate::{
-    client::{Client, Error, To, check, text},
-    shell::{End, Shell},
-};
+use crate::shell::{End, Shell};
 
 /// Whether a config key names a credential.
 pub(super) fn is_mechanism(key: &str) -> bool {

@@ -2,12 +2,11 @@
 
 use std::{borrow::Cow, ops::RangeInclusive};
 
+use milena_client::{Error, properties::Properties, records::Record};
+
 use crate::{
-    client::Error,
     internal_records::{CoordinatorRecord, Embedded, InternalTopic, Unreadable},
     java::decimal,
-    properties::Properties,
-    records::Record,
 };
 
 pub(super) enum Formatter {

@@ -1,6 +1,6 @@
 //! Turns a line into a record: headers, key and value (`org.apache.kafka.tools.LineMessageReader`).
 
-use crate::{client::Error, pattern::Pattern, producer::Record, properties::Properties};
+use milena_client::{Error, pattern::Pattern, producer::Record, properties::Properties};
 
 const SEPARATORS: [(&str, &str); 4] =
     [("key.separator", "\t"), ("headers.delimiter", "\t"), ("headers.separator", ","), ("headers.key.separator", ":")];

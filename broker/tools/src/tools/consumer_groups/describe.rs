@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{chosen, error_text, failed};
-use crate::{
-    client::{Client, Node, TopicPartition},
+use milena_client::{
+    Client, Node, TopicPartition,
     groups::{Group, describe},
     lag::{self, Progress},
+};
+
+use super::{chosen, error_text, failed};
+use crate::{
     options::Options,
     shell::{End, Shell},
     table::padded,
@@ -181,7 +184,10 @@ fn state(group: &Group, coordinator: Option<&Node>, verbose: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{client::Address, groups::{Committed, Member}};
+    use milena_client::{
+        Address,
+        groups::{Committed, Member},
+    };
 
     fn group() -> Group {
         let member = |id: &str, partitions: &[i32]| Member {

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, fs};
 
+use milena_client::TopicPartition;
+
 use crate::{
-    client::TopicPartition,
     csv::{self, quoted},
     shell::End,
 };
@@ -52,7 +53,8 @@ pub(super) fn read(path: &str, groups: &[String]) -> Result<Vec<Row>, End> {
 
 fn parse(path: &str, text: &str, groups: &[String]) -> Result<Vec<Row>, End> {
     let place = |line| format!("{path}, line {line}");
-    let rows = csv::rows(text).map_err(|line| End::failed(format!("{}: a quote is misplaced or missing", place(line))))?;
+    let rows =
+        csv::rows(text).map_err(|line| End::failed(format!("{}: a quote is misplaced or missing", place(line))))?;
     let row = |(line, mut fields): (usize, Vec<String>)| {
         let place = place(line);
         let wrong = |what| End::failed(format!("{place}: {what}"));

@@ -3,13 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use milena_client::{
+    Client, Error, TopicPartition, check,
+    consumer::time_before,
+    error::code,
+    groups::{commit, committed, describe},
+    timestamp,
+};
 use regex::Regex;
 
 use super::{chosen, error_text, failed, offsets_file};
 use crate::{
-    client::{Client, Error, TopicPartition, check, error::code, timestamp},
-    consumer::time_before,
-    groups::{commit, committed, describe},
     java,
     options::Options,
     shell::{End, Shell},
@@ -299,10 +303,10 @@ mod tests {
     }
 
     #[test]
-fn times_and_partitions_are_read_as_kafka_reads_them() {
-    crate::accepted::check("to-datetime", |text| Some(vec![time(text)?.to_string()]));
-    crate::accepted::check("topic-and-partitions", |text| {
-        Some(listed(text)?.ok()?.iter().map(ToString::to_string).collect())
-    });
-}
+    fn times_and_partitions_are_read_as_kafka_reads_them() {
+        crate::accepted::check("to-datetime", |text| Some(vec![time(text)?.to_string()]));
+        crate::accepted::check("topic-and-partitions", |text| {
+            Some(listed(text)?.ok()?.iter().map(ToString::to_string).collect())
+        });
+    }
 }

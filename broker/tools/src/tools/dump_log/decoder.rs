@@ -1,11 +1,11 @@
 //! Keys and values of records as text.
 
+use milena_client::records::Record;
 use milena_protocol::control_record::{ControlRecordType, EndTransactionMarker};
 
 use crate::{
     internal_records::{CoordinatorRecord, Embedded, InternalTopic, Unreadable, control_record, metadata_record},
     options::Options,
-    records::Record,
     shell::End,
 };
 

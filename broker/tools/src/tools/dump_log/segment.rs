@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use milena_client::records::{Batch, Record};
 use milena_protocol::{
     BatchError,
     record_batch::{HEADER_BYTES_UP_TO_MAGIC, increment_sequence, size_at_start},
@@ -17,10 +18,7 @@ use super::{
     decoder::{Decoder, control},
     optional_long, unreadable,
 };
-use crate::{
-    records::{Batch, Record},
-    shell::End,
-};
+use crate::shell::End;
 
 /// A file of which one batch at a time is in memory.
 pub(super) struct Segment {

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, path::Path};
 
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener};
+use milena_client::{Client, To, check, text};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
 use super::end_point;
 use crate::{
-    client::{Client, To, check, text},
     options::Options,
     shell::{End, Shell},
 };
@@ -18,7 +18,8 @@ const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// Makes the controller whose configuration is in `--command-config` a voter.
 pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let Some(file) = options.value("command-config")? else {
-        let message = "You must supply the configuration file of the controller you are adding when using add-controller.";
+        let message =
+            "You must supply the configuration file of the controller you are adding when using add-controller.";
         return Err(End::failed(message));
     };
     let mut properties = shell.properties(file)?;
@@ -51,7 +52,8 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
 
 /// Takes a controller out of the voters.
 pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    let id: i32 = options.parsed("controller-id")?.ok_or_else(|| options.usage("argument --controller-id/-i is required"))?;
+    let id: i32 =
+        options.parsed("controller-id")?.ok_or_else(|| options.usage("argument --controller-id/-i is required"))?;
     if id < 0 {
         return Err(End::failed(format!("Invalid negative --controller-id: {id}")));
     }
@@ -60,7 +62,10 @@ pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut S
         .ok_or_else(|| End::failed(format!("Failed to parse --controller-directory-id: {directory}")))?;
     if !options.has("dry-run") {
         let done = client.operation("removeRaftVoter", async |client| {
-            let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(id).with_voter_directory_id(directory_id);
+            let request = RemoveRaftVoterRequest::default()
+                .with_cluster_id(None)
+                .with_voter_id(id)
+                .with_voter_directory_id(directory_id);
             let answer = client.ask(To::Controller, |_| request).await?;
             check(answer.error_code, answer.error_message.as_ref())
         });
@@ -106,7 +111,8 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<Listener>, End
         .map(|name| {
             let name = name.trim().to_uppercase();
             let parts = all.iter().filter_map(|listener| listener.split_once("://"));
-            let address = parts.filter(|(listener, _)| listener.to_uppercase() == name).map(|(_, address)| address).next();
+            let address =
+                parts.filter(|(listener, _)| listener.to_uppercase() == name).map(|(_, address)| address).next();
             let parts = address.and_then(|address| address.rsplit_once(':'));
             let parts = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
             let missing = || End::failed(format!("Cannot find information about controller listener name: {name}"));

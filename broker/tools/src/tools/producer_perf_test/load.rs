@@ -2,14 +2,13 @@
 
 use std::{fs, sync::OnceLock, thread, time::Duration};
 
+use milena_client::{pattern::Pattern, producer::Record};
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tokio::{sync::mpsc::Sender, time::Instant};
 
 use super::positive;
 use crate::{
-    pattern::Pattern,
     options::Options,
-    producer::Record,
     shell::{End, Shell},
 };
 

@@ -6,16 +6,14 @@ use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, DescribeLogDirsRequest,
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
 };
+use milena_client::{Client, To, TopicPartition, check, text, topic_name};
 use tokio::time::{Instant, sleep};
 
 use super::{
     plan::{Replica, joined, plural},
     requests,
 };
-use crate::{
-    client::{Client, To, TopicPartition, check, text, topic_name},
-    shell::{End, Shell},
-};
+use crate::shell::{End, Shell};
 
 /// The broker has not created the replica yet.
 const REPLICA_NOT_AVAILABLE: i16 = 9;

@@ -5,9 +5,13 @@ use std::{
     fmt::{self, Display},
 };
 
+use milena_client::TopicPartition;
 use serde_json::{Value, from_value};
 
-use crate::{client::TopicPartition, json_file::{Entry, JsonFile}, shell::End};
+use crate::{
+    json_file::{Entry, JsonFile},
+    shell::End,
+};
 
 /// In `log_dirs`: the broker chooses.
 const ANY_DIR: &str = "any";
@@ -45,7 +49,8 @@ impl Plan {
         let mut plan = Self::default();
         for (partition, row) in rows {
             let brokers: Vec<i32> = row.field("replicas", "a list of numbers", |it| from_value(it.clone()).ok())?;
-            let dirs: Option<Vec<String>> = row.field("log_dirs", "a list of strings", |it| from_value(it.clone()).ok())?;
+            let dirs: Option<Vec<String>> =
+                row.field("log_dirs", "a list of strings", |it| from_value(it.clone()).ok())?;
             if let Some(dirs) = dirs.as_ref().filter(|dirs| dirs.len() != brokers.len()) {
                 return Err(End::failed(format!(
                     "Size of replicas list {brokers:?} is different from size of log dirs list [{}] for partition {partition}",
@@ -181,14 +186,14 @@ mod tests {
     }
 
     #[test]
-fn files_are_read_as_kafka_reads_them() {
-    crate::accepted::check("reassignment", |text| {
-        let plan = Plan::read(&JsonFile::parse("", text).ok()?).ok()?;
-        let replicas = plan.assignment.iter().map(|(partition, brokers)| format!("{partition} {brokers:?}"));
-        Some(replicas.chain(plan.dirs.iter().map(|(replica, dir)| format!("{replica} {dir}"))).collect())
-    });
-    crate::accepted::check("topics-to-move", |text| {
-        Some(topics_to_move(&JsonFile::parse("", text).ok()?).ok()?.into_iter().map(str::to_owned).collect())
-    });
-}
+    fn files_are_read_as_kafka_reads_them() {
+        crate::accepted::check("reassignment", |text| {
+            let plan = Plan::read(&JsonFile::parse("", text).ok()?).ok()?;
+            let replicas = plan.assignment.iter().map(|(partition, brokers)| format!("{partition} {brokers:?}"));
+            Some(replicas.chain(plan.dirs.iter().map(|(replica, dir)| format!("{replica} {dir}"))).collect())
+        });
+        crate::accepted::check("topics-to-move", |text| {
+            Some(topics_to_move(&JsonFile::parse("", text).ok()?).ok()?.into_iter().map(str::to_owned).collect())
+        });
+    }
 }

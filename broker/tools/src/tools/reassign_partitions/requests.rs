@@ -6,12 +6,10 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
 };
+use milena_client::{Client, Node, To, TopicPartition, by_topic, check, error::code, topic_name};
 
 use super::plan::Assignment;
-use crate::{
-    client::{Client, Node, To, TopicPartition, by_topic, check, error::code, topic_name},
-    shell::End,
-};
+use crate::shell::End;
 
 /// A reassignment under way.
 #[derive(Debug)]

@@ -6,15 +6,13 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
+use milena_client::{Client, Error, Servers, To, TopicPartition, by_topic, check, text};
 
 use super::{
     plan::{Assignment, Plan, joined, plural},
     requests::{self, Ongoing},
 };
-use crate::{
-    client::{Client, Error, Servers, To, TopicPartition, by_topic, check, text},
-    shell::{End, Shell},
-};
+use crate::shell::{End, Shell};
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";

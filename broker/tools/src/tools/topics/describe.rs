@@ -9,12 +9,12 @@ use kafka_protocol::messages::{
     list_partition_reassignments_request::ListPartitionReassignmentsTopics,
     list_partition_reassignments_response::OngoingPartitionReassignment,
 };
+use milena_client::{Client, Error, To, check, text, topic_name};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
 use super::existing;
 use crate::{
-    client::{Client, Error, To, check, text, topic_name},
     options::Options,
     shell::{End, Shell},
     topic_filter::is_internal,
@@ -63,9 +63,9 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
     let mut topics = if let Some(id) = options.value("topic-id")? {
         by_id(client, id, options).await?
     } else {
-            let names = existing(client, options).await?;
-            let limit = options.parsed("partition-size-limit-per-response")?.unwrap_or(PARTITIONS_PER_ANSWER);
-            client.operation("describeTopics", async |client| by_name(client, &names, limit).await).await?
+        let names = existing(client, options).await?;
+        let limit = options.parsed("partition-size-limit-per-response")?.unwrap_or(PARTITIONS_PER_ANSWER);
+        client.operation("describeTopics", async |client| by_name(client, &names, limit).await).await?
     };
     if topics.is_empty() {
         return Ok(());
@@ -123,7 +123,9 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
             .with_response_partition_limit(limit)
             .with_cursor(place);
         let answer = match client.ask(To::Any, |_| request).await {
-            Err(error) if error.class.ends_with("UnsupportedVersionException") => return by_metadata(client, names).await,
+            Err(error) if error.class.ends_with("UnsupportedVersionException") => {
+                return by_metadata(client, names).await;
+            }
             answer => answer?,
         };
         for row in answer.topics {
@@ -140,7 +142,9 @@ async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Ve
             });
             match topics.last_mut().filter(|topic| topic.name == name) {
                 Some(topic) => topic.partitions.extend(partitions),
-                None => topics.push(Topic { name, id: row.topic_id, partitions: partitions.collect(), configs: Vec::new() }),
+                None => {
+                    topics.push(Topic { name, id: row.topic_id, partitions: partitions.collect(), configs: Vec::new() });
+                }
             }
         }
         match answer.next_cursor {
@@ -208,7 +212,9 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
 async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
     let all = |topic: &Topic| {
         let partitions = topic.partitions.iter().map(|partition| partition.index).collect();
-        ListPartitionReassignmentsTopics::default().with_name(topic_name(&topic.name)).with_partition_indexes(partitions)
+        ListPartitionReassignmentsTopics::default()
+            .with_name(topic_name(&topic.name))
+            .with_partition_indexes(partitions)
     };
     let request = ListPartitionReassignmentsRequest::default()
         .with_timeout_ms(30_000)
@@ -327,10 +333,7 @@ mod tests {
     fn a_topic_is_a_line_and_a_line_for_each_partition() {
         let lines = lines(&topic(), Report::default(), &[1, 2]);
         assert_eq!(lines[0], "Topic: t\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: retention.ms=5");
-        assert_eq!(
-            lines[3],
-            "\tTopic: t\tPartition: 2\tLeader: none\tReplicas: 1,2\tIsr: \tElr: \tLastKnownElr: N/A"
-        );
+        assert_eq!(lines[3], "\tTopic: t\tPartition: 2\tLeader: none\tReplicas: 1,2\tIsr: \tElr: \tLastKnownElr: N/A");
     }
 
     #[test]

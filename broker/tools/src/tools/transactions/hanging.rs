@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
+use milena_client::{Client, Error, TopicPartition, check};
 
 use super::{Filter, ID_NOT_FOUND, Producers, describe, failed, list, partitions, producers};
 use crate::{
-    client::{Client, Error, TopicPartition, check},
     options::Options,
     shell::{End, Shell},
     table::tabbed,
@@ -25,21 +25,25 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
         return Err(End::failed("The --partition argument requires --topic to be provided"));
     }
     if topic.is_none() && broker.is_none() {
-        let message = "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search";
+        let message =
+            "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search";
         return Err(End::failed(message));
     }
     let timeout = options.parsed("max-transaction-timeout")?.unwrap_or(DEFAULT_TIMEOUT_MINUTES) * MINUTE_MS;
     let searched = if let Some((topic, partition)) = topic.zip(partition) {
         vec![TopicPartition::new(topic, partition)]
     } else {
-            let found = client.operation("describeTopics", async |client| replicas(client, topic, broker).await).await;
-            found.map_err(failed("describe topics"))?
+        let found = client.operation("describeTopics", async |client| replicas(client, topic, broker).await).await;
+        found.map_err(failed("describe topics"))?
     };
     let now = Timestamp::now().as_millisecond();
     let mut open = Vec::new();
     for some in searched.chunks(PARTITIONS_AT_ONCE) {
         let found = client.operation("describeProducers", async |client| producers(client, some, broker).await).await;
-        open.extend(old(found.map_err(failed(&format!("describe producers for {} partitions", some.len())))?, now - timeout));
+        open.extend(old(
+            found.map_err(failed(&format!("describe producers for {} partitions", some.len())))?,
+            now - timeout,
+        ));
     }
     let known = client.operation("describeTransactions", async |client| known(client, &open).await).await;
     let known = known.map_err(failed("describe transactions"))?;
@@ -65,9 +69,9 @@ async fn replicas(client: &mut Client, topic: Option<&str>, broker: Option<i32>)
 
 /// Producers with a transaction that has not moved since then.
 fn old(producers: Producers, since: i64) -> impl Iterator<Item = (TopicPartition, ProducerState)> {
-    let all = producers.into_iter().flat_map(|(partition, producers)| {
-        producers.into_iter().map(move |producer| (partition.clone(), producer))
-    });
+    let all = producers
+        .into_iter()
+        .flat_map(|(partition, producers)| producers.into_iter().map(move |producer| (partition.clone(), producer)));
     all.filter(move |(_, producer)| producer.current_txn_start_offset >= 0 && producer.last_timestamp < since)
 }
 
@@ -81,7 +85,9 @@ async fn known(
     if ids.is_empty() {
         return Ok(known);
     }
-    for [transactional_id, _, producer, _] in list(client, &Filter { duration_ms: -1, pattern: None, producers: &ids }).await? {
+    for [transactional_id, _, producer, _] in
+        list(client, &Filter { duration_ms: -1, pattern: None, producers: &ids }).await?
+    {
         match describe(client, &transactional_id).await {
             Ok((_, state)) => known.insert(producer.parse().unwrap_or(-1), partitions(&state)),
             Err(error) if error.is(ID_NOT_FOUND) => None,

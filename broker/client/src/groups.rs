@@ -19,10 +19,10 @@ use milena_protocol::guard;
 use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name};
 
 /// Types of groups, as tools show them.
-pub(crate) const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
+pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
 /// The groups of all brokers, by id; only those in one of these states and of one of these types, if any are named.
-pub(crate) async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
+pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
     let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
     let texts = |list: &[&str]| list.iter().map(|word| text(word)).collect::<Vec<StrBytes>>();
     let mut groups = Vec::new();
@@ -58,39 +58,51 @@ fn check_filters(version: i16, states: &[&str], types: &[&str]) -> Result<(), Er
 
 /// A consumer group of the classic or the new protocol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Group {
-    pub(crate) id: String,
-    pub(crate) coordinator: i32,
-    pub(crate) state: String,
-    pub(crate) assignor: String,
+pub struct Group {
+    /// `group.id`
+    pub id: String,
+    /// The coordinator's node id.
+    pub coordinator: i32,
+    /// Such as `Stable` or `Empty`.
+    pub state: String,
+    /// Empty if the group has none.
+    pub assignor: String,
     /// Only of the new protocol.
-    pub(crate) epochs: Option<Epochs>,
-    pub(crate) members: Vec<Member>,
+    pub epochs: Option<Epochs>,
+    /// All present members.
+    pub members: Vec<Member>,
 }
 
 /// How often a group of the new protocol has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Epochs {
-    pub(crate) group: i32,
-    pub(crate) target_assignment: i32,
+pub struct Epochs {
+    /// The group epoch.
+    pub group: i32,
+    /// The epoch of the target assignment.
+    pub target_assignment: i32,
 }
 
 /// A member of a consumer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) id: String,
-    pub(crate) instance_id: Option<String>,
-    pub(crate) client_id: String,
-    pub(crate) host: String,
-    pub(crate) partitions: Vec<TopicPartition>,
+pub struct Member {
+    /// The member id.
+    pub id: String,
+    /// `group.instance.id`
+    pub instance_id: Option<String>,
+    /// `client.id`
+    pub client_id: String,
+    /// Its address as the coordinator sees it.
+    pub host: String,
+    /// What it owns now.
+    pub partitions: Vec<TopicPartition>,
     /// Its epoch and what it is to own; only of the new protocol.
-    pub(crate) target: Option<(i32, Vec<TopicPartition>)>,
+    pub target: Option<(i32, Vec<TopicPartition>)>,
     /// Whether it speaks the new protocol, in a group of the new protocol.
-    pub(crate) is_upgraded: Option<bool>,
+    pub is_upgraded: Option<bool>,
 }
 
 /// Describes a consumer group of either protocol.
-pub(crate) async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
+pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     match describe_new(client, coordinator, id).await {
         Err(error) if error.is(code::GROUP_ID_NOT_FOUND) || error.class.ends_with("UnsupportedVersionException") => {
@@ -168,7 +180,7 @@ pub(crate) fn assigned(bytes: Bytes) -> Option<Vec<TopicPartition>> {
 }
 
 /// Reads a subscription or an assignment of the classic protocol: a version, then the message of this name.
-pub(crate) fn embedded<M: Decodable>(name: &str, mut bytes: Bytes) -> Option<M> {
+pub fn embedded<M: Decodable>(name: &str, mut bytes: Bytes) -> Option<M> {
     let version = bytes.try_get_i16().ok()?.clamp(0, 3);
     guard::check_named(name, version, &bytes).ok()?;
     M::decode(&mut bytes, version).ok()
@@ -176,23 +188,25 @@ pub(crate) fn embedded<M: Decodable>(name: &str, mut bytes: Bytes) -> Option<M> 
 
 /// A committed offset and the leader epoch that was committed with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Committed {
-    pub(crate) offset: i64,
-    pub(crate) leader_epoch: Option<i32>,
+pub struct Committed {
+    /// The next offset to read.
+    pub offset: i64,
+    /// The leader epoch of the last record that was read.
+    pub leader_epoch: Option<i32>,
 }
 
 impl Committed {
     /// An offset whose leader epoch is unknown.
-    pub(crate) fn at(offset: i64) -> Self {
+    pub fn at(offset: i64) -> Self {
         Self { offset, leader_epoch: None }
     }
 }
 
 /// The next offset to read in each partition.
-pub(crate) type Positions = BTreeMap<TopicPartition, Committed>;
+pub type Positions = BTreeMap<TopicPartition, Committed>;
 
 /// The committed offsets of a group.
-pub(crate) async fn committed(client: &mut Client, id: &str) -> Result<Positions, Error> {
+pub async fn committed(client: &mut Client, id: &str) -> Result<Positions, Error> {
     fetch_offsets(client, id, false).await
 }
 
@@ -245,11 +259,7 @@ async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> R
 }
 
 /// Commits offsets for a group without members.
-pub(crate) async fn commit(
-    client: &mut Client,
-    id: &str,
-    offsets: &BTreeMap<TopicPartition, i64>,
-) -> Result<(), Error> {
+pub async fn commit(client: &mut Client, id: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let positions = offsets.iter().map(|(partition, offset)| (partition.clone(), Committed::at(*offset))).collect();
     check_commit(&client.ask(To::Node(coordinator), |_| commit_request(id, &positions)).await?)

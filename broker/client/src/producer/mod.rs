@@ -41,32 +41,40 @@ const IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// A record to send.
 #[derive(Debug)]
-pub(crate) struct Record {
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
+pub struct Record {
+    /// It chooses the partition.
+    pub key: Option<Vec<u8>>,
+    /// `None` is a tombstone.
+    pub value: Option<Vec<u8>>,
+    /// Names and values.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
     timestamp: i64,
     created: Instant,
 }
 
 /// What the producer remembers of a record.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sent {
-    pub(crate) created: Instant,
-    pub(crate) key_bytes: Option<usize>,
-    pub(crate) value_bytes: Option<usize>,
+pub struct Sent {
+    /// When [`Record::new`] made it.
+    pub created: Instant,
+    /// `None` without a key.
+    pub key_bytes: Option<usize>,
+    /// `None` without a value.
+    pub value_bytes: Option<usize>,
 }
 
 /// What became of some records.
 #[derive(Debug)]
-pub(crate) struct Outcome {
-    pub(crate) records: Vec<Sent>,
-    pub(crate) result: Result<(), Error>,
+pub struct Outcome {
+    /// The records, in their order.
+    pub records: Vec<Sent>,
+    /// `Ok` if they were acknowledged as `acks` demands.
+    pub result: Result<(), Error>,
 }
 
 impl Record {
     /// A record of this moment, without headers.
-    pub(crate) fn new(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Self {
+    pub fn new(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Self {
         Self {
             key,
             value,
@@ -92,7 +100,8 @@ impl Record {
     }
 }
 
-pub(crate) struct Producer {
+/// Sends records to one topic.
+pub struct Producer {
     client: Client,
     config: Config,
     topic: String,
@@ -112,7 +121,7 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Reads the settings and logs in, so that a failed login comes before the first record.
-    pub(crate) async fn new(mut client: Client, topic: &str, properties: &Properties) -> Result<Self, Error> {
+    pub async fn new(mut client: Client, topic: &str, properties: &Properties) -> Result<Self, Error> {
         let config = Config::read(properties)?;
         client.log_in().await?;
         client.set_operation_timeout(config.block_max.as_millis() as u64);
@@ -133,13 +142,13 @@ impl Producer {
     }
 
     /// `buffer.memory`
-    pub(crate) fn buffer_bytes(&self) -> usize {
+    pub fn buffer_bytes(&self) -> usize {
         self.config.buffer_bytes
     }
 
     /// Waits for a record, then takes up to `count_max`: those that wait already, and those that arrive within
     /// `linger.ms` while no batch is full. Returns `false` if the channel has ended without one.
-    pub(crate) async fn gather(&mut self, records: &mut Receiver<Record>, count_max: usize) -> bool {
+    pub async fn gather(&mut self, records: &mut Receiver<Record>, count_max: usize) -> bool {
         let Some(mut record) = records.recv().await else { return false };
         if let Err(error) = self.find_topic().await {
             self.outcomes.push(Outcome { records: vec![record.sent()], result: Err(error) });
@@ -167,7 +176,7 @@ impl Producer {
     }
 
     /// Sends what was gathered, for at most `delivery.timeout.ms`. Every record has an outcome afterwards.
-    pub(crate) async fn flush(&mut self) -> Vec<Outcome> {
+    pub async fn flush(&mut self) -> Vec<Outcome> {
         if self.last_flush.elapsed() > IDLE_MAX {
             self.links.clear();
         }
@@ -188,7 +197,7 @@ impl Producer {
     }
 
     /// Commits the open transaction, if there is one. None of its records may have failed.
-    pub(crate) async fn commit(&mut self) -> Result<(), Error> {
+    pub async fn commit(&mut self) -> Result<(), Error> {
         let is_open = !mem::take(&mut self.in_transaction).is_empty();
         let (Some(id), Some(identity), true) = (&self.config.transactional_id, self.identity, is_open) else {
             return Ok(());
@@ -211,7 +220,7 @@ impl Producer {
     }
 
     /// Waits for at most `max.block.ms` until the topic's partitions are known.
-    pub(crate) async fn find_topic(&mut self) -> Result<(), Error> {
+    pub async fn find_topic(&mut self) -> Result<(), Error> {
         if self.leaders.is_empty() {
             let (topic, ms) = (&self.topic, self.config.block_max.as_millis());
             let found = self.client.operation("metadata", async |client| leaders_of(client, topic).await).await;

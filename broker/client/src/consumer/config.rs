@@ -92,7 +92,7 @@ impl GroupConfig {
 }
 
 /// The time that lies an ISO 8601 duration back, in milliseconds since 1970.
-pub(crate) fn time_before(duration: &str) -> Option<i64> {
+pub fn time_before(duration: &str) -> Option<i64> {
     let ago = duration.parse::<Span>().ok()?.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours())).ok()?;
     Some((Timestamp::now().as_millisecond() - ago as i64).max(0))
 }

@@ -10,13 +10,14 @@ const POSIX_CLASSES: [&str; 12] =
 
 /// A `java.util.regex.Pattern`.
 #[derive(Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     anywhere: Regex,
     whole: Regex,
 }
 
 impl Pattern {
-    pub(crate) fn new(pattern: &str) -> Result<Self, Error> {
+    /// Compiles a pattern.
+    pub fn new(pattern: &str) -> Result<Self, Error> {
         let refuse = |error| Error::of_class("java.util.regex.PatternSyntaxException", format!("{error}: {pattern}"));
         let translated = translate(pattern);
         let anywhere = Regex::new(&translated).map_err(refuse)?;
@@ -24,12 +25,12 @@ impl Pattern {
     }
 
     /// Whether the whole text matches.
-    pub(crate) fn matches(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         self.whole.is_match(text).unwrap_or(false)
     }
 
     /// The parts between matches, without empty ones at the end.
-    pub(crate) fn split<'a>(&self, text: &'a str) -> Vec<&'a str> {
+    pub fn split<'a>(&self, text: &'a str) -> Vec<&'a str> {
         let mut parts: Vec<&str> = self.anywhere.split(text).map_while(Result::ok).collect();
         while !text.is_empty() && parts.last() == Some(&"") {
             parts.pop();

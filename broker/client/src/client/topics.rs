@@ -7,27 +7,31 @@ use uuid::Uuid;
 use super::{Client, Error, check, cluster_of};
 
 /// Topics by name, or why the broker does not describe them.
-pub(crate) type Topics = BTreeMap<String, Result<Topic, Error>>;
+pub type Topics = BTreeMap<String, Result<Topic, Error>>;
 
 /// A topic that exists.
 #[derive(Debug)]
-pub(crate) struct Topic {
-    pub(crate) id: Uuid,
-    pub(crate) is_internal: bool,
+pub struct Topic {
+    /// The topic's id.
+    pub id: Uuid,
+    /// Whether Kafka itself writes the topic.
+    pub is_internal: bool,
     /// By the index of the partition.
-    pub(crate) leaders: Vec<Option<Leader>>,
+    pub leaders: Vec<Option<Leader>>,
 }
 
 /// The leader of a partition.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Leader {
-    pub(crate) node: i32,
-    pub(crate) epoch: i32,
+pub struct Leader {
+    /// The broker's id.
+    pub node: i32,
+    /// The leader epoch.
+    pub epoch: i32,
 }
 
 impl Client {
     /// Describes these topics, or all, and learns the current nodes with the same answer.
-    pub(crate) async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
+    pub async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
         let answer = self.ask_metadata(names, may_create).await?;
         let cluster = cluster_of(&answer);
         // A long-running tool must outlive the brokers that it was started with.

@@ -15,35 +15,42 @@ use crate::client::Error;
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// A record batch, or a message of the old formats.
-pub(crate) enum Batch<'a> {
+pub enum Batch<'a> {
+    /// Format 2.
     Current(BatchView<'a>),
+    /// Format 0 or 1.
     Old(MessageView<'a>),
 }
 
 /// A record with its own offset and timestamp.
 #[derive(Debug)]
-pub(crate) struct Record<'a> {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
+pub struct Record<'a> {
+    /// Its place in the partition.
+    pub offset: i64,
+    /// Milliseconds since 1970.
+    pub timestamp: i64,
     /// `None` in format 0.
-    pub(crate) timestamp_type: Option<TimestampType>,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
+    pub timestamp_type: Option<TimestampType>,
+    /// `None` without a key.
+    pub key: Option<&'a [u8]>,
+    /// `None` is a tombstone.
+    pub value: Option<&'a [u8]>,
     /// `None` in the old formats.
-    pub(crate) headers: Option<Headers<'a>>,
+    pub headers: Option<Headers<'a>>,
     /// In the old formats a record is a message with a checksum of its own.
-    pub(crate) old_message: Option<MessageView<'a>>,
+    pub old_message: Option<MessageView<'a>>,
 }
 
 impl<'a> Record<'a> {
-    pub(crate) fn headers(&self) -> impl Iterator<Item = Header<'a>> {
+    /// The headers; none in the old formats.
+    pub fn headers(&self) -> impl Iterator<Item = Header<'a>> {
         self.headers.iter().cloned().flatten()
     }
 }
 
 impl<'a> Batch<'a> {
     /// The batch at the start of `bytes`; `None` if it is cut off.
-    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
+    pub fn parse(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
         let batch = match BatchView::parse(bytes) {
             Err(BatchError::OldMagic { .. }) => MessageView::parse(bytes).map(Self::Old),
             batch => batch.map(Self::Current),
@@ -54,29 +61,34 @@ impl<'a> Batch<'a> {
         }
     }
 
-    pub(crate) fn header(&self) -> BatchHeader {
+    /// The header, as format 2 would have it.
+    pub fn header(&self) -> BatchHeader {
         match self {
             Self::Current(batch) => *batch.header(),
             Self::Old(message) => message.as_batch_header(),
         }
     }
 
-    pub(crate) fn magic(&self) -> i8 {
+    /// The number of the format.
+    pub fn magic(&self) -> i8 {
         match self {
             Self::Current(_) => 2,
             Self::Old(message) => message.magic(),
         }
     }
 
-    pub(crate) fn timestamp_type(&self) -> Option<TimestampType> {
+    /// `None` in format 0.
+    pub fn timestamp_type(&self) -> Option<TimestampType> {
         (self.magic() > 0).then(|| self.header().attributes.timestamp_type())
     }
 
-    pub(crate) fn codec(&self) -> Result<Codec, Error> {
+    /// How the records are compressed.
+    pub fn codec(&self) -> Result<Codec, Error> {
         self.header().attributes.codec().map_err(|id| corrupt(format!("Unknown compression type id: {id}")))
     }
 
-    pub(crate) fn crc_is_valid(&self) -> bool {
+    /// Whether the checksum matches the bytes.
+    pub fn crc_is_valid(&self) -> bool {
         match self {
             Self::Current(batch) => batch.crc_is_valid(),
             Self::Old(message) => message.crc_is_valid(),
@@ -84,7 +96,7 @@ impl<'a> Batch<'a> {
     }
 
     /// The records. Compressed ones are unpacked into `scratch`.
-    pub(crate) fn records(&self, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
+    pub fn records(&self, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
         let (header, timestamp_type) = (self.header(), self.timestamp_type());
         let bytes = match (self, self.codec()?) {
             (Self::Current(batch), Codec::None) => batch.record_bytes(),
@@ -125,9 +137,9 @@ impl<'a> Batch<'a> {
 }
 
 /// The records of a batch. An error ends them.
-pub(crate) type Records<'a> = Box<dyn Iterator<Item = Result<Record<'a>, Error>> + 'a>;
+pub type Records<'a> = Box<dyn Iterator<Item = Result<Record<'a>, Error>> + 'a>;
 
 /// The error for bytes that are no valid records.
-pub(crate) fn corrupt(why: impl Display) -> Error {
+pub fn corrupt(why: impl Display) -> Error {
     Error::local("CorruptRecordException", why.to_string())
 }

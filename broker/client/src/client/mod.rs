@@ -28,10 +28,9 @@ pub use address::{Address, addresses};
 pub use error::{Error, check};
 pub use partitions::{ListedOffset, TopicPartition, by_topic, timestamp};
 pub use settings::Settings;
-pub(crate) use {
-    link::Link,
-    topics::{Leader, Topics},
-};
+pub use topics::{Leader, Topic, Topics};
+
+pub(crate) use link::Link;
 
 use connection::Connection;
 

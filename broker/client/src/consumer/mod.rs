@@ -19,7 +19,7 @@ use std::{
 use futures_util::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 
-pub(crate) use config::time_before;
+pub use config::time_before;
 
 use crate::{
     client::{Client, Error, Leader, Link, TopicPartition, Topics, check, error::code, timestamp},
@@ -36,14 +36,17 @@ use member::{Assignment, Member};
 const COMMIT_TIMEOUT_MS: u64 = 30_000;
 
 /// What a consumer reads.
-pub(crate) enum Subscription {
+pub enum Subscription {
+    /// One topic, as a member of a group.
     Topic(String),
+    /// All topics whose names match, as a member of a group.
     Matching(Box<Pattern>),
     /// One partition without a group, from an offset, `timestamp::EARLIEST` or `timestamp::LATEST`.
     Partition(TopicPartition, i64),
 }
 
-pub(crate) struct Consumer {
+/// Reads the records of a [`Subscription`].
+pub struct Consumer {
     client: Client,
     config: Config,
     subscription: Subscription,
@@ -70,7 +73,8 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    pub(crate) fn new(mut client: Client, subscription: Subscription, properties: &Properties) -> Result<Self, Error> {
+    /// Reads the keys of Kafka's `ConsumerConfig`. It connects at the first poll.
+    pub fn new(mut client: Client, subscription: Subscription, properties: &Properties) -> Result<Self, Error> {
         client.set_operation_timeout(COMMIT_TIMEOUT_MS);
         let (mut member, mut resetting, mut positions) = (None, BTreeMap::new(), Positions::new());
         match &subscription {
@@ -101,23 +105,23 @@ impl Consumer {
     }
 
     /// Whether it is a member of a group with the classic protocol.
-    pub(crate) fn is_classic_member(&self) -> bool {
+    pub fn is_classic_member(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.config.is_classic)
     }
 
     /// Whether it commits its positions.
-    pub(crate) fn commits(&self) -> bool {
+    pub fn commits(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.config.commit_interval.is_some())
     }
 
     /// How long it has waited for partitions that it then got.
-    pub(crate) fn rebalance_time(&self) -> Duration {
+    pub fn rebalance_time(&self) -> Duration {
         self.rebalance_time
     }
 
     /// Does what is due, and gives `take` the records of at most one answer until it breaks. Errors that may pass are
     /// retried by later calls. After a cancelled call only [`Consumer::close`] may follow.
-    pub(crate) async fn poll(
+    pub async fn poll(
         &mut self,
         take: impl FnMut(&TopicPartition, &Record<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
@@ -145,7 +149,7 @@ impl Consumer {
     }
 
     /// Commits the positions and leaves the group.
-    pub(crate) async fn close(mut self) {
+    pub async fn close(mut self) {
         if let Some(member) = &mut self.member {
             Box::pin(member.close(&mut self.client, &self.positions)).await;
         }

@@ -12,26 +12,26 @@ use crate::{
 
 /// A partition that a group owns or has an offset for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Progress<'a> {
+pub struct Progress<'a> {
     /// The partition.
-    pub(crate) partition: TopicPartition,
+    pub partition: TopicPartition,
     /// `None` before the group's first commit.
-    pub(crate) committed: Option<Committed>,
+    pub committed: Option<Committed>,
     /// The high watermark; `None` if no leader tells it.
-    pub(crate) end: Option<i64>,
+    pub end: Option<i64>,
     /// The member that reads the partition now.
-    pub(crate) owner: Option<&'a Member>,
+    pub owner: Option<&'a Member>,
 }
 
 impl Progress<'_> {
     /// The number of offsets between the committed one and the end.
-    pub(crate) fn lag(&self) -> Option<i64> {
+    pub fn lag(&self) -> Option<i64> {
         Some(self.end?.saturating_sub(self.committed?.offset))
     }
 }
 
 /// Asks for the committed offsets of a group, and for the ends of its partitions.
-pub(crate) async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Progress<'a>>, Error> {
+pub async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Progress<'a>>, Error> {
     let committed = committed(client, &group.id).await?;
     let owned = group.members.iter().flat_map(|member| &member.partitions);
     let all: BTreeSet<TopicPartition> = owned.chain(committed.keys()).cloned().collect();
@@ -42,11 +42,7 @@ pub(crate) async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Resul
 }
 
 /// The partitions of each member, those with the most partitions first; then the partitions without an owner.
-pub(crate) fn combine<'a>(
-    group: &'a Group,
-    committed: &Positions,
-    ends: &BTreeMap<TopicPartition, i64>,
-) -> Vec<Progress<'a>> {
+pub fn combine<'a>(group: &'a Group, committed: &Positions, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Progress<'a>> {
     let row = |partition: &TopicPartition, owner| Progress {
         partition: partition.clone(),
         committed: committed.get(partition).copied(),

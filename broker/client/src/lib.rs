@@ -1,0 +1,20 @@
+//! A Kafka client that returns values. It works against Milena and against Apache Kafka.
+//!
+//! [`Client`] asks brokers and controllers, with Kafka's retries. [`groups`], [`lag`], [`producer`] and [`consumer`]
+//! build on it. Settings have the keys of Kafka's Java clients, and an [`Error`] has their class and message.
+//!
+//! Absent: options, printing and exit codes. Warnings go to a function of the caller.
+
+mod client;
+pub mod consumer;
+pub mod groups;
+pub mod lag;
+pub mod pattern;
+pub mod producer;
+pub mod properties;
+pub mod records;
+
+pub use client::{
+    Address, Client, Cluster, Coordinated, Error, Leader, ListedOffset, Node, Servers, Settings, To, Topic,
+    TopicPartition, Topics, addresses, by_topic, check, error, leader, text, timestamp, topic_name,
+};
