@@ -88,8 +88,8 @@ fn sockets_have_one_home_and_raft_another() {
         }
     }
     let wrong: Vec<String> =
-        uses("../controller/src", "openraft").into_iter().filter(|line| !line.starts_with("raft")).collect();
-    assert!(wrong.is_empty(), "only controller/src/raft*.rs name openraft: {wrong:#?}");
+        uses("../controller/src", "openraft").into_iter().filter(|line| !line.starts_with("raft/")).collect();
+    assert!(wrong.is_empty(), "only controller/src/raft names openraft: {wrong:#?}");
 }
 
 /// The part of a source file that is no comment and no test.
@@ -168,7 +168,14 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 
 #[test]
 fn modules_do_not_import_each_other_in_circles() {
-    for folder in ["storage/src", "net/src", "coordinator/src", "partition/src", "../controller/metadata/src"] {
+    for folder in [
+        "storage/src",
+        "net/src",
+        "coordinator/src",
+        "partition/src",
+        "../controller/src",
+        "../controller/metadata/src",
+    ] {
         let imports = module_imports(folder);
         assert!(imports.values().any(|names| !names.is_empty()), "{folder} has modules that import others");
         let circles = circles(imports);

@@ -6,7 +6,7 @@ use milena_metadata::Record;
 use milena_net::Connector;
 use uuid::Uuid;
 
-use crate::{endpoints::Endpoints, node::NodeId, peers::Access};
+use crate::{access::Access, endpoints::Endpoints, node::NodeId};
 
 /// One of `controller.quorum.voters`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,30 +16,29 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    admission,
+    active::writer::{REQUESTS_MAX, Writer},
     changes::{Changes, Published},
     config::{ControllerConfig, QuorumBeginning, VoterAddress},
-    history::CONTRADICTED,
+    joining::{admission, participation::PartError},
     leader_requests::Leader,
-    leaderless,
-    log::segments::MetadataLogError,
+    log::{SET_ASIDE_DIRECTORY, segments::MetadataLogError},
+    membership::{
+        quorum::QuorumStatus,
+        voters::{VoterRefusal, VoterRequest},
+    },
     node::NodeId,
-    participation::PartError,
+    past::{
+        history::CONTRADICTED,
+        starts::{OLDER_COPY, Starts},
+    },
     peers::{
         Peers, answering,
         message::{Answer as PeerAnswer, Request as PeerRequest, Role},
         pool::Pool,
         reversed,
     },
-    quorum::QuorumStatus,
-    raft::{OpenError, RaftNode},
-    raft_answers::Answers,
-    raft_snapshots::SnapshotLimits,
-    recovery::SET_ASIDE_DIRECTORY,
-    starts::{OLDER_COPY, Starts},
-    succession,
-    voters::{VoterRefusal, VoterRequest},
-    writer::{REQUESTS_MAX, Request, SubmitError, Submitted, Writer},
+    raft::{OpenError, RaftNode, answers::Answers, leaderless, snapshots::SnapshotLimits, succession},
+    submit::{Request, SubmitError, Submitted},
 };
 
 /// Connections that may wait for `accept`, as Kafka's `socket.listen.backlog.size`.

@@ -6,6 +6,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     endpoints::Endpoints,
+    membership::{
+        quorum::QuorumStatus,
+        voters::{DYNAMIC, STATIC, VoterChange, VoterRequest},
+    },
     node::NodeId,
     peers::{
         self, Peers,
@@ -14,11 +18,8 @@ use crate::{
         message::{Answer, Request},
         pool::Pool,
     },
-    quorum::QuorumStatus,
-    raft::RaftNode,
-    raft_answers::Answers,
-    voters::{DYNAMIC, STATIC, VoterChange, VoterRequest},
-    writer::SubmitError,
+    raft::{RaftNode, answers::Answers},
+    submit::SubmitError,
 };
 
 /// Between two questions who leads.
@@ -139,7 +140,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::quorum::QuorumReplica;
+    use crate::membership::quorum::QuorumReplica;
 
     const ME: NodeId = NodeId { id: 2, directory_id: Uuid::from_u128(102) };
 

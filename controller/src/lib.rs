@@ -6,68 +6,40 @@
 //!
 //! Several controllers speak over the controller's listener (`peers`), which passes connections of Kafka's clients on. Absent: what these ask for, and
 //! anything about partitions' data.
+//!
+//! Each folder uses only those before it: `log`, `membership`, `past`, `peers`, `joining`, `raft`, `active`. `handle` puts them together.
 
-mod admission;
+mod access;
+mod active;
 mod aside;
-mod balance;
-mod batch;
-mod catching_up;
 mod changes;
 mod config;
-mod deaths;
 mod endpoints;
-mod fixed_voters;
-mod formation;
-mod forward;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod handle;
-mod history;
+mod joining;
 mod leader_requests;
-mod leaderless;
 mod log;
-mod member_note;
 mod membership;
 mod node;
-mod older_copy;
 pub mod overtaken;
-mod participation;
+mod past;
 mod peers;
-mod quorum;
 mod raft;
-mod raft_answers;
-#[cfg(test)]
-mod raft_crash_test;
-mod raft_leading;
-mod raft_log;
-mod raft_members;
-mod raft_network;
-mod raft_quorum;
-mod raft_snapshots;
-mod raft_state_machine;
-mod raft_voters;
-mod recent;
 mod recovery;
-mod refusals;
-mod sessions;
-mod spread;
-mod starts;
-mod succession;
+mod submit;
 mod timers;
-mod token_sweep;
-mod unclean_elections;
-mod voters;
-mod writer;
 
+pub use access::Access;
 pub use changes::{Change, Changes};
 pub use config::{ControllerConfig, ListenAddress, QuorumBeginning, VoterAddress};
 pub use endpoints::{Endpoint, Endpoints};
 pub use handle::{ChangeVoterError, Controller, ControllerFailure, StartError};
-pub use log::{METADATA_DIRECTORY, segments::MetadataLogError};
+pub use log::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY, segments::MetadataLogError};
+pub use membership::quorum::{QuorumReplica, QuorumStatus};
+pub use membership::voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest};
 pub use milena_metadata::{MetadataDelta, MetadataImage, Operation, Response};
 pub use node::NodeId;
-pub use peers::Access;
-pub use quorum::{QuorumReplica, QuorumStatus};
-pub use recovery::{Recovery, RecoveryError, SET_ASIDE_DIRECTORY, set_metadata_aside};
-pub use voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest};
-pub use writer::{SubmitError, Submitted};
+pub use recovery::{Recovery, RecoveryError, set_metadata_aside};
+pub use submit::{SubmitError, Submitted};

@@ -19,22 +19,20 @@ use crate::{
     changes::Published,
     config::{ControllerConfig, VoterAddress},
     log::{
-        METADATA_DIRECTORY,
+        METADATA_DIRECTORY, SET_ASIDE_DIRECTORY,
         frame::{Frame, LogId, Payload, Vote},
         segments::{MetadataLogError, Segments, failed},
         snapshot,
     },
-    member_note::MemberNote,
-    membership::{Member, Membership},
+    membership::{Member, Membership, member_note::MemberNote},
     node::NodeId,
+    past::starts::Starts,
     peers::{Peers, greeting::Standing, link::Link},
-    raft::JOINED,
-    raft_state_machine::{image_of, snapshot_of},
-    starts::Starts,
+    raft::{
+        JOINED,
+        state_machine::{image_of, snapshot_of},
+    },
 };
-
-/// Holds the metadata logs that were set aside, in the metadata log dir. A node that has it never founds a cluster.
-pub const SET_ASIDE_DIRECTORY: &str = "milena-metadata.old";
 
 /// Why a node cannot be recovered.
 #[derive(Debug, thiserror::Error)]
@@ -148,7 +146,7 @@ impl Recovery {
 
         disk.replace(&dir.join(JOINED), b"").map_err(failed("write", &dir))?;
         // These say what the node owed to the old quorum.
-        for name in [crate::catching_up::FILE, crate::starts::FILE] {
+        for name in [crate::past::catching_up::FILE, crate::past::starts::FILE] {
             match disk.remove_file(&dir.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(failed("remove", &dir)(error).into());

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use milena_storage::planted::{self, Bug};
 
 /// Time between two heartbeats of the leader. Followers of earlier releases stand for election after 600 ms.
@@ -35,6 +37,14 @@ impl Timers {
         let election = heartbeat * 3 / 2;
         // Candidates draw their timeouts between the two. A narrow range would split the votes again and again.
         Self { heartbeat, election, lease: (fetch_timeout * 3 / 2).max(election * 2) }
+    }
+}
+
+/// Waits until then; pending for ever without a time.
+pub(crate) async fn at(time: Option<Instant>) {
+    match time {
+        Some(time) => tokio::time::sleep_until(time).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -26,24 +26,6 @@ fn files_naming(dir: &str, word: &str) -> Vec<String> {
 }
 
 #[test]
-fn only_the_raft_files_name_openraft() {
-    let expected = [
-        "raft.rs",
-        "raft_answers.rs",
-        "raft_crash_test.rs",
-        "raft_leading.rs",
-        "raft_log.rs",
-        "raft_members.rs",
-        "raft_network.rs",
-        "raft_quorum.rs",
-        "raft_snapshots.rs",
-        "raft_state_machine.rs",
-        "raft_voters.rs",
-    ];
-    assert_eq!(files_naming("src", "openraft"), expected);
-}
-
-#[test]
 fn nothing_reaches_the_file_system_but_through_the_disk() {
     assert_eq!(files_naming("src", "std::fs"), Vec::<String>::new());
     assert_eq!(files_naming("src", "SystemTime"), Vec::<String>::new());

@@ -267,6 +267,23 @@ pub(crate) fn put_option<T>(buffer: &mut BytesMut, value: Option<&T>, put: fn(&m
     }
 }
 
+pub(crate) fn put_vec<T>(buffer: &mut BytesMut, items: &[T], mut put: impl FnMut(&mut BytesMut, &T)) {
+    buffer.put_u32(items.len() as u32);
+    for item in items {
+        put(buffer, item);
+    }
+}
+
+/// Room is made for what was read, never for what was announced.
+pub(crate) fn get_vec<T>(body: &mut Bytes, mut get: impl FnMut(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+    let count = body.try_get_u32().ok()?;
+    let mut items = Vec::new();
+    for _ in 0..count {
+        items.push(get(body)?);
+    }
+    Some(items)
+}
+
 pub(crate) fn put_id(buffer: &mut BytesMut, id: &LogId) {
     buffer.put_u64(id.term);
     buffer.put_u64(id.index);

@@ -6,34 +6,17 @@
 use std::{fmt, io, net::IpAddr, sync::Arc};
 
 use kafka_protocol::messages::ApiKey;
-use milena_metadata::{MetadataImage, authorizer::Authorizer};
-use milena_net::{
-    PeerStream,
-    listener::{HandedOver, Incoming},
-};
+use milena_metadata::MetadataImage;
+use milena_net::{PeerStream, listener::Incoming};
 use milena_protocol::principal::Principal;
 use milena_sasl::{Server, ServerExchange, ServerStep};
 use milena_storage::env::Clock;
-use milena_tls::{PrincipalRules, Tls};
-use tokio::sync::mpsc;
 
 use super::{Peers, greeting::KEY};
+use crate::access::Access;
 
 /// Maximum size of a message until a peer has introduced itself.
 pub(super) const STRANGER_BYTES_MAX: usize = 64 * 1024;
-
-/// The security of one listener, and where its clients go. The default is PLAINTEXT without an authorizer.
-#[derive(Debug, Clone, Default)]
-pub struct Access {
-    /// For SSL and SASL_SSL.
-    pub tls: Option<(Arc<Tls>, Arc<PrincipalRules>)>,
-    /// For SASL_PLAINTEXT and SASL_SSL.
-    pub sasl: Option<Arc<Server>>,
-    /// With one, a node needs CLUSTER_ACTION.
-    pub authorizer: Option<Arc<Authorizer>>,
-    /// Takes the connections of Kafka's clients. They are closed without it, or while it is full.
-    pub clients: Option<mpsc::Sender<HandedOver>>,
-}
 
 /// A peer that wants to speak as a node.
 pub(super) struct Caller<'a> {

@@ -26,8 +26,8 @@ use super::{
 use crate::{
     config::{ControllerConfig, VoterAddress},
     endpoints::{Endpoint, Endpoints},
+    membership::voters::{DYNAMIC, STATIC},
     node::NodeId,
-    voters::{DYNAMIC, STATIC},
 };
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,12 +18,12 @@ use tokio::{
 
 use super::{
     Peers,
-    access::{Access, Caller, STRANGER_BYTES_MAX},
+    access::{Caller, STRANGER_BYTES_MAX},
     greeting::{ANYBODY, Hello, Refusal, Standing, VERSION, Welcome},
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
-use crate::history::CONTRADICTED;
+use crate::{access::Access, past::history::CONTRADICTED};
 
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);

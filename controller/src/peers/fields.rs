@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::{
     log::frame::{Entry, Payload, get_id, put_id},
     node::NodeId,
-    older_copy::Start,
+    past::older_copy::Start,
 };
 
 pub(crate) fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
@@ -74,23 +74,6 @@ pub(crate) fn get_flag(body: &mut Bytes) -> Option<bool> {
         1 => Some(true),
         _ => None,
     }
-}
-
-pub(crate) fn put_vec<T>(buffer: &mut BytesMut, items: &[T], mut put: impl FnMut(&mut BytesMut, &T)) {
-    buffer.put_u32(items.len() as u32);
-    for item in items {
-        put(buffer, item);
-    }
-}
-
-/// Room is made for what was read, never for what was announced.
-pub(crate) fn get_vec<T>(body: &mut Bytes, mut get: impl FnMut(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
-    let count = body.try_get_u32().ok()?;
-    let mut items = Vec::new();
-    for _ in 0..count {
-        items.push(get(body)?);
-    }
-    Some(items)
 }
 
 pub(crate) fn put_entry(buffer: &mut BytesMut, entry: &Entry) {

@@ -11,10 +11,9 @@ use super::fields::{
 };
 use super::profile::Profile;
 use crate::{
-    history::LogEnd,
     log::frame::{get_option, put_option},
     node::NodeId,
-    older_copy::Start,
+    past::{history::LogEnd, older_copy::Start},
 };
 
 /// In the place of an API key.

@@ -12,7 +12,11 @@ use super::{
     greeting::{ANYBODY, Hello, Refusal, Welcome},
     message::{Answer, Request, Role},
 };
-use crate::{config::VoterAddress, history::LogEnd, node::NodeId, older_copy::Start};
+use crate::{
+    config::VoterAddress,
+    node::NodeId,
+    past::{history::LogEnd, older_copy::Start},
+};
 
 /// No message is larger: a snapshot of the metadata travels as one.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 30;

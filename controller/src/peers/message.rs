@@ -4,19 +4,18 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    fields::{
-        get_bytes, get_entry, get_flag, get_node, get_text, get_vec, put_bytes, put_entry, put_flag, put_node,
-        put_text, put_vec,
-    },
+    fields::{get_bytes, get_entry, get_flag, get_node, get_text, put_bytes, put_entry, put_flag, put_node, put_text},
     operation,
     quorum_fields::{get_quorum, get_refusal, get_voter_request, put_quorum, put_refusal, put_voter_request},
 };
 use crate::{
-    log::frame::{Entry, LogId, Vote, get_id, get_option, get_vote, put_id, put_option, put_vote},
+    log::frame::{Entry, LogId, Vote, get_id, get_option, get_vec, get_vote, put_id, put_option, put_vec, put_vote},
+    membership::{
+        quorum::QuorumStatus,
+        voters::{VoterRefusal, VoterRequest},
+    },
     node::NodeId,
-    quorum::QuorumStatus,
-    voters::{VoterRefusal, VoterRequest},
-    writer::{SubmitError, Submitted},
+    submit::{SubmitError, Submitted},
 };
 
 #[derive(Debug, Clone, PartialEq)]
@@ -355,7 +354,11 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{endpoints::Endpoints, log::frame::Payload, quorum::QuorumReplica, voters::VoterChange};
+    use crate::{
+        endpoints::Endpoints,
+        log::frame::Payload,
+        membership::{quorum::QuorumReplica, voters::VoterChange},
+    };
 
     const NODE: NodeId = NodeId { id: 2, directory_id: Uuid::from_u128(9) };
     const VOTE: Vote = Vote { term: 3, node: NODE, committed: true };

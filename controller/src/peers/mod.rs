@@ -6,6 +6,7 @@
 mod access;
 mod addresses;
 pub(crate) mod answering;
+pub(crate) mod deaths;
 pub(crate) mod fields;
 pub(crate) mod greeting;
 mod incarnations;
@@ -16,6 +17,7 @@ pub(crate) mod operation;
 pub(crate) mod pool;
 pub(crate) mod profile;
 mod quorum_fields;
+pub(crate) mod refusals;
 pub(crate) mod reversed;
 mod turned_away;
 
@@ -25,28 +27,26 @@ use milena_net::Connector;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-pub use access::Access;
 pub(crate) use addresses::{Found, another, find, is_there};
 
 use crate::{
     changes::Published,
     config::{ControllerConfig, VoterAddress},
-    deaths::Departures,
     endpoints::Endpoints,
-    history::History,
     node::NodeId,
+    past::{history::History, starts::Starts},
     peers::{
         addresses::Addresses,
+        deaths::Departures,
         greeting::Welcome,
         incarnations::Incarnations,
         lasting::Lasting,
         message::Role,
         profile::{Profile, Profiles},
+        refusals::Refusals,
         reversed::Reversed,
         turned_away::TurnedAway,
     },
-    refusals::Refusals,
-    starts::Starts,
     timers::Timers,
 };
 

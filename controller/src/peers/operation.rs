@@ -19,8 +19,8 @@ use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Res
 use milena_metadata::quota::QuotaClient;
 use milena_protocol::{guard, principal::Principal};
 
-use super::fields::{get_text, get_uuid, get_vec, put_text, put_uuid, put_vec, rest};
-use crate::log::frame::{get_option, put_option};
+use super::fields::{get_text, get_uuid, put_text, put_uuid, rest};
+use crate::log::frame::{get_option, get_vec, put_option, put_vec};
 
 const AUTO_CREATE_TOPICS: i16 = -1;
 const CORDON_LOG_DIRS: i16 = -2;

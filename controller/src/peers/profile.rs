@@ -7,13 +7,13 @@ use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
 use parking_lot::Mutex;
 
 use super::{
-    fields::{get_flag, get_vec, put_flag, put_vec, rest},
+    fields::{get_flag, put_flag, rest},
     quorum_fields::{get_endpoints, put_endpoints},
 };
 use crate::{
     config::ControllerConfig,
     endpoints::Endpoints,
-    log::frame::{get_option, put_option},
+    log::frame::{get_option, get_vec, put_option, put_vec},
 };
 
 /// Maximum nodes that are remembered: anybody can say any `node.id`.

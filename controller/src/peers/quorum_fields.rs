@@ -2,12 +2,14 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::fields::{get_node, get_text, get_vec, put_node, put_text, put_vec};
+use super::fields::{get_node, get_text, put_node, put_text};
 use crate::{
     endpoints::Endpoints,
-    log::frame::{get_option, put_option},
-    quorum::{QuorumReplica, QuorumStatus},
-    voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest},
+    log::frame::{get_option, get_vec, put_option, put_vec},
+    membership::{
+        quorum::{QuorumReplica, QuorumStatus},
+        voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterRequest},
+    },
 };
 
 pub(super) fn put_endpoints(out: &mut BytesMut, endpoints: &Endpoints) {

@@ -1,4 +1,4 @@
-//! A node loses its power while Raft itself installs the leader's snapshot. `raft_crash_test.rs` plays Raft's part instead.
+//! A node loses its power while Raft itself installs the leader's snapshot. `raft::crash_test.rs` plays Raft's part instead.
 
 use milena_storage::disk::{Crash, Fault};
 

@@ -1,6 +1,21 @@
-//! The Raft node: types, start, leadership, proposals, members. Only the files named `raft*` name openraft.
+//! The Raft node: types, start, leadership, proposals, members. Only this folder names openraft.
 //!
 //! A quorum of one runs the same code as a larger one. It stands for election at once, because nobody else can.
+
+pub(crate) mod answers;
+#[cfg(test)]
+mod crash_test;
+mod fixed_voters;
+pub(crate) mod leaderless;
+mod leading;
+mod log_store;
+mod members;
+mod network;
+mod quorum;
+pub(crate) mod snapshots;
+pub(crate) mod state_machine;
+pub(crate) mod succession;
+mod voters;
 
 use std::{
     collections::BTreeMap,
@@ -25,27 +40,27 @@ use openraft::{
 use tokio::sync::Mutex;
 
 use crate::{
-    catching_up::CatchingUp,
     changes::Published,
     config::ControllerConfig,
-    leaderless::LeaderHeard,
+    joining::participation::{Part, PartError, introduce, part},
     log::{
         METADATA_DIRECTORY,
         frame::{LogId, Payload},
         queue::LogQueue,
         segments::{MetadataLogError, Segments, View},
     },
+    membership::{Members, quorum::QuorumStatus, voters::Introductions},
     node::NodeId,
-    participation::{Members, Part, PartError, introduce, part},
+    past::{catching_up::CatchingUp, starts::OLDER_COPY},
     peers::{Peers, message::Role},
-    quorum::QuorumStatus,
-    raft_log::{RaftLog, decode_membership},
-    raft_network::Network,
-    raft_quorum::{learn_addresses, quorum_status},
-    raft_state_machine::{SnapshotStore, StateMachine},
-    starts::OLDER_COPY,
+    raft::{
+        leaderless::LeaderHeard,
+        log_store::{RaftLog, decode_membership},
+        network::Network,
+        quorum::{learn_addresses, quorum_status},
+        state_machine::{SnapshotStore, StateMachine},
+    },
     timers::Timers,
-    voters::Introductions,
 };
 
 /// A file beside the log: this disk joined a quorum that existed.
@@ -140,7 +155,7 @@ impl RaftNode {
             catching_up.begin().map_err(failed)?;
         }
         let log = RaftLog::new(view, queue);
-        peers.history.begin(log.clone());
+        peers.history.begin(Arc::clone(&log.view));
         let state_machine = StateMachine::new(Arc::clone(&published), store.clone());
 
         let raft_config =
@@ -481,7 +496,7 @@ fn raft_config(config: &ControllerConfig, timers: Timers) -> Config {
     let ms = |time: Duration| time.as_millis() as u64;
     Config {
         cluster_name: config.cluster_id.clone().unwrap_or_default(),
-        // Raft waits as long for the answer to a heartbeat as between two of them. `raft_leading` sends more.
+        // Raft waits as long for the answer to a heartbeat as between two of them. `leading` sends more.
         heartbeat_interval: ms(timers.heartbeat),
         election_timeout_min: ms(timers.election),
         election_timeout_max: ms(timers.lease),

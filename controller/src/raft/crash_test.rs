@@ -38,12 +38,14 @@ use crate::{
         snapshot::Snapshot,
     },
     node::NodeId,
-    raft::TypeConfig,
-    raft_log::{
-        RaftLog, encode_membership, from_raft_entry, from_raft_id, from_raft_vote, to_raft_entry, to_raft_id,
-        to_raft_vote,
+    raft::{
+        TypeConfig,
+        log_store::{
+            RaftLog, encode_membership, from_raft_entry, from_raft_id, from_raft_vote, to_raft_entry, to_raft_id,
+            to_raft_vote,
+        },
+        state_machine::{SnapshotStore, StateMachine},
     },
-    raft_state_machine::{SnapshotStore, StateMachine},
 };
 
 const DATA: &str = "/data";

@@ -30,9 +30,11 @@ use crate::{
         message::{Answer, Appended, Request},
         operation,
     },
-    raft::{RaftNode, TypeConfig},
-    raft_log::{decode_membership, from_raft_id, from_raft_vote, to_raft_entry, to_raft_id, to_raft_vote},
-    writer::{Request as Submission, SubmitError},
+    raft::{
+        RaftNode, TypeConfig,
+        log_store::{decode_membership, from_raft_id, from_raft_vote, to_raft_entry, to_raft_id, to_raft_vote},
+    },
+    submit::{Request as Submission, SubmitError},
 };
 
 /// Before a leader is told that its snapshot found no room: it sends it again at once.

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_metadata::{
-    MetadataImage, Operation, Record, Response,
+    MetadataImage, Operation, Record,
     decide::{ControllerVersions, LogReports, MutationQuotas, formatted_records, raises_kraft_version},
     image::{BrokerRegistration, MILENA_VERSION, MILENA_VERSION_MAX},
     record::{ClusterRecord, FeatureLevelRecord, encode_all},
@@ -32,21 +32,24 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
+    active::{
+        balance::Balance,
+        batch::{Deciding, is_small},
+        forward::Forwarder,
+        sessions::Sessions,
+        spread::Spread,
+        token_sweep::next_sweep,
+        unclean_elections::next_unclean_election,
+    },
     aside::aside,
-    balance::Balance,
-    batch::{Deciding, is_small},
     changes::Published,
     config::ControllerConfig,
-    deaths::Deaths,
-    forward::Forwarder,
     node::NodeId,
     overtaken::Newest,
-    peers::{Peers, pool::Pool},
+    peers::{Peers, deaths::Deaths, pool::Pool},
     raft::{NoLeadership, ProposeError, RaftNode},
-    sessions::Sessions,
-    spread::Spread,
-    token_sweep::next_sweep,
-    unclean_elections::next_unclean_election,
+    submit::{Answers, Request, SubmitError},
+    timers::at,
 };
 
 /// Requests that may wait for the writer.
@@ -57,77 +60,6 @@ const OWN_TIMEOUT: Duration = Duration::from_secs(30);
 const CUT_OFF_PAUSE: Duration = Duration::from_millis(50);
 /// All disks may be full: then the nodes do not pass the leadership round and round.
 const GIVE_WAY_AGAIN: Duration = Duration::from_mins(1);
-
-/// A decision that became true.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Submitted {
-    /// The answer.
-    pub response: Response,
-    /// Every node whose image has this offset knows what the answer says.
-    pub offset: i64,
-}
-
-/// Why an operation has no answer.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SubmitError {
-    /// Nothing was done.
-    #[error("this node is not the active controller")]
-    NotController {
-        /// Who is, if that is known.
-        leader: Option<NodeId>,
-    },
-    /// The deadline passed; whether the operation happens is unknown.
-    #[error("the deadline passed before the operation was answered")]
-    TimedOut,
-    /// Leadership was lost while the operation was under way; whether it happened is unknown.
-    #[error("leadership was lost while the operation was under way")]
-    OutcomeUnknown,
-    /// Nothing was done: the operation makes more metadata than one entry can hold.
-    #[error("the operation makes {bytes} bytes of metadata, more than the {max} of one batch")]
-    TooLarge {
-        /// What it makes.
-        bytes: usize,
-        /// What is possible.
-        max: usize,
-    },
-    /// Nothing was done: the disk of the metadata log is full, and what is left of it is kept for making room.
-    #[error("the disk of the metadata log is full")]
-    DiskFull,
-    /// The controller has stopped; whether the operation happened is unknown.
-    #[error("the controller has stopped")]
-    Stopped,
-}
-
-/// An operation on its way.
-pub(crate) struct Request {
-    pub(crate) operation: Operation,
-    pub(crate) deadline: Instant,
-    pub(crate) answer: Answer,
-    /// Another node sent it here: it goes no further.
-    pub(crate) forwarded: bool,
-}
-
-impl Request {
-    /// An asker that is gone no longer wants to know.
-    pub(crate) fn answer(self, outcome: Result<Submitted, SubmitError>) {
-        let _ = self.answer.send(outcome);
-    }
-}
-
-/// Who waits for an operation.
-pub(crate) type Answer = oneshot::Sender<Result<Submitted, SubmitError>>;
-
-/// Responses of decisions that become true together, and who waits for them.
-pub(crate) struct Answers(Vec<(Response, Answer)>);
-
-impl Answers {
-    /// Answers all, with the offset up to which the metadata holds what they say, or with the same error.
-    pub(crate) fn send(self, outcome: &Result<i64, SubmitError>) {
-        for (response, to) in self.0 {
-            answer(to, outcome.clone().map(|offset| Submitted { response, offset }));
-        }
-    }
-}
 
 /// Decides for as long as it is polled.
 pub(crate) struct Writer {
@@ -465,14 +397,6 @@ fn living(image: &MetadataImage, sessions: &Sessions, broker_id: i32) -> Option<
     image.brokers.get(broker_id).filter(|broker| broker.epoch == epoch && !broker.fenced).cloned()
 }
 
-/// Waits until then; pending for ever without a time.
-pub(crate) async fn at(time: Option<Instant>) {
-    match time {
-        Some(time) => tokio::time::sleep_until(time).await,
-        None => std::future::pending().await,
-    }
-}
-
 /// What is not done on a full disk. Deletions make room, configurations let others make it, and a broker must come and go.
 fn makes_metadata_larger(operation: &Operation) -> bool {
     if let Operation::Charged { operation, .. } = operation {
@@ -487,9 +411,4 @@ fn makes_metadata_larger(operation: &Operation) -> bool {
             | Operation::UpdateFeatures { .. }
             | Operation::CreateDelegationToken { .. }
     )
-}
-
-/// An asker that is gone no longer wants to know.
-pub(crate) fn answer(to: Answer, result: Result<Submitted, SubmitError>) {
-    let _ = to.send(result);
 }

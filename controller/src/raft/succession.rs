@@ -14,7 +14,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{deaths::is_controller_dead, node::NodeId, peers::Peers, raft::RaftNode};
+use crate::{
+    node::NodeId,
+    peers::{Peers, deaths::is_controller_dead},
+    raft::RaftNode,
+};
 
 /// An election takes less, unless the network or the disks are slow.
 const TURN: Duration = Duration::from_millis(100);

@@ -36,7 +36,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 /// The log store; also its own reader.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
-    view: Arc<Mutex<View>>,
+    pub(super) view: Arc<Mutex<View>>,
     queue: LogQueue,
 }
 
@@ -277,7 +277,7 @@ mod tests {
     use crate::{
         changes::Published,
         log::segments::Segments,
-        raft_state_machine::{SnapshotStore, StateMachine},
+        raft::state_machine::{SnapshotStore, StateMachine},
     };
 
     struct OnDisk;

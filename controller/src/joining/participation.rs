@@ -1,7 +1,7 @@
 //! As which member a node takes part in the quorum, and how it begins.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
 };
 
@@ -10,18 +10,12 @@ use uuid::Uuid;
 use crate::{
     config::QuorumBeginning,
     endpoints::Endpoints,
-    formation::{self, Beginning},
+    joining::formation::{self, Beginning},
+    log::SET_ASIDE_DIRECTORY,
+    membership::Members,
     node::NodeId,
     peers::{self, Peers, message::Role},
-    recovery::SET_ASIDE_DIRECTORY,
 };
-
-/// Members of the quorum.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Members {
-    pub(crate) voters: BTreeSet<NodeId>,
-    pub(crate) observers: BTreeSet<NodeId>,
-}
 
 /// How this node takes part.
 #[derive(Debug, PartialEq, Eq)]

@@ -9,12 +9,13 @@ use crate::{
     changes::Published,
     endpoints::{Endpoint, Endpoints},
     log::frame::LogId,
-    member_note::MemberNote,
+    membership::{
+        member_note::MemberNote,
+        quorum::{QuorumReplica, QuorumStatus},
+    },
     node::NodeId,
     peers::Peers,
-    quorum::{QuorumReplica, QuorumStatus},
-    raft::TypeConfig,
-    raft_log::from_raft_id,
+    raft::{TypeConfig, log_store::from_raft_id},
 };
 
 /// An observer that has been silent for so long is not described any more (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`). It stays a member: if it comes back,

@@ -5,11 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 use openraft::{BasicNode, ChangeMembers, RaftMetrics, async_runtime::watch::WatchReceiver};
 
 use crate::{
-    fixed_voters::{Step, next_step},
+    membership::Members,
     node::NodeId,
-    participation::Members,
     peers::message::{Answer, Role},
-    raft::{RaftNode, TypeConfig},
+    raft::{
+        RaftNode, TypeConfig,
+        fixed_voters::{Step, next_step},
+    },
 };
 
 /// How long a newcomer may take to receive the log.

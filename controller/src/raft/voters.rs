@@ -11,12 +11,16 @@ use tokio::time::timeout;
 
 use crate::{
     endpoints::Endpoints,
-    member_note::MemberNote,
+    membership::{
+        member_note::MemberNote,
+        voters::{DYNAMIC, Quorum, VoterChange, VoterRefusal, VoterRequest},
+    },
     node::NodeId,
     peers::{is_there, message::Answer},
-    raft::{RaftNode, TypeConfig},
-    raft_quorum::{learn_addresses, notes},
-    voters::{DYNAMIC, Quorum, VoterChange, VoterRefusal, VoterRequest},
+    raft::{
+        RaftNode, TypeConfig,
+        quorum::{learn_addresses, notes},
+    },
 };
 
 /// How long another change may take before this one is refused.

@@ -5,7 +5,7 @@ use std::{future::pending, time::Duration};
 use openraft::{LogIdOptionExt, async_runtime::watch::WatchReceiver};
 use tokio::time::Instant;
 
-use crate::{raft::RaftNode, writer::at};
+use crate::{raft::RaftNode, timers::at};
 
 /// When the metadata is worth a snapshot.
 #[derive(Debug, Clone, Copy)]

@@ -15,7 +15,7 @@ use milena_storage::env::Clock;
 use parking_lot::Mutex;
 use rand::{RngCore, rngs::SmallRng};
 
-use crate::writer::{Answer, Request, SubmitError, Submitted, answer};
+use crate::submit::{Answer, Request, SubmitError, Submitted, answer};
 
 /// A batch takes no further request once its records have so many bytes (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const BATCH_BYTES: usize = 8 << 20;

@@ -32,8 +32,10 @@ use crate::{
         segments::MetadataLogError,
         snapshot::{self, Snapshot},
     },
-    raft::TypeConfig,
-    raft_log::{decode_membership, encode_membership, from_raft_id, to_raft_id},
+    raft::{
+        TypeConfig,
+        log_store::{decode_membership, encode_membership, from_raft_id, to_raft_id},
+    },
 };
 
 /// A chunk of a snapshot takes no further record once it has so many bytes.

@@ -2,6 +2,10 @@
 //!
 //! The encoding is JSON: rare, small, and readable in a hex dump. It is ours and does not follow Raft's library.
 
+pub(crate) mod member_note;
+pub(crate) mod quorum;
+pub(crate) mod voters;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -10,7 +14,14 @@ use std::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{node::NodeId, participation::Members};
+use crate::node::NodeId;
+
+/// Members of the quorum.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Members {
+    pub(crate) voters: BTreeSet<NodeId>,
+    pub(crate) observers: BTreeSet<NodeId>,
+}
 
 /// Voters and observers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +36,7 @@ pub(crate) struct Membership {
 /// What is kept of a member beside its id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
-    /// A [`MemberNote`](crate::member_note::MemberNote).
+    /// A [`MemberNote`](crate::membership::member_note::MemberNote).
     #[serde(rename = "addr")]
     pub(crate) note: String,
 }

@@ -9,7 +9,7 @@ use crate::{
     changes::Published,
     node::NodeId,
     peers::{message::Request as Message, pool::Pool},
-    writer::{Answers, SubmitError},
+    submit::{Answers, SubmitError},
 };
 
 /// Who has not applied a change by then is told of it later than the client.

@@ -20,14 +20,16 @@ use crate::{
         snapshot::Snapshot,
     },
     node::NodeId,
-    older_copy::{Acknowledged, Start},
+    past::older_copy::{Acknowledged, Start},
     peers::{
         Peers, lasting,
         link::{Link, LinkError},
         message::{Answer, Appended, Request},
     },
-    raft::TypeConfig,
-    raft_log::{from_raft_entry, from_raft_id, from_raft_vote, to_raft_id, to_raft_vote},
+    raft::{
+        TypeConfig,
+        log_store::{from_raft_entry, from_raft_id, from_raft_vote, to_raft_id, to_raft_vote},
+    },
 };
 
 /// How long a peer that is sent entries or a snapshot may be silent.

@@ -18,7 +18,7 @@ use crate::{
         pool::{IDLE_MAX, Pool},
     },
     raft::RaftNode,
-    writer::{Request, SubmitError, Submitted},
+    submit::{Request, SubmitError, Submitted},
 };
 
 /// Before a request that did not leave this node goes back into the queue.

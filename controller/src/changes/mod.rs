@@ -4,6 +4,8 @@
 //! one costs no memory either. A merged change is the difference between two images. It also names the topics that were
 //! created and deleted in between: handlers read the newest image, so a group may have committed offsets for such a topic.
 
+mod recent;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -15,7 +17,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{log::frame::LogId, recent::Recent};
+use crate::{changes::recent::Recent, log::frame::LogId};
 
 /// The effect of one applied entry, or of several in a row. An entry without records (the first of a leader's term, a
 /// change of the quorum) only moves the offset: a task that waits for an offset must see it pass.

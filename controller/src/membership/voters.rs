@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::kafka_uuid;
 
-use crate::{endpoints::Endpoints, member_note::MemberNote, node::NodeId};
+use crate::{endpoints::Endpoints, membership::member_note::MemberNote, node::NodeId};
 
 /// `kraft.version` of a quorum whose voters only the configuration names.
 pub(crate) const STATIC: i16 = 0;

@@ -19,11 +19,13 @@ use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
 use crate::{
-    catching_up::CatchingUp,
     config::ControllerConfig,
     log::{METADATA_DIRECTORY, frame::LogId, segments::MetadataLogError},
     node::NodeId,
-    older_copy::{Acknowledged, Start},
+    past::{
+        catching_up::CatchingUp,
+        older_copy::{Acknowledged, Start},
+    },
 };
 
 pub(crate) const FILE: &str = "starts";

@@ -3,18 +3,14 @@
 //! Raft assumes that committed entries stay, and that an id names one entry. Controllers that were restored from a backup break
 //! both: they lack entries, and write others under the same ids. So a broker shows the end of its log whenever it connects.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::sync::watch;
 
-use crate::{
-    log::{
-        frame::{Entry, LogId, Payload, get_id, get_option, put_id, put_option},
-        segments::View,
-    },
-    peers::fields::{get_vec, put_vec},
-    raft_log::RaftLog,
+use crate::log::{
+    frame::{Entry, LogId, Payload, get_id, get_option, get_vec, put_id, put_option, put_vec},
+    segments::View,
 };
 
 /// Number of entries that a broker shows. One is not enough: two logs may end with the same decision.
@@ -76,24 +72,28 @@ fn checksum(entry: &Entry) -> u32 {
 /// This node's log, as its connections compare it with others.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    log: OnceLock<RaftLog>,
+    log: OnceLock<Arc<Mutex<View>>>,
     is_contradicted: watch::Sender<bool>,
 }
 
 impl History {
     /// The log is open. Call it before this node answers a request.
-    pub(crate) fn begin(&self, log: RaftLog) {
+    pub(crate) fn begin(&self, log: Arc<Mutex<View>>) {
         self.log.get_or_init(|| log);
     }
 
     /// The end of the log, once it is open.
     pub(crate) fn end(&self) -> Option<LogEnd> {
-        self.log.get().map(|log| LogEnd::of(&log.view()))
+        self.view().map(|log| LogEnd::of(&log))
     }
 
     /// Whether a broker has shown a log that does not fit this one. A follower may only be behind.
     pub(crate) fn differs(&self, shown: Option<&LogEnd>) -> bool {
-        self.log.get().zip(shown).is_some_and(|(log, shown)| !shown.fits(&log.view()))
+        shown.is_some_and(|shown| self.view().is_some_and(|log| !shown.fits(&log)))
+    }
+
+    fn view(&self) -> Option<MutexGuard<'_, View>> {
+        Some(self.log.get()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The active controller has refused this log.

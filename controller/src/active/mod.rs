@@ -1,0 +1,10 @@
+//! The active controller: it decides every change of the metadata, and watches the sessions of brokers.
+
+mod balance;
+mod batch;
+mod forward;
+mod sessions;
+mod spread;
+mod token_sweep;
+mod unclean_elections;
+pub(crate) mod writer;

@@ -1,0 +1,82 @@
+//! An operation on its way to the active controller, and what its sender hears.
+
+use milena_metadata::{Operation, Response};
+use tokio::{sync::oneshot, time::Instant};
+
+use crate::node::NodeId;
+
+/// A decision that became true.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Submitted {
+    /// The answer.
+    pub response: Response,
+    /// Every node whose image has this offset knows what the answer says.
+    pub offset: i64,
+}
+
+/// Why an operation has no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SubmitError {
+    /// Nothing was done.
+    #[error("this node is not the active controller")]
+    NotController {
+        /// Who is, if that is known.
+        leader: Option<NodeId>,
+    },
+    /// The deadline passed; whether the operation happens is unknown.
+    #[error("the deadline passed before the operation was answered")]
+    TimedOut,
+    /// Leadership was lost while the operation was under way; whether it happened is unknown.
+    #[error("leadership was lost while the operation was under way")]
+    OutcomeUnknown,
+    /// Nothing was done: the operation makes more metadata than one entry can hold.
+    #[error("the operation makes {bytes} bytes of metadata, more than the {max} of one batch")]
+    TooLarge {
+        /// What it makes.
+        bytes: usize,
+        /// What is possible.
+        max: usize,
+    },
+    /// Nothing was done: the disk of the metadata log is full, and what is left of it is kept for making room.
+    #[error("the disk of the metadata log is full")]
+    DiskFull,
+    /// The controller has stopped; whether the operation happened is unknown.
+    #[error("the controller has stopped")]
+    Stopped,
+}
+
+/// An operation on its way.
+pub(crate) struct Request {
+    pub(crate) operation: Operation,
+    pub(crate) deadline: Instant,
+    pub(crate) answer: Answer,
+    /// Another node sent it here: it goes no further.
+    pub(crate) forwarded: bool,
+}
+
+impl Request {
+    /// An asker that is gone no longer wants to know.
+    pub(crate) fn answer(self, outcome: Result<Submitted, SubmitError>) {
+        let _ = self.answer.send(outcome);
+    }
+}
+
+/// Who waits for an operation.
+pub(crate) type Answer = oneshot::Sender<Result<Submitted, SubmitError>>;
+
+/// Responses of decisions that become true together, and who waits for them.
+pub(crate) struct Answers(pub(crate) Vec<(Response, Answer)>);
+
+impl Answers {
+    /// Answers all, with the offset up to which the metadata holds what they say, or with the same error.
+    pub(crate) fn send(self, outcome: &Result<i64, SubmitError>) {
+        for (response, to) in self.0 {
+            answer(to, outcome.clone().map(|offset| Submitted { response, offset }));
+        }
+    }
+}
+
+/// An asker that is gone no longer wants to know.
+pub(crate) fn answer(to: Answer, result: Result<Submitted, SubmitError>) {
+    let _ = to.send(result);
+}
