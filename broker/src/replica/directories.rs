@@ -33,6 +33,8 @@ pub struct Directory {
     partitions: AtomicUsize,
     /// What each checkpoint said when it was last written, as a hash: an idle broker writes nothing.
     checkpointed: Mutex<BTreeMap<OffsetCheckpoint, u64>>,
+    /// A log was opened that the cleaner's checkpoint must list.
+    has_unlisted_holes: AtomicBool,
     /// Takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
@@ -128,6 +130,7 @@ impl Directories {
                     committer: Committer::start(index, env.clone())?,
                     partitions: AtomicUsize::new(0),
                     checkpointed: Mutex::default(),
+                    has_unlisted_holes: AtomicBool::new(false),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
                     dir: RwLock::new(dir),
@@ -416,6 +419,7 @@ impl Directories {
             }
             opened => opened?,
         };
+        self.all[log_dir].has_unlisted_holes.fetch_or(report.has_unlisted_holes, Ordering::Relaxed);
         // After a crash every log is looked at; those that were empty are not worth a line.
         if report.scanned_bytes > 0 {
             tracing::info!(
@@ -442,7 +446,14 @@ impl Directories {
         bounds && high_watermarks
     }
 
-    /// The same without the high watermarks, which change all the time.
+    /// Lists the compacted logs that an operator has copied here. Under another `cleanup.policy` their holes would look like damage.
+    pub fn list_copied_logs(&self, partitions: &[Arc<Partition>]) {
+        for log_dir in (0..self.len()).filter(|it| self.all[*it].has_unlisted_holes.swap(false, Ordering::Relaxed)) {
+            self.write_bounds(log_dir, partitions);
+        }
+    }
+
+    /// The same as [`Directories::write_checkpoints`] without the high watermarks, which change all the time.
     pub fn write_bounds(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
         let recovery_points =
             self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {

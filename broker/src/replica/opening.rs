@@ -61,6 +61,7 @@ impl Replicas {
         for log_dir in outdated {
             self.forget_removed(log_dir);
         }
+        self.directories.list_copied_logs(&self.all());
         self.resume_moves(found.moving);
     }
 

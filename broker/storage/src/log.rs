@@ -130,6 +130,8 @@ impl Log {
         let is_in_log = |dirty: Offset| dirty <= loaded.log_end_offset;
         let first_dirty_offset =
             open.first_dirty_offset.map(|dirty| if is_in_log(dirty) { dirty } else { loaded.log_start_offset });
+        let first_dirty_offset =
+            first_dirty_offset.or(loaded.report.has_unlisted_holes.then_some(loaded.log_start_offset));
         let view = View {
             active_bytes: segments.last().map_or(0, |active| active.size()),
             size_in_bytes: segments.iter().map(|segment| segment.size()).sum(),

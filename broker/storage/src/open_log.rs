@@ -67,4 +67,6 @@ pub struct RecoveryReport {
     pub removed_segments: usize,
     /// Index files made anew because they were missing or wrong.
     pub rebuilt_indexes: usize,
+    /// The log has holes of a compaction that the cleaner's checkpoint does not list. List it before its policy can change.
+    pub has_unlisted_holes: bool,
 }

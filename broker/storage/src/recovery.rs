@@ -228,6 +228,9 @@ impl Loader<'_> {
         if !self.lacks_snapshots {
             self.remove_stray_snapshots(&mut snapshots, &segments)?;
         }
+        if open.first_dirty_offset.is_none() && open.config.cleanup_policy.compact {
+            self.report.has_unlisted_holes = unless_damaged(has_hole(&segments))? == Some(true);
+        }
         if planted::is(Bug::ForgetProducerState) {
             producers = ProducerState::default();
         }
@@ -438,6 +441,17 @@ fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, ReadError> {
         })?;
     }
     Ok(epochs)
+}
+
+/// Whether a segment ends before the next one begins, by less than the gap that every log may have.
+fn has_hole(segments: &[Arc<Segment>]) -> Result<bool, ReadError> {
+    for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
+        let end = if segment.size() == 0 { segment.base_offset() } else { segment.end_offset_from_index()? };
+        if (1..WIDE_GAP).contains(&(next.base_offset() - end)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A log that is damaged where it was sound once is opened all the same: who reads it there is told.

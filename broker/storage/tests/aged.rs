@@ -422,6 +422,19 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_has_just_become_compacted() {
     }
 }
 
+/// An operator copied a compacted log here. Its policy changed before the cleaner came, and the next start called its holes damage.
+#[test]
+fn a_copied_log_with_holes_asks_to_be_listed_as_compacted() {
+    for (later, first_dirty_offset) in [([2, 3], None), ([7, 8], Some(0))] {
+        let disk = misnamed(&[0, 1], &later);
+        assert_eq!(compacted(&disk).open().reader().first_dirty_offset(), first_dirty_offset);
+
+        disk.crash(Crash::Process);
+        let log = Opener { first_dirty_offset, ..Opener::sim(&disk) }.open();
+        assert_eq!(offsets(&log), [[0, 1], later].concat());
+    }
+}
+
 /// The segment of the first run came back, and that of the second did not.
 #[test]
 fn a_power_cut_after_two_runs_of_retention_leaves_no_hole() {
