@@ -12,10 +12,9 @@
 
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::ptr;
 
+use memmap2::MmapOptions;
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
-use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 /// The `f_type` of tmpfs and overlayfs (`linux/magic.h`).
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
@@ -61,18 +60,14 @@ fn is_mapping_resident(descriptor: BorrowedFd<'_>, position: u64, len: usize) ->
     let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
     let before = (position % page as u64) as usize;
     let length = before + len;
-    // SAFETY: the kernel chooses a free address, and nothing is ever read or written there.
-    let mapped = unsafe {
-        mmap(ptr::null_mut(), length, ProtFlags::READ, MapFlags::SHARED, descriptor, position - before as u64)
+    let Ok(mapping) = MmapOptions::new().offset(position - before as u64).len(length).map_raw_read_only(&descriptor)
+    else {
+        return false;
     };
-    let Ok(address) = mapped else { return false };
     let mut pages = vec![0_u8; length.div_ceil(page)];
-    // SAFETY: the range is the mapping of above, and there is one byte for each of its pages.
-    let answer = unsafe { libc::mincore(address, length, pages.as_mut_ptr()) };
-    // SAFETY: nobody else knows the address.
-    let unmapped = unsafe { munmap(address, length) };
-    debug_assert!(unmapped.is_ok(), "the mapping was there");
-    answer == 0 && pages.iter().all(|page| page & 1 == 1)
+    // SAFETY: the range is the mapping, which is never read, and there is one byte for each of its pages.
+    let answer = unsafe { libc::mincore(mapping.as_mut_ptr().cast(), length, pages.as_mut_ptr()) };
+    len > 0 && answer == 0 && pages.iter().all(|page| page & 1 == 1)
 }
 
 #[cfg(test)]
