@@ -38,16 +38,26 @@ pub(super) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Opt
 
 /// Host and port of a broker for clients of this request's listener; `None` if the broker has no such listener.
 pub(super) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Option<Endpoint> {
-    let registered = broker.end_point(&context.connection.listener)?;
-    let (mut host, mut port) = (text(&registered.host), i32::from(registered.port));
-    if let Some(all) = readvertised::all(&context.node.config, &context.node.image(), broker.id)
-        && let Some(endpoint) = readvertised::endpoint(all, &context.connection.listener)
-    {
-        (host, port) = (text(&endpoint.host), i32::from(endpoint.port));
-    } else if broker.id == context.node.id && advertises_as_reached(context) {
-        host = shown(context.connection.local.ip());
-    }
-    Some(Endpoint { id: BrokerId(broker.id), host, port, rack: broker.rack.as_deref().map(text) })
+    let is_as_reached = broker.id == context.node.id && advertises_as_reached(context);
+    let reached = is_as_reached.then(|| context.connection.local.ip());
+    advertised(context.node, &context.connection.listener, broker, reached)
+}
+
+/// The same without a request. `reached` replaces the registered host. A dynamic `advertised.listeners` outranks both.
+pub(super) fn advertised(
+    node: &Node,
+    listener: &str,
+    broker: &BrokerRegistration,
+    reached: Option<IpAddr>,
+) -> Option<Endpoint> {
+    let (registered, image) = (broker.end_point(listener)?, node.image());
+    let dynamic =
+        readvertised::all(&node.config, &image, broker.id).and_then(|all| readvertised::endpoint(all, listener));
+    let (host, port) = match dynamic {
+        Some(endpoint) => (text(&endpoint.host), endpoint.port),
+        None => (reached.map_or_else(|| text(&registered.host), shown), registered.port),
+    };
+    Some(Endpoint { id: BrokerId(broker.id), host, port: i32::from(port), rack: broker.rack.as_deref().map(text) })
 }
 
 /// The controllers: the voters, and the observers with that role that this node has talked to. The leader knows all.

@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 use self::transaction::{Admissions, Batch};
 use super::context::{Context, Head};
-use super::endpoints::current_leader;
+use super::endpoints::{Endpoint, advertised, current_leader};
 use super::errors::code_of;
 use super::partitions::hosted;
 use super::permission::{OnTopic, OnTransactionalId};
@@ -383,17 +383,11 @@ fn name_leaders(node: &Node, listener: &str, topics: &mut [TopicRows]) -> Vec<No
         return Vec::new();
     }
     let image = node.image();
-    let endpoint = |id: i32| {
-        let broker = image.brokers.get(id)?;
-        let registered = broker.end_point(listener)?;
-        let endpoint = NodeEndpoint::default()
-            .with_node_id(BrokerId(id))
-            .with_host(text(&registered.host))
-            .with_port(i32::from(registered.port))
-            .with_rack(broker.rack.as_deref().map(text));
-        Some(endpoint)
+    let brokers = leaders.into_iter().filter_map(|id| advertised(node, listener, image.brokers.get(id)?, None));
+    let endpoint = |Endpoint { id, host, port, rack }| {
+        NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port).with_rack(rack)
     };
-    leaders.into_iter().filter_map(endpoint).collect()
+    brokers.map(endpoint).collect()
 }
 
 fn answer(head: Head, node: &Node, listener: &str, mut topics: Vec<TopicRows>) -> ProduceResponse {

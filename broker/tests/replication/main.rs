@@ -11,7 +11,9 @@ mod damaged;
 mod degraded;
 mod earlier;
 mod hanging;
+mod hints;
 mod impostors;
+mod moves;
 mod outages;
 mod pauses;
 
@@ -384,49 +386,6 @@ fn a_broker_with_an_empty_disk_copies_its_partitions() {
     assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("kept"));
 }
 
-#[test]
-fn a_partition_moves_to_another_broker_with_its_records() {
-    let cluster = Cluster::start();
-    cluster.create_topic(&[1, 2]);
-    let offsets: Vec<i64> = ["a", "b", "c"].iter().map(|value| cluster.produce(value)).collect();
-    cluster.reassign(&[3, 2]);
-
-    let moved = cluster.until_in_sync(&[2, 3]);
-    assert_eq!(moved.replica_nodes, [3, 2].map(BrokerId));
-    eventually("broker 1 removes its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
-    assert!(cluster.log_of(3, 0).exists());
-    let found = cluster.read_all();
-    let values: Vec<_> = offsets.iter().filter_map(|offset| found.get(offset)).collect();
-    assert_eq!(values, ["a", "b", "c"]);
-
-    let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offsets[1]);
-    let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
-    let low_watermark = eventually("the new leader knows that it leads", || {
-        let answer: DeleteRecordsResponse = cluster.ask(moved.leader_id.0, ApiKey::DeleteRecords, 2, &request)?;
-        let row = &answer.topics[0].partitions[0];
-        (row.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(row.low_watermark)
-    });
-    assert_eq!(low_watermark, offsets[1], "the follower has deleted them as well");
-}
-
-/// The first log waits a minute for its deletion, and a broker that stops meanwhile leaves it. The next start took it for the old
-/// copy of a log that had moved to a lost disk, and the partition stayed offline.
-#[test]
-fn a_partition_that_moved_away_and_back_while_its_broker_was_down_is_replicated_again() {
-    let mut cluster = Cluster::start();
-    cluster.create_topic(&[1, 2]);
-    let offset = cluster.produce("a");
-    cluster.reassign(&[3, 2]);
-    cluster.until_in_sync(&[2, 3]);
-    eventually("broker 1 gives up its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
-    cluster.kill(1);
-    cluster.reassign(&[1, 2]);
-    cluster.run(1);
-    cluster.until_in_sync(&[1, 2]);
-    assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("a"));
-}
-
 fn fetch_request(offset: i64, rack: &'static str, max_wait_ms: i32) -> FetchRequest {
     let partition =
         FetchPartition::default().with_partition(0).with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
@@ -522,32 +481,6 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
         std::fs::remove_dir_all(cluster.log_of(1, 0)).unwrap();
         cluster.run(1);
         cluster.until_in_sync(&[1, 2, 3]);
-    }
-}
-
-/// A window that lasts longer than the test: after its first batch, a throttled replica gets nothing more.
-#[test]
-fn a_throttled_replica_waits_and_those_in_sync_do_not() {
-    for (rate, replicas) in [
-        ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
-        ("follower.replication.throttled.rate", "follower.replication.throttled.replicas"),
-    ] {
-        let cluster = Cluster::start_with("replica.fetch.max.bytes=1\nreplication.quota.window.size.seconds=3600\n");
-        cluster.create_topic(&[1, 2]);
-        cluster.alter_config(ConfigResourceType::Topic, replicas, Some("*"));
-        cluster.alter_config(ConfigResourceType::Broker, rate, Some("0"));
-        for value in ["a", "b", "c"] {
-            cluster.produce(value);
-        }
-        cluster.reassign(&[3, 2]);
-        let first_segment = cluster.log_of(3, 0).join("00000000000000000000.log");
-        eventually("broker 3 begins", || first_segment.exists().then_some(()));
-        let offset = cluster.produce("d");
-        let isr = cluster.partition().unwrap().isr_nodes;
-        assert!(!isr.contains(&BrokerId(3)), "{rate}");
-        cluster.alter_config(ConfigResourceType::Broker, rate, None);
-        cluster.until_in_sync(&[2, 3]);
-        assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("d"));
     }
 }
 
