@@ -1,16 +1,19 @@
-//! Brokers that have just closed their connections, although they lead partitions by the metadata.
+//! How Metadata helps clients over the loss of a broker. Kafka has none of these workarounds.
 //!
-//! A client that loses the leader of a partition asks another broker for the metadata at once. If the answer names the dead leader again, the client takes
-//! its time: Java clients ask again after up to a second, because nothing has changed. The answer therefore waits until another broker leads, but never long.
+//! | workaround | needed by | without it |
+//! |---|---|---|
+//! | The answer waits until another broker leads, but never long. | Java | it sees no change, and asks again after up to a second |
+//! | The answer to a producer first waits [`NEWS_DELAY`]. | Java, librdkafka | the client notices the death before this broker does |
+//! | The answer goes on naming the departed broker for a moment. | librdkafka | it forgets a new leader if the same answer drops the old one |
+//! | The last broker that stops names itself. | librdkafka | it drops all brokers that are not named, and has none left to ask |
 //!
-//! The answer also goes on naming the broker for a moment, as Kafka's does for a whole session. librdkafka forgets a new leader if the
-//! same answer drops the old one from the list of brokers, and asks again only a second later.
+//! The tests run with Java's client 4.3 and librdkafka 2.12. A broker has departed if its connection to a follower here broke.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long after a departure answers wait. A proven death and its elections take a tenth of this.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -20,7 +23,7 @@ const STILL_NAMED: Duration = Duration::from_secs(1);
 
 /// A dying process closes one socket after the other, so a producer may notice it this much earlier than a follower. A producer
 /// that is at work asks for metadata only every few minutes, unless it has lost a leader.
-pub(crate) const NEWS_DELAY: Duration = Duration::from_millis(10);
+const NEWS_DELAY: Duration = Duration::from_millis(10);
 
 /// See the module.
 #[derive(Debug)]
@@ -46,13 +49,31 @@ impl Departed {
         self.until.send_if_modified(|until| until.remove(&broker).is_some());
     }
 
-    /// Returns the departed brokers that Metadata still lists.
-    pub(crate) fn recent(&self, now: Instant) -> Vec<i32> {
+    /// The fenced brokers that Metadata still lists. `last` is this broker, if no broker is alive.
+    pub(crate) fn still_named(&self, names_topics: bool, last: Option<i32>, now: Instant) -> Vec<i32> {
+        let recent = if names_topics { self.recent(now) } else { Vec::new() };
+        recent.into_iter().chain(last).collect()
+    }
+
+    /// Delays the answer to a Metadata request. See [`Departed::replaced`] for `metadata` and `leads`. Cancel-safe.
+    pub(crate) async fn before_metadata(
+        &self,
+        may_have_lost_leader: bool,
+        metadata: watch::Receiver<i64>,
+        leads: impl Fn(i32) -> bool,
+    ) {
+        if may_have_lost_leader {
+            sleep(NEWS_DELAY).await;
+        }
+        self.replaced(metadata, leads).await;
+    }
+
+    fn recent(&self, now: Instant) -> Vec<i32> {
         self.until.borrow().iter().filter(|(_, until)| now < **until + STILL_NAMED).map(|(broker, _)| *broker).collect()
     }
 
     /// Waits as long as a broker that has just departed `leads` something by the metadata, which changes with `metadata`. Cancel-safe.
-    pub(crate) async fn replaced(&self, mut metadata: watch::Receiver<i64>, leads: impl Fn(i32) -> bool) {
+    async fn replaced(&self, mut metadata: watch::Receiver<i64>, leads: impl Fn(i32) -> bool) {
         let mut departed = self.until.subscribe();
         loop {
             metadata.mark_unchanged();
@@ -104,7 +125,7 @@ mod tests {
         let pause = PATIENCE / 5;
         departed.add(LEADER);
         tokio::join!(replaced(), async {
-            tokio::time::sleep(pause).await;
+            sleep(pause).await;
             leader.store(LEADER + 2, Ordering::Relaxed);
             metadata.send_replace(1);
         });
@@ -113,7 +134,7 @@ mod tests {
         leader.store(LEADER, Ordering::Relaxed);
         departed.add(LEADER);
         tokio::join!(replaced(), async {
-            tokio::time::sleep(pause).await;
+            sleep(pause).await;
             departed.remove(LEADER);
         });
         assert_eq!(start.elapsed(), PATIENCE + pause * 2);

@@ -16,7 +16,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
@@ -24,7 +24,6 @@ use super::endpoints::{endpoint, some_alive_broker};
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::mutation_payer;
 use super::wire::{text, topic_name};
-use crate::departed::NEWS_DELAY;
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.
@@ -45,10 +44,11 @@ pub(super) async fn handle(
     let node = context.node;
     // A client that has lost a leader names its topics in the request.
     let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
-    if names_topics && context.connection.state.has_produced.load(Ordering::Relaxed) && node.controller.has_company() {
-        sleep(NEWS_DELAY).await;
-    }
-    node.departed.replaced(node.replicas.changes(), |broker| asked.is_led_by(&node.image(), broker)).await;
+    let has_produced = context.connection.state.has_produced.load(Ordering::Relaxed);
+    let may_have_lost_leader = names_topics && has_produced && node.controller.has_company();
+    let leads = |broker| asked.is_led_by(&node.image(), broker);
+    node.departed.before_metadata(may_have_lost_leader, node.replicas.changes(), leads).await;
+
     let image = context.node.image();
     let mut denied = Vec::new();
     if let Asked::Names(names) = &mut asked {
@@ -68,11 +68,9 @@ pub(super) async fn handle(
     }
     let denial = unnamed(ResponseError::TopicAuthorizationFailed);
     topics.extend(denied.iter().map(|name| denial.clone().with_name(Some(topic_name(name)))));
-    let mut departed = if names_topics { node.departed.recent(Instant::now()) } else { Vec::new() };
-    if !topics.is_empty() {
-        // The last broker that stops names itself: librdkafka drops all that are not named, and then has nobody to ask.
-        departed.extend(image.brokers.alive().next().is_none().then_some(node.id));
-    }
+
+    let is_last = !topics.is_empty() && image.brokers.alive().next().is_none();
+    let departed = node.departed.still_named(names_topics, is_last.then_some(node.id), Instant::now());
     let named = image.brokers.iter().filter(|broker| !broker.fenced || departed.contains(&broker.id));
     let brokers = named.filter_map(|broker| endpoint(context, broker)).map(|broker| {
         MetadataResponseBroker::default()
