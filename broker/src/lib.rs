@@ -22,6 +22,7 @@ mod lifecycle;
 pub mod logging;
 mod maintenance;
 mod metadata_updates;
+mod metrics;
 pub mod node;
 mod process_memory;
 mod quotas;

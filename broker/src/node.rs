@@ -27,7 +27,7 @@ use crate::fetch::convert::Conversions;
 use crate::fetch::followers::FollowerSessions;
 use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
-use crate::maintenance::cleaner::metrics::LogCleanerMetrics;
+use crate::metrics::LogCleanerMetrics;
 use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
 use crate::sasl::Sasl;

@@ -56,6 +56,7 @@ fn the_layers_below_do_not_know_those_above() {
         ("src/handlers", "crate::server"),
         ("src/fetch", "crate::handlers"),
         ("src/fetch", "crate::server"),
+        ("src/replica", "crate::fetch"),
         ("src/replica", "crate::handlers"),
         ("src/replica", "crate::coordinators"),
         ("src/coordinators", "crate::handlers"),
@@ -169,6 +170,7 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 #[test]
 fn modules_do_not_import_each_other_in_circles() {
     for folder in [
+        "src",
         "storage/src",
         "net/src",
         "coordinator/src",

@@ -9,11 +9,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use milena::fetch::warm;
+use milena::fetch::read::checked;
 use milena::replica::directories::{Directories, FoundDir};
 use milena::replica::host::Host;
 use milena::replica::partition::{
-    AckWait, Appended, FetchSpec, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
+    AckWait, Appended, FetchSpec, Found, Isolation, LeadersAnswer, Partition, PartitionError, Refusal,
 };
 use milena_metadata::record::LEADER_RECOVERED;
 use milena_metadata::{MetadataImage, PartitionRegistration};
@@ -281,7 +281,7 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
         })
     };
     assert!(matches!(fetch(1), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
-    assert!(fetch(2).unwrap().diverging.is_some());
+    assert!(matches!(fetch(2).unwrap().found, Found::Diverging(_)));
 }
 
 /// A consumer that caught up on 1,000 partitions got records of 50 in an answer, and the indexes of all were searched.
@@ -305,7 +305,7 @@ fn a_fetch_without_room_for_records_reads_nothing_from_the_disk() {
                 now: NOW,
             };
             let before = disk.reads();
-            partition.fetch(spec).map(|fetched| (fetched.range.is_some(), disk.reads() > before))
+            partition.fetch(spec).map(|fetched| (fetched.found.bytes() > 0, disk.reads() > before))
         };
         assert_eq!((reads(5, 0).unwrap(), reads(5, 1_000).unwrap()), ((false, false), (true, true)));
         assert!(matches!(reads(201, 0), Err(PartitionError::Refused(Refusal::OffsetOutOfRange))));
@@ -374,13 +374,12 @@ fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
         log_start_offset: 0,
         cleaned: 0,
     };
-    let fetched = partition.read_for_follower(&fetch, 1_000, true, NOW).unwrap();
+    let local = partition.read_for_follower(&fetch, 1_000, true, NOW).unwrap().found.take_local().unwrap();
 
     elect(partition, OTHER, 2, &[OTHER]);
     partition.truncate_to(1, NOW, || Ok(())).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let failure = runtime.block_on(warm::ready(fetched.range.unwrap(), true, fetched.check.unwrap())).unwrap_err();
-    assert!(matches!(failure.take_offline(partition, fetched.cuts), PartitionError::Refused(Refusal::NotLeader)));
+    assert!(matches!(runtime.block_on(checked(partition, local)), Err(PartitionError::Refused(Refusal::NotLeader))));
     assert!(!partition.is_offline());
 }
 

@@ -6,7 +6,6 @@
 //! same offset for ever. Source: `LazyDownConversionRecords` of Kafka 3.9, which sends half a batch instead then.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,8 +19,8 @@ use milena_protocol::legacy::message_set_down::{
 use milena_storage::error::DiskError;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::warm::{self, ColdReadError};
-use crate::replica::partition::{FetchSpec, Fetched, Partition, PartitionError, Refusal};
+use super::read::checked;
+use crate::replica::partition::{FetchSpec, LocalRange, Partition, PartitionError, Refusal};
 
 /// What one answer holds of converted records, unless the first batch alone is larger. Kafka 3.9 converts while it
 /// sends; here an answer is made before it is sent.
@@ -75,7 +74,7 @@ impl Conversions {
         }
     }
 
-    /// The records that `fetched` found from `spec.fetch_offset` on, whole messages; if the format has no words for them,
+    /// The records of `local` from `spec.fetch_offset` on, whole messages; if the format has no words for them,
     /// the first behind them that it has words for; empty if there is none below the high watermark.
     ///
     /// # Errors
@@ -83,13 +82,14 @@ impl Conversions {
     pub async fn convert(
         &self,
         partition: &Arc<Partition>,
-        fetched: &mut Fetched,
+        local: LocalRange,
         spec: FetchSpec,
         magic: Magic,
     ) -> Result<Bytes, ConvertError> {
-        let (mut offset, cuts) = (spec.fetch_offset, fetched.cuts);
-        let mut found = ready(fetched).await;
-        while let Some((chunk, path)) = found.map_err(|error| error.take_offline(partition, cuts))? {
+        let (mut offset, mut next) = (spec.fetch_offset, Some(local));
+        while let Some(local) = next {
+            let (path, cuts) = (local.check.path(), local.cuts);
+            let chunk = checked(partition, local).await?;
             let read = self.convert_chunk(chunk, magic, offset).await?;
             let converted =
                 read.map_err(|source| partition.on_read_error(DiskError::new("read", &path)(source).into(), cuts))??;
@@ -97,12 +97,11 @@ impl Conversions {
                 return Ok(Bytes::from(converted.message_set));
             }
             offset = converted.next_offset;
-            let mut next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }) {
+            next = match partition.fetch(FetchSpec { fetch_offset: offset, min_one_batch: true, ..spec }) {
                 // Deleted since, or cut off: the next fetch begins anew.
                 Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => break,
-                fetched => fetched?,
+                fetched => fetched?.found.take_local(),
             };
-            found = ready(&mut next).await;
         }
         Ok(Bytes::new())
     }
@@ -129,13 +128,6 @@ impl Conversions {
         };
         crate::env::spawn_blocking(work).await.map_err(|_| ConvertError::Ended)
     }
-}
-
-/// What was found, checked and in the page cache, and the file it lies in.
-async fn ready(fetched: &mut Fetched) -> Result<Option<(Chunk, PathBuf)>, ColdReadError> {
-    let (Some(range), Some(check)) = (fetched.range.take(), fetched.check.take()) else { return Ok(None) };
-    let path = check.path();
-    warm::ready(range, fetched.just_written, check).await.map(|chunk| Some((chunk, path)))
 }
 
 /// As many of the messages as fit into `bytes_max`, but the first one in any case.

@@ -1,29 +1,16 @@
-//! Followers that wait for records of partitions which this broker leads.
-//!
-//! A follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
-//! has a row for it; after that it names the partition again. An append makes a partition ready for those who wait, so a
-//! fetch looks at nothing but what has news, however many partitions there are. Source of the wire's rules: KIP-227.
+//! The fetch sessions of followers, one for each, and the tagged fields of their requests. Source: KIP-227.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_partition::FollowerFetch;
 use milena_protocol::Offset;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::session::{FINAL_EPOCH, INITIAL_EPOCH, next_epoch};
-use crate::replica::partition::Partition;
-
-/// A partition by its topic's id and its index.
-type Key = (Uuid, i32);
+use super::session::{INITIAL_EPOCH, next_epoch};
+use crate::replica::followers::FollowerSession;
 
 /// The tag of a partition in a follower's request that has readers there; Kafka has no such field.
 pub const HAS_READERS: i32 = 0x4D4C;
@@ -37,176 +24,9 @@ pub const PROOF: i32 = 0x4D4E;
 /// The tag of a partition with the offset below which the follower has compacted it.
 pub const CLEANED: i32 = 0x4D4F;
 
-/// How long replicas wait that the limit of replication holds back, before they are looked at again.
-const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
-
 /// The offset in a tagged field; 0 without one.
 pub fn tagged_offset(fields: &BTreeMap<i32, Bytes>, tag: i32) -> Offset {
     fields.get(&tag).and_then(|bytes| bytes.first_chunk()).map_or(0, |bytes| Offset::from_be_bytes(*bytes))
-}
-
-/// What a follower waits for.
-#[derive(Debug, Clone)]
-pub struct Waiting {
-    /// The partition that this broker leads.
-    pub partition: Arc<Partition>,
-    /// How far the follower's log reaches.
-    pub fetch: FollowerFetch,
-    /// `partition_max_bytes`
-    pub max_bytes: i32,
-    /// Consumers read from the follower, so it must hear at once of a moved high watermark.
-    pub has_readers: bool,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    epoch: i32,
-    /// Without keeping the partition: its follower may be away for long.
-    waiting: BTreeMap<Key, (Weak<Partition>, FollowerFetch, i32)>,
-    /// In the order in which something came for them.
-    ready: VecDeque<Key>,
-    /// Only their high watermark has moved, which waits for the next answer.
-    committed: BTreeSet<Key>,
-    /// Those of them that have readers at the follower: there it does not wait.
-    has_readers: BTreeSet<Key>,
-    /// Held back by the limit of replication, and since when.
-    throttled: Option<(Instant, Vec<Key>)>,
-}
-
-/// The session of one follower.
-#[derive(Debug)]
-pub struct FollowerSession {
-    /// Its number on the wire.
-    pub id: i32,
-    /// Whether consumers may read from this follower.
-    pub serves_consumers: AtomicBool,
-    state: Mutex<State>,
-    changed: Notify,
-}
-
-impl State {
-    /// It waits no more: the follower names it again after the answer.
-    fn take(&mut self, key: &Key) -> Option<Waiting> {
-        let has_readers = self.has_readers.remove(key);
-        let (partition, fetch, max_bytes) = self.waiting.remove(key)?;
-        Some(Waiting { partition: partition.upgrade()?, fetch, max_bytes, has_readers })
-    }
-}
-
-impl FollowerSession {
-    fn new(id: i32) -> Arc<Self> {
-        let serves_consumers = AtomicBool::new(false);
-        Arc::new(Self { id, serves_consumers, state: Mutex::default(), changed: Notify::new() })
-    }
-
-    /// The request with this epoch begins; the one before does not wait any longer.
-    fn go_on(&self, epoch: i32) -> Result<(), ResponseError> {
-        let mut state = self.state.lock();
-        if epoch != next_epoch(state.epoch) {
-            return Err(ResponseError::InvalidFetchSessionEpoch);
-        }
-        state.epoch = epoch;
-        self.changed.notify_one();
-        Ok(())
-    }
-
-    fn end(&self) {
-        *self.state.lock() = State { epoch: FINAL_EPOCH, ..State::default() };
-        self.changed.notify_one();
-    }
-
-    /// Whether the request with this epoch is the newest.
-    pub fn is_newest(&self, epoch: i32) -> bool {
-        self.state.lock().epoch == epoch
-    }
-
-    /// The follower waits for a partition. `high_watermark` is what it knows of that.
-    pub fn wait(self: &Arc<Self>, waiting: Waiting, high_watermark: Offset) {
-        let Waiting { partition, fetch, max_bytes, has_readers } = waiting;
-        let key = key_of(&partition);
-        {
-            let mut state = self.state.lock();
-            state.waiting.insert(key, (partition.weak(), fetch, max_bytes));
-            if has_readers {
-                state.has_readers.insert(key);
-            } else {
-                state.has_readers.remove(&key);
-            }
-        }
-        partition.followers.add(self, fetch.fetch_offset);
-        // What happened before that has woken nobody.
-        let reader = partition.reader();
-        if reader.log_end_offset() > fetch.fetch_offset || reader.log_start_offset() > fetch.log_start_offset {
-            self.ready(key);
-        } else if partition.high_watermark() > high_watermark {
-            self.committed_more(key);
-        }
-    }
-
-    fn committed_more(&self, key: Key) {
-        let mut state = self.state.lock();
-        if state.has_readers.contains(&key) {
-            drop(state);
-            self.ready(key);
-        } else {
-            state.committed.insert(key);
-        }
-    }
-
-    fn ready(&self, key: Key) {
-        self.state.lock().ready.push_back(key);
-        self.changed.notify_one();
-    }
-
-    /// The next partition that has something.
-    pub fn next_ready(&self) -> Option<Waiting> {
-        let mut state = self.state.lock();
-        loop {
-            let key = state.ready.pop_front()?;
-            if let Some(waiting) = state.take(&key) {
-                return Some(waiting);
-            }
-        }
-    }
-
-    /// Partitions that were held back have waited long enough.
-    pub fn recall(&self, now: Instant) {
-        let mut state = self.state.lock();
-        if let Some((_, keys)) = state.throttled.take_if(|(since, _)| now >= *since + THROTTLED_PAUSE) {
-            state.ready.extend(keys);
-        }
-    }
-
-    /// A partition that was ready has to wait for the limit of replication.
-    pub fn put_back(&self, waiting: Waiting, now: Instant) {
-        let Waiting { partition, fetch, max_bytes, has_readers } = waiting;
-        let key = key_of(&partition);
-        let mut state = self.state.lock();
-        // The follower may have named it again meanwhile.
-        if let Entry::Vacant(entry) = state.waiting.entry(key) {
-            entry.insert((partition.weak(), fetch, max_bytes));
-            if has_readers {
-                state.has_readers.insert(key);
-            }
-        }
-        state.throttled.get_or_insert_with(|| (now, Vec::new())).1.push(key);
-    }
-
-    /// Partitions whose high watermark has moved and that have nothing else.
-    pub fn committed(&self) -> Vec<Waiting> {
-        let mut state = self.state.lock();
-        let keys = std::mem::take(&mut state.committed);
-        keys.iter().filter_map(|key| state.take(key)).collect()
-    }
-
-    /// Waits until something is ready or a newer request has come. Cancel-safe.
-    pub async fn changed(&self) {
-        self.changed.notified().await;
-    }
-}
-
-fn key_of(partition: &Partition) -> Key {
-    (partition.topic_id, partition.topic_partition.partition)
 }
 
 /// The sessions of all followers, one for each.
@@ -232,7 +52,10 @@ impl FollowerSessions {
         }
         let session = sessions.get(&follower).filter(|session| session.id == id);
         let session = session.ok_or(ResponseError::FetchSessionIdNotFound)?;
-        session.go_on(epoch)?;
+        if epoch != next_epoch(session.epoch()) {
+            return Err(ResponseError::InvalidFetchSessionEpoch);
+        }
+        session.go_on(epoch);
         Ok(Arc::clone(session))
     }
 
@@ -245,48 +68,6 @@ impl FollowerSessions {
     pub fn end(&self) {
         for session in std::mem::take(&mut self.state.lock().1).values() {
             session.end();
-        }
-    }
-}
-
-/// The followers that wait for one partition.
-#[derive(Debug, Default)]
-pub struct WaitingFollowers {
-    /// Each with the end of its log.
-    waiting: Mutex<Vec<(Weak<FollowerSession>, Offset)>>,
-}
-
-impl WaitingFollowers {
-    fn add(&self, session: &Arc<FollowerSession>, from: Offset) {
-        let mut waiting = self.waiting.lock();
-        waiting.retain(|(other, _)| other.strong_count() > 0 && !std::ptr::eq(other.as_ptr(), Arc::as_ptr(session)));
-        waiting.push((Arc::downgrade(session), from));
-    }
-
-    /// The log has grown: it is ready for those who have less.
-    pub fn on_log_end(&self, partition: &Partition, log_end_offset: Offset) {
-        self.wake(partition, |from| from < log_end_offset);
-    }
-
-    /// Something that every follower must hear of: another leader, another log start, the end.
-    pub fn wake_all(&self, partition: &Partition) {
-        self.wake(partition, |_| true);
-    }
-
-    fn wake(&self, partition: &Partition, has_news: impl Fn(Offset) -> bool) {
-        self.waiting.lock().retain(|(session, from)| {
-            let wakes = has_news(*from);
-            if wakes && let Some(session) = session.upgrade() {
-                session.ready(key_of(partition));
-            }
-            !wakes
-        });
-    }
-
-    /// The high watermark has moved, or the offset below which all replicas have compacted.
-    pub fn on_offsets_moved(&self, partition: &Partition) {
-        for session in self.waiting.lock().iter().filter_map(|(session, _)| session.upgrade()) {
-            session.committed_more(key_of(partition));
         }
     }
 }

@@ -1,9 +1,8 @@
-//! What a fetch needs besides its partitions: the session that turns a request into a full list, the long
-//! poll, cold reads, the old formats, and the limits of replication.
+//! Reads of records for consumers and followers: long polls, cold reads, old formats, sessions and the limits of replication.
 
 pub mod convert;
 pub mod followers;
+pub mod read;
 pub mod replication_quota;
 pub mod session;
-pub mod wait;
-pub mod warm;
+mod warm;

@@ -1,5 +1,5 @@
 //! Cold reads: bytes that would come from the device are read on another thread and their checksums are verified
-//! before the connection's thread sends them from the page cache (promise I13).
+//! before the connection's thread sends them from the page cache.
 //!
 //! A small range is read at once in the same system call that asks whether it is there; a large one is left to
 //! `sendfile`. What was appended a moment ago is in the page cache and is not asked about. Bytes that were there before
@@ -33,7 +33,7 @@ const HEADER_BYTES: usize = milena_protocol::record_batch::HEADER_BYTES_UP_TO_MA
 
 /// Why a cold range is not served.
 #[derive(Debug, thiserror::Error)]
-pub enum ColdReadError {
+pub(super) enum ColdReadError {
     /// The device refused.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -45,7 +45,7 @@ pub enum ColdReadError {
 impl ColdReadError {
     /// A device that refuses takes its log dir offline, a damaged batch its partition; nothing of it is sent.
     /// Neither happens if the log was truncated since the range was planned, at `cuts`.
-    pub fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
+    pub(super) fn take_offline(self, partition: &Partition, cuts: Cuts) -> PartitionError {
         let error = match self {
             Self::Disk(error) => ReadError::Disk(error),
             Self::Corrupt(damage) => ReadError::Corrupt(damage),
@@ -56,7 +56,7 @@ impl ColdReadError {
 
 /// Makes a range into something that can be sent without waiting for the device. `just_written`: it ends at the log's
 /// end and was appended moments ago. What this process has neither written nor verified is checked even if it is in the page cache.
-pub async fn ready(range: FileRange, just_written: bool, check: RangeCheck) -> Result<Chunk, ColdReadError> {
+pub(super) async fn ready(range: FileRange, just_written: bool, check: RangeCheck) -> Result<Chunk, ColdReadError> {
     if check.is_verified()
         && let Some(descriptor) = range.source.descriptor()
     {

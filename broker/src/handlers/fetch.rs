@@ -5,42 +5,37 @@
 //! flexible and diverging epochs (KIP-595), v13 topic ids (KIP-516), v15 replica state (KIP-903), v16 node endpoints
 //! (KIP-951), v17 directory id (KIP-853), v18 the follower's high watermark (KIP-1166).
 //!
-//! The answer comes at once if there is nothing to wait for, if enough bytes are there, or if a partition has
-//! something to tell; else the request waits, without polling, for bytes or its deadline. From v11 on followers serve consumers,
-//! too, and a leader may name one that is nearer.
-//! Source: `KafkaApis.handleFetchRequest`, `ReplicaManager.fetchMessages`, `DelayedFetch`.
+//! From v11 on followers serve consumers, too, and a leader may name one that is nearer. `fetch::read` reads and waits; this
+//! handler checks permissions, keeps the session and encodes. Source: `KafkaApis.handleFetchRequest`.
 
 mod converted;
 mod follower;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
-use milena_metadata::image::MetadataImage;
+use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_partition::ClientMetadata;
 use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, TopicResponse,
 };
 use milena_protocol::file_range::Chunk;
 use milena_protocol::types::NO_LEADER_EPOCH;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
 use super::endpoints::{current_leader, endpoint};
-use super::errors::{code_of, code_of_refusal};
+use super::errors::code_of;
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::ConsumerQuotas;
 use super::{Reply, decode};
 use crate::fetch::convert::ANSWER_BYTES_MAX;
+use crate::fetch::read::{self, Failure, Read, Source, Wait};
 use crate::fetch::session::{Kind, Sent, SessionRequest, TopicKey, Wanted};
-use crate::fetch::wait::FetchWaiter;
-use crate::fetch::warm;
-use crate::replica::partition::{FetchSpec, Fetched, Isolation, Partition, PartitionError};
+use crate::replica::partition::{Fetched, Found, Isolation, Partition};
 
 const SESSIONS: i16 = 7;
 /// First version whose clients may read from followers.
@@ -62,27 +57,59 @@ enum Access {
 }
 
 impl Access {
-    fn check(self, context: &Context<'_>, image: &MetadataImage, topic: &TopicKey) -> Result<(), ResponseError> {
-        match (self, topic) {
-            (Self::Consumer(read), TopicKey::Name(name)) => read.check(context, name),
-            (Self::Consumer(read), TopicKey::Id(id)) => {
-                read.check(context, &image.topics.by_id(*id).ok_or(ResponseError::UnknownTopicId)?.name)
-            }
-            (Self::Replica, _) => Ok(()),
-            (Self::Denied, _) => Err(ResponseError::TopicAuthorizationFailed),
+    /// The topic, if the sender may read it. A name is authorized before it is looked up.
+    fn topic<'a>(
+        self,
+        context: &Context<'_>,
+        image: &'a MetadataImage,
+        key: &TopicKey,
+    ) -> Result<&'a TopicImage, Failure> {
+        let allows = |name: &str| match self {
+            Self::Consumer(read) => read.check(context, name).is_ok(),
+            Self::Replica => true,
+            Self::Denied => false,
+        };
+        match (key, topic_of(image, key)) {
+            (TopicKey::Name(name), topic) if allows(name) => topic.ok_or(Failure::UnknownPartition),
+            (TopicKey::Id(_), Some(topic)) if allows(&topic.name) => Ok(topic),
+            (TopicKey::Id(_), None) if !matches!(self, Self::Denied) => Err(Failure::UnknownTopicId),
+            _ => Err(Failure::Denied),
         }
+    }
+
+    /// The partitions that the sender may read, one result for each of `wanted`.
+    fn find(self, context: &Context<'_>, wanted: &[Wanted]) -> Vec<Result<Arc<Partition>, Failure>> {
+        let (image, mut found) = (context.node.image(), Vec::with_capacity(wanted.len()));
+        for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
+            let topic = self.topic(context, &image, &of_topic[0].topic);
+            found.extend(of_topic.iter().map(|wanted| match topic {
+                Ok(topic) if topic.partitions.contains_key(&wanted.partition) => {
+                    let partition = context.node.replicas.get(topic.id, wanted.partition);
+                    let partition = partition.map_err(|refusal| Failure::Partition(refusal.into()))?;
+                    // Registered followers do not come this way.
+                    if matches!(self, Self::Replica) { Err(Failure::NoFollower) } else { Ok(partition) }
+                }
+                Ok(_) | Err(Failure::UnknownPartition) => Err(Failure::UnknownPartition),
+                Err(Failure::UnknownTopicId) => Err(Failure::UnknownTopicId),
+                Err(_) => Err(Failure::Denied),
+            }));
+        }
+        found
+    }
+}
+
+fn topic_of<'a>(image: &'a MetadataImage, key: &TopicKey) -> Option<&'a TopicImage> {
+    match key {
+        TopicKey::Name(name) => image.topics.by_name(name).map(Arc::as_ref),
+        TopicKey::Id(id) => image.topics.by_id(*id).map(Arc::as_ref),
     }
 }
 
 /// One partition of the answer.
 struct Row {
     wanted: Wanted,
-    topic: Arc<str>,
-    topic_id: Uuid,
     outcome: Result<Fetched, ResponseError>,
-    /// What of it is ready to be sent.
     records: Option<Chunk>,
-    partition: Option<Arc<Partition>>,
     /// Whether the metadata has the partition, or had it when the request came.
     is_known: bool,
     /// The leader by the metadata, for an answer that says the client asked the wrong one.
@@ -90,17 +117,30 @@ struct Row {
 }
 
 impl Row {
-    fn bytes(&self) -> usize {
-        self.outcome.as_ref().ok().and_then(|fetched| fetched.range.as_ref()).map_or(0, |range| range.len)
+    fn new(context: &Context<'_>, wanted: Wanted, read: read::Row) -> Self {
+        let (is_known, is_refused) = (read.is_known(), matches!(read.outcome, Err(Failure::Partition(_))));
+        let outcome = read.outcome.map_err(|failure| code_of_failure(&failure));
+        let is_elsewhere =
+            matches!(outcome, Err(ResponseError::NotLeaderOrFollower | ResponseError::FencedLeaderEpoch));
+        let leader = || {
+            let topic_id = topic_of(&context.node.image(), &wanted.topic)?.id;
+            let (leader_id, leader_epoch) = current_leader(context.node, topic_id, wanted.partition)?;
+            Some(LeaderIdAndEpoch { leader_id, leader_epoch })
+        };
+        let current_leader = if is_refused && is_elsewhere { leader() } else { None };
+        Self { wanted, outcome, records: read.records, is_known, current_leader }
     }
+}
 
-    /// Whether the client must hear of this now: an error ends the wait, unless it is that of a partition that does not
-    /// exist.
-    fn has_news(&self) -> bool {
-        match &self.outcome {
-            Ok(fetched) => fetched.diverging.is_some() || fetched.preferred_read_replica.is_some(),
-            Err(_) => self.is_known,
-        }
+fn code_of_failure(failure: &Failure) -> ResponseError {
+    match failure {
+        Failure::Denied => ResponseError::TopicAuthorizationFailed,
+        Failure::UnknownTopicId => ResponseError::UnknownTopicId,
+        Failure::UnknownPartition => ResponseError::UnknownTopicOrPartition,
+        Failure::NoFollower => ResponseError::NotLeaderOrFollower,
+        Failure::NegativeLimit => ResponseError::UnknownServerError,
+        Failure::Partition(error) => code_of(error),
+        Failure::Conversion(error) => converted::code_of_conversion(error),
     }
 }
 
@@ -140,11 +180,22 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         request.max_bytes = request.max_bytes.min(quotas.bytes_max(context));
     }
     let reading = pin!(async {
-        if let Some(magic) = converted::magic(context.version) {
-            converted::read(context, &request, magic, &wanted, access).await
-        } else {
-            let rows = read_when_ready(context, &request, isolation, &wanted, deadline(&request), access).await;
-            (make_ready(rows).await, None)
+        let magic = converted::magic(context.version);
+        let read = Read {
+            wanted: &wanted,
+            find: &|| access.find(context, &wanted),
+            isolation,
+            source: source(context, &request),
+            min_bytes: request.min_bytes,
+            max_bytes: request.max_bytes.min(context.node.settings().fetch_max_bytes),
+            // Converted records are counted after their conversion.
+            each_bytes_max: magic.map(|_| ANSWER_BYTES_MAX as i32),
+            wait: Wait::from_now(request.max_wait_ms),
+            clock: &*context.node.clock,
+        };
+        match magic {
+            Some(magic) => converted::read(context, &read, request.max_bytes, magic).await,
+            None => (read.records().await, None),
         }
     });
     let found = match quotas {
@@ -152,7 +203,10 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
         None => Ok(reading.await),
     };
     match found {
-        Ok((rows, _being_made)) => finish(context, kind, rows),
+        Ok((rows, _being_made)) => {
+            let rows = wanted.iter().zip(rows).map(|(wanted, read)| Row::new(context, wanted.clone(), read));
+            finish(context, kind, rows.collect())
+        }
         Err(throttle_time_ms) => {
             // The session stays, and does not remember the rows as sent.
             let session_id = if let Kind::Incremental { session_id } = kind { session_id } else { 0 };
@@ -162,7 +216,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read: OnTopic,
 }
 
 /// The bytes that count against `consumer_byte_rate`: the records, and the fields of the partitions that have some.
-fn charged_bytes(rows: &[Row]) -> usize {
+fn charged_bytes(rows: &[read::Row]) -> usize {
     const FIELD_BYTES: usize = 42;
     rows.iter().filter_map(|row| row.records.as_ref()).map(|records| FIELD_BYTES + records.len()).sum()
 }
@@ -204,216 +258,15 @@ fn wanted_and_forgotten(version: i16, request: &FetchRequest) -> (Vec<Wanted>, V
     (wanted, forgotten.collect())
 }
 
-/// When the answer must leave; `None` for at once.
-fn deadline(request: &FetchRequest) -> Option<Instant> {
-    (request.max_wait_ms > 0).then(|| Instant::now() + Duration::from_millis(request.max_wait_ms as u64))
-}
-
-async fn read_when_ready(
-    context: &Context<'_>,
-    request: &FetchRequest,
-    isolation: Isolation,
-    wanted: &[Wanted],
-    deadline: Option<Instant>,
-    access: Access,
-) -> Vec<Row> {
-    let max_bytes = request.max_bytes.min(context.node.settings().fetch_max_bytes);
-    let min_bytes = i64::from(request.min_bytes.min(max_bytes));
-    let read = || read_all(context, request, isolation, wanted, max_bytes, access);
-    let rows = read();
-    let Some(deadline) = deadline.filter(|_| !is_ready(&rows, isolation, min_bytes)) else { return rows };
-    let waiter = FetchWaiter::new();
-    let mut rows = rows;
-    loop {
-        // Registered before the read: what happens from here on wakes, whether the read sees it or not.
-        for partition in rows.iter().filter_map(|row| row.partition.as_ref()) {
-            partition.fetch_waiters.add(&waiter);
-            partition.on_reader_waits(request.max_wait_ms);
-        }
-        let count = waiter.count();
-        rows = after_waiting(&rows, read());
-        if is_ready(&rows, isolation, min_bytes) {
-            return rows;
-        }
-        waiter.expect(count, min_bytes - bytes_to_be_had(&rows, isolation));
-        if tokio::time::timeout_at(deadline, waiter.woken()).await.is_err() {
-            return after_waiting(&rows, read());
-        }
-    }
-}
-
-/// What was there when the request came and is not any more went with its topic: an unknown partition, also for who
-/// asked by a topic id that is unknown by now.
-fn after_waiting(before: &[Row], mut rows: Vec<Row>) -> Vec<Row> {
-    for (row, before) in rows.iter_mut().zip(before) {
-        let unknown = [ResponseError::UnknownTopicId.code(), ResponseError::UnknownTopicOrPartition.code()];
-        let is_unknown = row.outcome.as_ref().is_err_and(|error| unknown.contains(&error.code()));
-        if is_unknown && before.is_known {
-            row.is_known = true;
-            row.outcome = Err(ResponseError::UnknownTopicOrPartition);
-        }
-    }
-    rows
-}
-
-fn read_all(
-    context: &Context<'_>,
-    request: &FetchRequest,
-    isolation: Isolation,
-    wanted: &[Wanted],
-    max_bytes: i32,
-    access: Access,
-) -> Vec<Row> {
-    let (image, now) = (context.node.image(), context.node.now());
-    // What is converted is counted then; here each partition is planned to have its say.
-    let is_converted = converted::magic(context.version).is_some();
-    let batch_bytes_max = if is_converted { ANSWER_BYTES_MAX as i32 } else { i32::MAX };
-    let mut left = max_bytes;
-    let mut nothing_yet = true;
-    let mut rows = Vec::with_capacity(wanted.len());
-    let checked = wanted.chunk_by(|one, next| one.topic == next.topic).flat_map(|of_topic| {
-        let allowed = access.check(context, &image, &of_topic[0].topic);
-        of_topic.iter().map(move |wanted| (wanted, allowed))
-    });
-    for (wanted, allowed) in checked {
-        let spec = FetchSpec {
-            current_leader_epoch: wanted.current_leader_epoch,
-            fetch_offset: wanted.fetch_offset,
-            last_fetched_epoch: wanted.last_fetched_epoch,
-            max_bytes: left.min(wanted.max_bytes).min(batch_bytes_max),
-            isolation,
-            min_one_batch: nothing_yet || is_converted || wanted.max_bytes < 0,
-            now,
-        };
-        let row = read_one(context, &image, request, wanted, spec, allowed);
-        let bytes = row.bytes();
-        if row.is_known {
-            left = left.saturating_sub(bytes as i32).max(0);
-        }
-        nothing_yet &= bytes == 0;
-        rows.push(row);
-    }
-    rows
-}
-
-fn read_one(
-    context: &Context<'_>,
-    image: &MetadataImage,
-    request: &FetchRequest,
-    wanted: &Wanted,
-    spec: FetchSpec,
-    allowed: Result<(), ResponseError>,
-) -> Row {
-    let (topic, unknown) = match &wanted.topic {
-        TopicKey::Name(name) => (image.topics.by_name(name), ResponseError::UnknownTopicOrPartition),
-        TopicKey::Id(id) => (image.topics.by_id(*id), ResponseError::UnknownTopicId),
-    };
-    let mut row = Row {
-        wanted: wanted.clone(),
-        topic: match (&wanted.topic, topic) {
-            (TopicKey::Name(name), _) => Arc::clone(name),
-            (TopicKey::Id(_), Some(topic)) => Arc::clone(&topic.name),
-            (TopicKey::Id(_), None) => Arc::from(""),
-        },
-        topic_id: match &wanted.topic {
-            TopicKey::Name(_) => Uuid::nil(),
-            TopicKey::Id(id) => *id,
-        },
-        outcome: allowed.and(Err(unknown)),
-        records: None,
-        partition: None,
-        is_known: false,
-        current_leader: None,
-    };
-    let (Ok(()), Some(topic)) = (allowed, topic) else { return row };
-    if !topic.partitions.contains_key(&wanted.partition) {
-        row.outcome = Err(ResponseError::UnknownTopicOrPartition);
-        return row;
-    }
-    row.is_known = true;
-    row.outcome = match context.node.replicas.get(topic.id, wanted.partition) {
-        Ok(partition) => {
-            row.partition = Some(Arc::clone(&partition));
-            // A follower that the metadata does not know as a replica of this partition.
-            if is_follower(request) {
-                row.outcome = Err(ResponseError::NotLeaderOrFollower);
-                return row;
-            }
-            match fetch(context, request, &partition, spec) {
-                // Kafka fails on a negative limit only when it has a batch to read.
-                Ok(fetched) if spec.max_bytes < 0 && fetched.range.is_some() => Err(ResponseError::UnknownServerError),
-                fetched => fetched.map_err(|error| code_of(&error)),
-            }
-        }
-        Err(refusal) => Err(code_of_refusal(refusal)),
-    };
-    let wrong_leader = [ResponseError::NotLeaderOrFollower.code(), ResponseError::FencedLeaderEpoch.code()];
-    if row.outcome.as_ref().is_err_and(|error| wrong_leader.contains(&error.code())) {
-        let leader = current_leader(context.node, topic.id, wanted.partition);
-        row.current_leader = leader.map(|(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch });
-    }
-    row
-}
-
-fn fetch(
-    context: &Context<'_>,
-    request: &FetchRequest,
-    partition: &Partition,
-    spec: FetchSpec,
-) -> Result<Fetched, PartitionError> {
+fn source<'a>(context: &Context<'a>, request: &'a FetchRequest) -> Source<'a> {
     if context.version < RACK {
-        return partition.fetch(spec);
+        return Source::Leader;
     }
     let client = ClientMetadata { rack: &request.rack_id, listener: &context.connection.listener };
     let has_choice = !client.rack.is_empty()
         && context.node.settings().is_replica_selector_rack_aware
         && context.node.followers.all_serve_consumers();
-    partition.fetch_from_replica(spec, has_choice.then_some(&client))
-}
-
-fn is_ready(rows: &[Row], isolation: Isolation, min_bytes: i64) -> bool {
-    let bytes: usize = rows.iter().map(Row::bytes).sum();
-    bytes as i64 >= min_bytes
-        || rows.iter().all(|row| !row.is_known)
-        || rows.iter().any(Row::has_news)
-        || bytes_to_be_had(rows, isolation) >= min_bytes
-}
-
-/// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
-/// has a backlog and never waits, whatever its `min_bytes`.
-fn bytes_to_be_had(rows: &[Row], isolation: Isolation) -> i64 {
-    rows.iter()
-        .filter_map(|row| {
-            let fetched = row.outcome.as_ref().ok()?;
-            let bound = match isolation {
-                Isolation::ReadUncommitted => fetched.high_watermark,
-                Isolation::ReadCommitted => fetched.last_stable_offset,
-            };
-            let reader = row.partition.as_ref()?.reader();
-            if row.wanted.fetch_offset >= bound {
-                return None;
-            }
-            if reader.is_in_older_segment(row.wanted.fetch_offset, bound) {
-                return Some(i64::from(i32::MAX));
-            }
-            let bytes = reader.bytes_between(row.wanted.fetch_offset, bound).ok()?;
-            Some((bytes as i64).min(i64::from(row.wanted.max_bytes)))
-        })
-        .sum()
-}
-
-/// Bytes that are not in the page cache are read and checked off the connection threads before they are sent.
-async fn make_ready(mut rows: Vec<Row>) -> Vec<Row> {
-    for row in &mut rows {
-        let Ok(fetched) = &mut row.outcome else { continue };
-        let Some(range) = fetched.range.take() else { continue };
-        let (Some(partition), Some(check)) = (&row.partition, fetched.check.take()) else { continue };
-        match warm::ready(range, fetched.just_written, check).await {
-            Ok(chunk) => row.records = Some(chunk),
-            Err(error) => row.outcome = Err(code_of(&error.take_offline(partition, fetched.cuts))),
-        }
-    }
-    rows
+    Source::AnyReplica(has_choice.then_some(client))
 }
 
 fn finish(context: &Context<'_>, kind: Kind, mut rows: Vec<Row>) -> Reply {
@@ -429,16 +282,25 @@ fn finish(context: &Context<'_>, kind: Kind, mut rows: Vec<Row>) -> Reply {
     if !leaders.is_empty() && context.version >= NODE_ENDPOINTS {
         response.node_endpoints = node_endpoints(context, leaders);
     }
+
+    let mut last_key = None;
     for (row, _) in rows.into_iter().zip(answered).filter(|(_, answered)| *answered) {
-        let (topic, topic_id) = (Arc::clone(&row.topic), row.topic_id);
+        let key = row.wanted.topic.clone();
         let mut partition = answer_row(row);
         if context.version < STORAGE_ERROR && partition.error_code == ResponseError::KafkaStorageError.code() {
             partition.error_code = ResponseError::NotLeaderOrFollower.code();
         }
         match response.responses.last_mut() {
-            Some(last) if last.topic == topic && last.topic_id == topic_id => last.partitions.push(partition),
-            _ => response.responses.push(TopicResponse { topic, topic_id, partitions: vec![partition] }),
+            Some(last) if last_key.as_ref() == Some(&key) => last.partitions.push(partition),
+            _ => {
+                let (topic, topic_id) = match &key {
+                    TopicKey::Name(name) => (Arc::clone(name), Uuid::nil()),
+                    TopicKey::Id(id) => (Arc::default(), *id),
+                };
+                response.responses.push(TopicResponse { topic, topic_id, partitions: vec![partition] });
+            }
         }
+        last_key = Some(key);
     }
     respond(context, response)
 }
@@ -448,7 +310,7 @@ fn sent(row: &Row) -> Sent {
         Ok(fetched) => Sent {
             error_code: 0,
             has_records: row.records.is_some(),
-            has_news: fetched.diverging.is_some() || fetched.preferred_read_replica.is_some(),
+            has_news: fetched.found.is_news(),
             high_watermark: fetched.high_watermark,
             log_start_offset: fetched.log_start_offset,
         },
@@ -469,15 +331,20 @@ fn answer_row(row: Row) -> PartitionResponse {
             response.high_watermark = fetched.high_watermark;
             response.last_stable_offset = fetched.last_stable_offset;
             response.log_start_offset = fetched.log_start_offset;
-            response.diverging_epoch =
-                fetched.diverging.map(|end| EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
+            match fetched.found {
+                Found::Diverging(end) => {
+                    response.diverging_epoch =
+                        Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
+                }
+                Found::OtherReplica(broker) => response.preferred_read_replica = broker,
+                Found::Nothing | Found::Local(_) => {}
+            }
             response.aborted_transactions = fetched.aborted.map(|aborted| {
                 aborted
                     .into_iter()
                     .map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset })
                     .collect()
             });
-            response.preferred_read_replica = fetched.preferred_read_replica.unwrap_or(-1);
             response.records = row.records.into_iter().collect();
         }
         Err(error) => {

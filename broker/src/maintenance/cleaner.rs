@@ -4,7 +4,6 @@
 //! log uncleanable until the next start, which is said once; a full disk is tried again, a broken one takes the log dir offline. Every `log.cleaner.*` key that is
 //! dynamic in Kafka is dynamic here: a change starts the threads anew. Source: `LogCleaner`, `LogCleanerManager`.
 
-pub(crate) mod metrics;
 mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,6 +9,7 @@ pub mod committer;
 mod deletions;
 pub mod directories;
 mod finding;
+pub mod followers;
 pub mod following;
 pub mod handover;
 pub mod hanging;
@@ -25,6 +26,7 @@ pub(crate) mod placement;
 mod removal;
 mod strays;
 pub mod unreported;
+pub mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

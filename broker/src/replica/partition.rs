@@ -32,16 +32,16 @@ use tokio::sync::{MutexGuard, Notify, watch};
 use uuid::Uuid;
 
 use super::directories::OpenedLog;
+use super::followers::WaitingFollowers;
 use super::handover::Handovers;
 use super::host::Host;
-use crate::fetch::followers::WaitingFollowers;
-use crate::fetch::wait::FetchWaiters;
+use super::waiters::FetchWaiters;
 
 pub use following::LeadersAnswer;
 use metadata::Pending;
 pub use milena_partition::Refusal;
 use pace::Pace;
-pub use reading::{FetchSpec, Fetched, Isolation};
+pub use reading::{FetchSpec, Fetched, Found, Isolation, LocalRange};
 
 /// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
 const BACKGROUND_TRIES: u32 = 100;

@@ -23,11 +23,12 @@ use uuid::Uuid;
 use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
 use super::{Reply, empty_response, respond};
-use crate::fetch::followers::{CLEANED, FollowerSession, HAS_READERS, PROOF, SERVES_CONSUMERS, Waiting, tagged_offset};
+use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
+use crate::fetch::read::checked;
 use crate::fetch::session::INITIAL_EPOCH;
-use crate::fetch::warm;
 use crate::node::Node;
-use crate::replica::partition::{Partition, PartitionError};
+use crate::replica::followers::{FollowerSession, Waiting};
+use crate::replica::partition::{Found, Partition, PartitionError};
 
 /// First version with a follower's broker epoch (KIP-903).
 const REPLICA_STATE: i16 = 15;
@@ -201,15 +202,15 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
         row.response.cleaned_everywhere = cleaned_everywhere;
     }
-    if let (Some(range), Some(check)) = (fetched.range, fetched.check) {
-        match warm::ready(range, fetched.just_written, check).await {
+    if let Found::Local(local) = fetched.found {
+        match checked(partition, local).await {
             Ok(chunk) => {
                 let (name, now) = (&partition.topic_partition, node.clock.monotonic());
                 node.replication_quotas.leader.record(name, chunk.len(), now);
                 row.response.records = vec![chunk];
             }
             Err(error) => {
-                return Row::refused(partition, fetch.leader_epoch, &error.take_offline(partition, fetched.cuts));
+                return Row::refused(partition, fetch.leader_epoch, &error);
             }
         }
     }

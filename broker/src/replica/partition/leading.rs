@@ -1,13 +1,12 @@
 //! What the leader of a partition does for its followers, and what it asks the controller for.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_partition::{AlterPartition, AlterPartitionOutcome, Effects, FollowerFetch, PartitionCore, ReadPosition};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 
-use super::reading::{Fetched, JUST_WRITTEN_MS};
+use super::reading::Fetched;
 use super::{Partition, PartitionError, Refusal};
 
 /// How long a look at the followers waits for the log: the other partitions have their turn, too.
@@ -78,14 +77,7 @@ impl Partition {
         published.check_leader(fetch.leader_epoch)?;
         let (cuts, log_end_offset) = (self.reader.cuts(), self.reader.log_end_offset());
         let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, log_end_offset, min_one_batch))?;
-        let reaches_the_end = plan.range.as_ref().is_some_and(|range| range.len < max_bytes);
-        Ok(Fetched {
-            range: plan.range,
-            just_written: reaches_the_end && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS,
-            check: plan.check,
-            cuts,
-            ..self.nothing_fetched(&published)
-        })
+        Ok(Fetched { found: self.found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
     }
 
     /// Time has passed: followers that fell behind leave the in-sync replicas.

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use milena_partition::{ClientMetadata, Standing};
 
-use super::reading::{FetchSpec, Fetched};
+use super::reading::{FetchSpec, Fetched, Found};
 use super::{Partition, PartitionError, Refusal};
 
 /// A consumer that got its records has asked again before this time is over, or has gone.
@@ -30,8 +30,8 @@ impl Partition {
                 let core = self.core.lock();
                 self.host.with_context(|context| core.preferred_read_replica(client, spec.fetch_offset, context))
             });
-            if nearest.is_some() {
-                return Ok(Fetched { preferred_read_replica: nearest, ..self.nothing_fetched(&published) });
+            if let Some(nearest) = nearest {
+                return Ok(Fetched { found: Found::OtherReplica(nearest), ..self.nothing_fetched(&published) });
             }
         } else if spec.fetch_offset > self.reader.log_end_offset() {
             return Err(Refusal::OffsetNotAvailable.into());

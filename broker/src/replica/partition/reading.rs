@@ -8,12 +8,12 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::planted::{self, Bug};
-use milena_storage::{AbortedTransaction, Cuts, LogReader, RangeCheck, ReadError, StorageError};
+use milena_storage::{AbortedTransaction, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
 
 /// What was appended this short a time ago has not been written back, let alone dropped from the page cache.
-pub(super) const JUST_WRITTEN_MS: Timestamp = 5_000;
+const JUST_WRITTEN_MS: Timestamp = 5_000;
 
 /// Whose records a reader sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,20 +52,69 @@ pub struct Fetched {
     pub last_stable_offset: Offset,
     /// First offset.
     pub log_start_offset: Offset,
-    /// Batches, of which the first is whole and the last may be cut; `None` if there is none to send.
-    pub range: Option<FileRange>,
+    /// For readers of committed data: the aborted transactions among the records.
+    pub aborted: Option<Vec<AbortedTransaction>>,
+    /// What the reader gets.
+    pub found: Found,
+}
+
+/// What a partition has for a reader.
+#[derive(Debug)]
+pub enum Found {
+    /// No batch lies between the fetch offset and the reader's bound, or the first one does not fit.
+    Nothing,
+    /// Batches in a segment of this broker.
+    Local(LocalRange),
+    /// The reader's log differs from this one behind this offset (KIP-595).
+    Diverging(EpochEndOffset),
+    /// The consumer should read from this broker instead (KIP-392).
+    OtherReplica(i32),
+}
+
+/// The plan of a read. Its bytes are neither read nor checked yet.
+#[derive(Debug)]
+pub struct LocalRange {
+    /// Batches, of which the first is whole and the last may be cut.
+    pub range: FileRange,
+    /// What these bytes must be.
+    pub check: RangeCheck,
     /// Whether it ends at the log's end and was appended moments ago: it is in the page cache.
     pub just_written: bool,
-    /// What the bytes of the range must be.
-    pub check: Option<RangeCheck>,
-    /// When the range was planned.
+    /// The truncations of the log before the range was planned.
     pub cuts: Cuts,
-    /// For readers of committed data: the aborted transactions within.
-    pub aborted: Option<Vec<AbortedTransaction>>,
-    /// The reader's log parts from this one here (KIP-595): nothing else is to be had.
-    pub diverging: Option<EpochEndOffset>,
-    /// The consumer should read from this broker instead (KIP-392): nothing else is to be had.
-    pub preferred_read_replica: Option<i32>,
+}
+
+impl Fetched {
+    /// Exclusive end of what a consumer may read.
+    pub fn bound(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable_offset,
+        }
+    }
+}
+
+impl Found {
+    /// The bytes of the planned range.
+    pub fn bytes(&self) -> usize {
+        if let Self::Local(local) = self { local.range.len } else { 0 }
+    }
+
+    /// Whether the reader must hear of it at once, without any records.
+    pub fn is_news(&self) -> bool {
+        matches!(self, Self::Diverging(_) | Self::OtherReplica(_))
+    }
+
+    /// Takes the planned range, and leaves `Nothing` in its place.
+    pub fn take_local(&mut self) -> Option<LocalRange> {
+        match std::mem::replace(self, Self::Nothing) {
+            Self::Local(local) => Some(local),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
 }
 
 impl Partition {
@@ -82,31 +131,35 @@ impl Partition {
             high_watermark: published.high_watermark,
             last_stable_offset: self.reader.last_stable_offset(published.high_watermark),
             log_start_offset: self.reader.log_start_offset(),
-            range: None,
-            just_written: false,
-            check: None,
-            cuts: self.reader.cuts(),
             aborted: None,
-            diverging: None,
-            preferred_read_replica: None,
+            found: Found::Nothing,
         }
+    }
+
+    /// What a plan for at most `max_bytes` has found. It was made after `cuts`.
+    pub(super) fn found(&self, plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
+        let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
+        let just_written = range.len < max_bytes && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS;
+        Found::Local(LocalRange { range, check, just_written, cuts })
     }
 
     /// Plans a read of what is committed, as far as this replica knows.
     pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
-        let mut fetched = self.nothing_fetched(published);
-        let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = fetched;
-        let epoch = spec.last_fetched_epoch;
+        let (mut fetched, cuts) = (self.nothing_fetched(published), self.reader.cuts());
+        let (epoch, log_start_offset) = (spec.last_fetched_epoch, fetched.log_start_offset);
         let epoch_end = if epoch < 0 { None } else { self.reader.end_offset_for_epoch(epoch) };
         if let ReadPosition::Diverges(end) = read_position(spec.fetch_offset, epoch, log_start_offset, epoch_end)? {
-            fetched.diverging = Some(end);
+            fetched.found = Found::Diverging(end);
             return Ok(fetched);
         }
-        let upper_bound = match spec.isolation {
-            _ if planted::is(Bug::ServeAboveHighWatermark) => self.reader.log_end_offset(),
-            Isolation::ReadCommitted if !planted::is(Bug::ServeOpenTransactions) => last_stable_offset,
-            Isolation::ReadUncommitted | Isolation::ReadCommitted => high_watermark,
-        };
+
+        let mut upper_bound = fetched.bound(spec.isolation);
+        if planted::is(Bug::ServeAboveHighWatermark) {
+            upper_bound = self.reader.log_end_offset();
+        } else if planted::is(Bug::ServeOpenTransactions) {
+            upper_bound = fetched.high_watermark;
+        }
+
         let max_bytes = spec.max_bytes.max(0) as usize;
         let (start, min_one_batch) = (spec.fetch_offset, spec.min_one_batch);
         // The answer is full. Only the offset is checked: a search in each further partition would cost more than the records.
@@ -121,10 +174,7 @@ impl Partition {
         } else {
             self.read(|reader| reader.read(start, max_bytes, upper_bound, min_one_batch))?
         };
-        (fetched.range, fetched.check) = (plan.range, plan.check);
-        let reaches_the_end = fetched.range.as_ref().is_some_and(|range| range.len < max_bytes);
-        fetched.just_written =
-            reaches_the_end && spec.now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS;
+        fetched.found = self.found(plan, cuts, max_bytes, spec.now);
         Ok(fetched)
     }
 

@@ -34,7 +34,7 @@ pub struct LogCleanerMetrics {
 }
 
 /// Counts a thread that ends by a panic.
-pub(super) struct ThreadGuard<'a>(&'a LogCleanerMetrics);
+pub(crate) struct ThreadGuard<'a>(&'a LogCleanerMetrics);
 
 impl Drop for ThreadGuard<'_> {
     fn drop(&mut self) {
@@ -45,17 +45,17 @@ impl Drop for ThreadGuard<'_> {
 }
 
 impl LogCleanerMetrics {
-    pub(super) fn thread_guard(&self) -> ThreadGuard<'_> {
+    pub(crate) fn thread_guard(&self) -> ThreadGuard<'_> {
         ThreadGuard(self)
     }
 
-    pub(super) fn looked(&self, now: Timestamp, dirtiest: f64, overdue_ms: i64) {
+    pub(crate) fn looked(&self, now: Timestamp, dirtiest: f64, overdue_ms: i64) {
         self.time_of_last_run.store(now, Relaxed);
         self.max_dirty_percent.store((dirtiest * 100.0) as u64, Relaxed);
         self.max_compaction_delay_secs.store(overdue_ms.unsigned_abs() / 1000, Relaxed);
     }
 
-    pub(super) fn cleaned(&self, stats: &CleaningStats, elapsed: Duration) {
+    pub(crate) fn cleaned(&self, stats: &CleaningStats, elapsed: Duration) {
         self.max_buffer_utilization_percent.store((stats.buffer_utilization * 100.0) as u64, Relaxed);
         self.cleaner_recopy_percent.store(stats.bytes_written * 100 / stats.bytes_read.max(1), Relaxed);
         self.max_clean_time_secs.store(elapsed.as_secs(), Relaxed);
@@ -63,7 +63,7 @@ impl LogCleanerMetrics {
         self.bytes_written_total.fetch_add(stats.bytes_written, Relaxed);
     }
 
-    pub(super) fn uncleanable(&self, log_dirs: impl Iterator<Item = usize>) {
+    pub(crate) fn uncleanable(&self, log_dirs: impl Iterator<Item = usize>) {
         let mut counts = self.uncleanable_partitions_count.lock();
         counts.clear();
         for log_dir in log_dirs {

@@ -1,0 +1,266 @@
+//! The one way to read records: partitions, offsets, byte limits and a deadline go in, checked chunks come out.
+//!
+//! A read returns at once if there is nothing to wait for, if enough bytes are there, or if a partition has something to tell.
+//! Otherwise it waits, without polling, for bytes or its deadline. It knows no request, permission or error code.
+//! Source: `ReplicaManager.fetchMessages`, `DelayedFetch`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_partition::ClientMetadata;
+use milena_protocol::file_range::Chunk;
+use milena_storage::env::Clock;
+use tokio::time::{Instant, timeout_at};
+
+use super::session::Wanted;
+use super::warm;
+use crate::replica::partition::{FetchSpec, Fetched, Isolation, LocalRange, Partition, PartitionError, Refusal};
+use crate::replica::waiters::FetchWaiter;
+
+/// A consumer's read of many partitions.
+pub struct Read<'a> {
+    /// The partitions with their offsets and limits.
+    pub wanted: &'a [Wanted],
+    /// Finds the partition for each of `wanted`. It is called again after every wait: topics and permissions may have changed.
+    pub find: &'a (dyn Fn() -> Vec<Result<Arc<Partition>, Failure>> + Sync),
+    /// Whose records.
+    pub isolation: Isolation,
+    /// Which replicas may serve it.
+    pub source: Source<'a>,
+    /// The read waits for this many bytes.
+    pub min_bytes: i32,
+    /// The limit of all partitions together. The first batch may exceed it.
+    pub max_bytes: i32,
+    /// If set, each partition has at least one batch, and this further limit. The caller then keeps to `max_bytes` itself.
+    pub each_bytes_max: Option<i32>,
+    /// How long it may wait.
+    pub wait: Wait,
+    /// The wall clock.
+    pub clock: &'a dyn Clock,
+}
+
+/// Which replicas serve a consumer.
+#[derive(Clone, Copy, Debug)]
+pub enum Source<'a> {
+    /// Only the leader.
+    Leader,
+    /// Followers, too. If the client is given, a leader may name a replica that is nearer to it.
+    AnyReplica(Option<ClientMetadata<'a>>),
+}
+
+/// How long a read may wait.
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    max_ms: i32,
+    /// When the wait ends; `None` for at once.
+    pub deadline: Option<Instant>,
+}
+
+/// The result for one partition.
+#[derive(Debug)]
+pub struct Row {
+    /// The partition, if this broker has it.
+    pub partition: Option<Arc<Partition>>,
+    /// Its offsets, and what it has for the reader.
+    pub outcome: Result<Fetched, Failure>,
+    /// The records, checked and in the page cache.
+    pub records: Option<Chunk>,
+}
+
+/// Why a partition is not read.
+#[derive(Debug)]
+pub enum Failure {
+    /// The reader may not read the topic.
+    Denied,
+    /// No topic has this id.
+    UnknownTopicId,
+    /// No topic has this name, or it has no such partition.
+    UnknownPartition,
+    /// The reader names a replica id, and is no follower.
+    NoFollower,
+    /// The limit is negative. As in Kafka, that matters only if there is a batch to read.
+    NegativeLimit,
+    /// The partition refuses, or its storage failed.
+    Partition(PartitionError),
+    /// An old consumer cannot be sent the records.
+    Conversion(super::convert::ConvertError),
+}
+
+impl Wait {
+    /// At most `max_ms` from now on.
+    pub fn from_now(max_ms: i32) -> Self {
+        Self { max_ms, deadline: (max_ms > 0).then(|| Instant::now() + Duration::from_millis(max_ms as u64)) }
+    }
+}
+
+impl Row {
+    /// The bytes that are planned and not yet checked.
+    pub fn planned_bytes(&self) -> usize {
+        self.outcome.as_ref().map_or(0, |fetched| fetched.found.bytes())
+    }
+
+    /// Whether the reader may see the partition in the metadata, or could when the read began.
+    pub fn is_known(&self) -> bool {
+        !matches!(self.outcome, Err(Failure::Denied | Failure::UnknownTopicId | Failure::UnknownPartition))
+    }
+
+    /// Whether the reader must hear of this now. An error ends the wait, unless the partition is unknown.
+    pub fn has_news(&self) -> bool {
+        self.outcome.as_ref().map_or(self.is_known(), |fetched| fetched.found.is_news())
+    }
+}
+
+impl Read<'_> {
+    /// Waits for records, and returns a row for each of `wanted`.
+    pub async fn records(&self) -> Vec<Row> {
+        let mut rows = self.planned().await;
+        for row in &mut rows {
+            let (Ok(fetched), Some(partition)) = (&mut row.outcome, &row.partition) else { continue };
+            let Some(local) = fetched.found.take_local() else { continue };
+            match checked(partition, local).await {
+                Ok(chunk) => row.records = Some(chunk),
+                Err(error) => row.outcome = Err(Failure::Partition(error)),
+            }
+        }
+        rows
+    }
+
+    /// The same with plans instead of records, for a caller that may shorten them.
+    pub async fn planned(&self) -> Vec<Row> {
+        let min_bytes = i64::from(self.min_bytes.min(self.max_bytes));
+        let mut rows = self.plan_all();
+        let Some(deadline) = self.wait.deadline.filter(|_| !self.is_ready(&rows, min_bytes)) else { return rows };
+
+        let waiter = FetchWaiter::new();
+        loop {
+            // Registered before the read: what happens from here on wakes, whether the read sees it or not.
+            for partition in rows.iter().filter_map(|row| row.partition.as_ref()) {
+                partition.fetch_waiters.add(&waiter);
+                partition.on_reader_waits(self.wait.max_ms);
+            }
+            let count = waiter.count();
+            rows = self.plan_again(&rows);
+            if self.is_ready(&rows, min_bytes) {
+                return rows;
+            }
+            waiter.expect(count, min_bytes - self.bytes_to_be_had(&rows));
+            if timeout_at(deadline, waiter.woken()).await.is_err() {
+                return self.plan_again(&rows);
+            }
+        }
+    }
+
+    /// Waits for records behind those of `rows`, or whatever else the reader must hear of.
+    pub async fn more(&self, rows: &[Row]) {
+        let Some(deadline) = self.wait.deadline else { return };
+        let waiter = FetchWaiter::new();
+        for partition in rows.iter().filter_map(|row| row.partition.as_ref()) {
+            partition.fetch_waiters.add(&waiter);
+        }
+        let count = waiter.count();
+        let has_moved = |(row, wanted): (&Row, &Wanted)| match (&row.outcome, &row.partition) {
+            (Ok(fetched), Some(partition)) => {
+                partition.high_watermark() > fetched.high_watermark
+                    || partition.check_leader(wanted.current_leader_epoch).is_err()
+            }
+            _ => false,
+        };
+        if rows.iter().zip(self.wanted).any(has_moved) {
+            return;
+        }
+        waiter.expect(count, 1);
+        // Whether woken or late: the caller reads again.
+        let _ = timeout_at(deadline, waiter.woken()).await;
+    }
+
+    /// The plan of one partition, without regard to the others.
+    pub fn spec(&self, wanted: &Wanted, now: i64) -> FetchSpec {
+        FetchSpec {
+            current_leader_epoch: wanted.current_leader_epoch,
+            fetch_offset: wanted.fetch_offset,
+            last_fetched_epoch: wanted.last_fetched_epoch,
+            max_bytes: wanted.max_bytes.min(self.each_bytes_max.unwrap_or(i32::MAX)),
+            isolation: self.isolation,
+            min_one_batch: self.each_bytes_max.is_some() || wanted.max_bytes < 0,
+            now,
+        }
+    }
+
+    /// A partition that was known before the wait and is not any more was deleted.
+    fn plan_again(&self, before: &[Row]) -> Vec<Row> {
+        let mut rows = self.plan_all();
+        for (row, before) in rows.iter_mut().zip(before) {
+            if before.is_known() && matches!(row.outcome, Err(Failure::UnknownTopicId | Failure::UnknownPartition)) {
+                row.outcome = Err(Failure::Partition(Refusal::Deleted.into()));
+            }
+        }
+        rows
+    }
+
+    fn plan_all(&self) -> Vec<Row> {
+        let (now, mut left, mut nothing_yet) = (self.clock.now(), self.max_bytes, true);
+        let plan = |(wanted, found): (&Wanted, Result<Arc<Partition>, Failure>)| {
+            let mut spec = self.spec(wanted, now);
+            spec.max_bytes = spec.max_bytes.min(left);
+            spec.min_one_batch |= nothing_yet;
+            let row = match found {
+                Ok(partition) => {
+                    Row { outcome: self.plan(&partition, spec), partition: Some(partition), records: None }
+                }
+                Err(failure) => Row { outcome: Err(failure), partition: None, records: None },
+            };
+
+            let bytes = row.planned_bytes();
+            if row.is_known() {
+                left = left.saturating_sub(bytes as i32).max(0);
+            }
+            nothing_yet &= bytes == 0;
+            row
+        };
+        self.wanted.iter().zip((self.find)()).map(plan).collect()
+    }
+
+    fn plan(&self, partition: &Partition, spec: FetchSpec) -> Result<Fetched, Failure> {
+        let fetched = match &self.source {
+            Source::Leader => partition.fetch(spec),
+            Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()),
+        };
+        let fetched = fetched.map_err(Failure::Partition)?;
+        if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
+    }
+
+    fn is_ready(&self, rows: &[Row], min_bytes: i64) -> bool {
+        let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
+        bytes as i64 >= min_bytes
+            || !rows.iter().any(Row::is_known)
+            || rows.iter().any(Row::has_news)
+            || self.bytes_to_be_had(rows) >= min_bytes
+    }
+
+    /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
+    /// has a backlog and never waits, whatever its `min_bytes`.
+    fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
+        let bytes = |(row, wanted): (&Row, &Wanted)| {
+            let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
+            let reader = row.partition.as_ref()?.reader();
+            if wanted.fetch_offset >= bound {
+                return None;
+            }
+            if reader.is_in_older_segment(wanted.fetch_offset, bound) {
+                return Some(i64::from(i32::MAX));
+            }
+            let bytes = reader.bytes_between(wanted.fetch_offset, bound).ok()?;
+            Some((bytes as i64).min(i64::from(wanted.max_bytes)))
+        };
+        rows.iter().zip(self.wanted).filter_map(bytes).sum()
+    }
+}
+
+/// Turns a plan into records that can be sent without waiting for the device.
+///
+/// # Errors
+/// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range.
+pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
+    let LocalRange { range, check, just_written, cuts } = local;
+    warm::ready(range, just_written, check).await.map_err(|error| error.take_offline(partition, cuts))
+}
