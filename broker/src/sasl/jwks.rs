@@ -12,6 +12,9 @@ use milena_sasl::oauth::Jwks;
 /// How often to check whether a fetch is due.
 const TICK: Duration = Duration::from_millis(500);
 
+const NO_KEY: &str =
+    "it has no key for signatures (RSA with 2048 bits or more, P-256, P-384 or Ed25519), so every token is refused";
+
 /// Fetches the keys, and starts a thread that refreshes them. The thread ends when the listener is dropped.
 pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
     let failed = |error: &dyn Error| ConfigError(format!("cannot use sasl.oauthbearer.jwks.endpoint.url: {error}"));
@@ -32,25 +35,25 @@ pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
 }
 
 fn refresh(jwks: &Weak<Jwks>) {
-    let (mut age, mut has_failed) = (Duration::ZERO, false);
+    let (mut age, mut failure) = (Duration::ZERO, None);
     while let Some(jwks) = jwks.upgrade() {
         thread::sleep(TICK);
         age += TICK;
         // Anybody can name an unknown key, so that must not cause many requests to the provider.
-        let is_due = age >= jwks.refresh || age >= jwks.backoff_max && (has_failed || jwks.take_miss());
+        let is_due = age >= jwks.refresh || age >= jwks.backoff_max && (failure.is_some() || jwks.take_miss());
         if is_due || jwks.endpoint.path().is_some() {
-            let outcome = update(&jwks);
-            if let (Err(error), false) = (&outcome, has_failed) {
+            let outcome = update(&jwks).err().map(|error| error.to_string());
+            if let Some(error) = outcome.as_ref().filter(|_| outcome != failure) {
                 tracing::warn!("Cannot refresh the keys of sasl.oauthbearer.jwks.endpoint.url: {error}");
             }
-            (age, has_failed) = (Duration::ZERO, outcome.is_err());
+            (age, failure) = (Duration::ZERO, outcome);
         }
     }
 }
 
 fn update(jwks: &Jwks) -> Result<(), Box<dyn Error>> {
     match jwks.replace(&fetch(&jwks.endpoint, None)?)? {
-        0 => Err("it has no key for signatures".into()),
+        0 => Err(NO_KEY.into()),
         _ => Ok(()),
     }
 }

@@ -42,7 +42,8 @@ impl Jwks {
         })
     }
 
-    /// Takes the keys of a document and returns how many are usable. After an error the old keys stay.
+    /// Takes the keys of a document and returns how many are usable. After an error the old keys stay. A set without usable
+    /// keys is no error: as in Kafka, a provider can withdraw all its keys.
     pub fn replace(&self, document: &[u8]) -> Result<usize, &'static str> {
         let document: Value = serde_json::from_slice(document).unwrap_or_default();
         let keys = document["keys"].as_array().ok_or("it is no JSON Web Key Set")?;
@@ -83,8 +84,17 @@ enum Public {
     Point { curve: String, bytes: Vec<u8> },
 }
 
+impl Public {
+    fn is_supported(&self) -> bool {
+        match self {
+            Self::Rsa(key) => (2048..=8192).contains(&(key.n.len() * 8)),
+            Self::Point { curve, .. } => matches!(curve.as_str(), "P-256" | "P-384" | "Ed25519"),
+        }
+    }
+}
+
 impl Key {
-    /// `None` for a key of another type or use.
+    /// `None` for a key of another type, size or use.
     fn parse(json: &Value) -> Option<Self> {
         let text = |name: &str| json[name].as_str().map(str::to_owned);
         let bytes = |name: &str| decode(json[name].as_str()?);
@@ -99,7 +109,9 @@ impl Key {
             "OKP" => Public::Point { curve: text("crv")?, bytes: bytes("x")? },
             _ => return None,
         };
-        text("use").is_none_or(|usage| usage == "sig").then(|| Self { id: text("kid"), algorithm: text("alg"), public })
+        let is_for_signatures = text("use").is_none_or(|usage| usage == "sig")
+            && json["key_ops"].as_array().is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+        (is_for_signatures && public.is_supported()).then(|| Self { id: text("kid"), algorithm: text("alg"), public })
     }
 
     fn verifies(&self, jwt: &Jwt<'_>) -> bool {

@@ -94,3 +94,20 @@ fn new_keys_replace_the_old_ones_and_a_broken_document_does_not() {
     publish(&server, 2);
     assert_eq!([accepts(1), accepts(2)], [false, true]);
 }
+
+/// jose4j, which Kafka uses, also skips a key by its `key_ops`, and also forgets its keys for an empty set.
+#[test]
+fn a_set_without_usable_keys_withdraws_the_old_ones() {
+    let public = BASE64.encode(key(1).public_key());
+    let with = |operation| json!({"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": public, "key_ops": [operation]});
+    for (keys, usable) in [
+        (json!([with("verify")]), 1),
+        (json!([with("encrypt")]), 0),
+        (json!([]), 0),
+        (json!([{"kty": "EC", "crv": "P-521", "x": public, "y": public}, {"kty": "RSA", "n": public, "e": "AQAB"}]), 0),
+    ] {
+        let server = server();
+        assert_eq!(server.jwks().unwrap().replace(json!({"keys": keys}).to_string().as_bytes()), Ok(usable), "{keys}");
+        assert_eq!(verdict(&server, &token("EdDSA", "1", Some(1), &json!({}))) == "alice", usable == 1, "{keys}");
+    }
+}
