@@ -3,11 +3,14 @@
 //! Only the configured address is read: no redirect is followed, and no address inside a token.
 
 use std::error::Error;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_sasl::oauth::{Endpoint, Failure};
-use ureq::tls::{Certificate, TlsConfig};
+use milena_tls::{Configs, Settings};
+use ureq::Body;
+use ureq::http::Response;
+
+use crate::https;
 
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -18,8 +21,8 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
         return Ok(std::fs::read(path)?);
     }
     let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).max_redirects(0).proxy(None);
-    let config = if endpoint.url.starts_with("http:") { config } else { config.tls_config(tls(endpoint)?) };
-    let agent = config.http_status_as_error(false).build().new_agent();
+    let configs = if endpoint.url.starts_with("http:") { None } else { Some(tls(endpoint)?) };
+    let agent = https::agent(config.http_status_as_error(false).build(), configs);
     let mut response = match request {
         None => agent.get(&endpoint.url).call()?,
         Some((authorization, form)) => agent
@@ -32,6 +35,7 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
     match response.status().as_u16() {
         status @ 400.. => Err(Failure::of_answer(status, &body.unwrap_or_default()).into()),
+        300..400 => Err(Failure { reason: redirect(&response), is_retriable: false }.into()),
         _ => Ok(body?),
     }
 }
@@ -41,10 +45,20 @@ pub(crate) fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }
 
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, but all other TLS of this broker runs on it")]
-fn tls(endpoint: &Endpoint) -> Result<TlsConfig, milena_tls::Error> {
-    let trusted = milena_tls::Settings::read(&endpoint.ssl_options())?.trusted_certificates()?;
-    let roots = trusted.iter().map(|der| Certificate::from_der(der).to_owned());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(TlsConfig::builder().root_certs(roots.into()).unversioned_rustls_crypto_provider(provider).build())
+/// The stores that the options of the login module name. As in Kafka, these options cannot turn off the verification of
+/// the host, and do not choose protocols or cipher suites.
+fn tls(endpoint: &Endpoint) -> Result<Configs, milena_tls::Error> {
+    let mut options = endpoint.ssl_options();
+    options.retain(|key, _| key.starts_with("ssl.key") || key.starts_with("ssl.trust"));
+    Configs::load(&Settings::read(&options)?)
+}
+
+/// Names the target of a redirect without its query, which may contain a secret.
+fn redirect(response: &Response<Body>) -> String {
+    let location = response.headers().get("Location").and_then(|location| location.to_str().ok());
+    let target = location.and_then(|location| location.split('?').next()).unwrap_or("another address");
+    format!(
+        "it redirects to {target} ({}), and redirects are not followed; configure the final address",
+        response.status()
+    )
 }

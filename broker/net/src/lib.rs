@@ -9,6 +9,7 @@ pub mod activity;
 mod budget;
 mod connector;
 pub mod frames;
+mod https;
 pub mod identity_provider;
 pub mod listener;
 pub mod memory;

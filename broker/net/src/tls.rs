@@ -15,8 +15,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, BytesMut};
 use milena_tls::Tls;
 use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
-use rustls::{CertificateError, ClientConnection, Connection, ServerConnection};
+use rustls::{Connection, ServerConnection};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -41,7 +40,7 @@ impl TlsFailure {
     }
 }
 
-fn failure(reason: impl ToString) -> io::Error {
+pub(crate) fn failure(reason: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, TlsFailure(reason.to_string()))
 }
 
@@ -63,9 +62,7 @@ impl Session {
     }
 
     pub(crate) fn client(tls: &Tls, host: &str) -> io::Result<Self> {
-        let config = Arc::clone(&tls.configs().map_err(failure)?.client);
-        let host = ServerName::try_from(host.to_owned()).map_err(failure)?;
-        Ok(Self::new(ClientConnection::new(config, host).map_err(failure)?.into()))
+        Ok(Self::new(tls.configs().and_then(|configs| configs.connect(host)).map_err(failure)?.into()))
     }
 
     fn new(mut connection: Connection) -> Self {
@@ -208,13 +205,7 @@ impl State {
         if self.received.is_empty() {
             self.received = BytesMut::new();
         }
-        self.connection.process_new_packets().map(drop).map_err(|error| match error {
-            rustls::Error::InvalidCertificate(CertificateError::Other(reason)) => failure(reason),
-            rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
-                failure("the peer does not speak TLS")
-            }
-            other => failure(other),
-        })
+        self.connection.process_new_packets().map(drop).map_err(|error| failure(milena_tls::Error::from(error)))
     }
 
     fn poll_flush(&mut self, socket: &mut (impl AsyncWrite + Unpin), task: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -3,5 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 mod cluster;
+mod identity_providers;
 mod listeners;
 mod node;

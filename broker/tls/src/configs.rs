@@ -1,15 +1,16 @@
 //! The configurations of rustls that settings and the content of their stores make.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, ClientConnection, ServerConfig};
 
 use crate::identity::Identity;
-use crate::settings::{Secret, Settings};
+use crate::settings::{ClientAuth, Secret, Settings};
 use crate::trust::Side;
 use crate::verifier::Verifier;
 use crate::{Error, names, stores};
@@ -42,8 +43,7 @@ impl Configs {
         let verifier = Arc::new(Verifier::load(settings, provider.signature_verification_algorithms)?);
 
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&settings.versions)
-            .map_err(|error| error.to_string())?
+            .with_protocol_versions(&settings.versions)?
             .with_client_cert_verifier(Arc::<Verifier>::clone(&verifier))
             .with_cert_resolver(Arc::<Identity>::clone(&identity));
         server.ignore_client_order = true;
@@ -52,8 +52,7 @@ impl Configs {
         server.send_tls13_tickets = 0;
 
         let mut client = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&settings.versions)
-            .map_err(|error| error.to_string())?
+            .with_protocol_versions(&settings.versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::<Verifier>::clone(&verifier))
             .with_client_cert_resolver(Arc::<Identity>::clone(&identity));
@@ -61,12 +60,48 @@ impl Configs {
         Ok(Self { server: Arc::new(server), client: Arc::new(client), settings: settings.clone(), identity, verifier })
     }
 
+    /// Begins a handshake with a server.
+    ///
+    /// # Errors
+    /// rustls cannot make its first message.
+    pub fn connect(&self, host: &str) -> Result<ClientConnection, Error> {
+        let connection = if let Ok(name) = ServerName::try_from(host) {
+            ClientConnection::new(Arc::clone(&self.client), name.to_owned())
+        } else {
+            // rustls refuses a name whose last label is a number, as that of a container can be. With an address in its
+            // place it sends no name, and the verifier still checks the real one.
+            let mut config = ClientConfig::clone(&self.client);
+            config.dangerous().set_certificate_verifier(Arc::new(self.verifier.for_host(host)));
+            ClientConnection::new(Arc::new(config), Ipv4Addr::UNSPECIFIED.into())
+        };
+        Ok(connection?)
+    }
+
+    /// Judges each certificate of the keystore as another node with the same settings does: as that of a server, for
+    /// `host` if one is given, and as that of a client if the listener asks for one.
+    ///
+    /// # Errors
+    /// Why that node refuses a certificate.
+    pub fn check_own_certificate(&self, host: Option<&str>) -> Result<(), Error> {
+        for (certificate, issuers) in self.identity.chains() {
+            let check = |side| self.verifier.trust().check(certificate, issuers, side, UnixTime::now());
+            check(Side::Server)?;
+            if let Some(host) = host {
+                self.verifier.check_host(certificate, host)?;
+            }
+            if self.settings.client_auth != ClientAuth::None {
+                check(Side::Client)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a node with these stores accepts the certificate of a node with the `other` ones, whatever its host.
     ///
     /// # Errors
     /// Why it does not.
     pub fn check_trusts(&self, other: &Self) -> Result<(), Error> {
-        let Some((certificate, issuers)) = other.identity.chain() else { return Ok(()) };
+        let Some((certificate, issuers)) = other.identity.chains().next() else { return Ok(()) };
         let check = |side| self.verifier.trust().check(certificate, issuers, side, UnixTime::now());
         check(Side::Server)?;
         if self.settings.requires_client_certificate() { check(Side::Client) } else { Ok(()) }
@@ -77,7 +112,9 @@ impl Configs {
     /// # Errors
     /// The subject changes or an alternative name is lost, and the settings do not allow that.
     pub fn check_names_are_kept(&self, next: &Self) -> Result<(), Error> {
-        let (Some((old, _)), Some((new, _))) = (self.identity.chain(), next.identity.chain()) else { return Ok(()) };
+        let (Some((old, _)), Some((new, _))) = (self.identity.chains().next(), next.identity.chains().next()) else {
+            return Ok(());
+        };
         let (old, new) = (names::parse(old)?, names::parse(new)?);
         let (before, after) = (names::subject(&old), names::subject(&new));
         if !self.settings.allows_dn_changes && !before.eq_ignore_ascii_case(&after) {

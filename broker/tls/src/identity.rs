@@ -9,9 +9,12 @@ use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use x509_parser::asn1_rs::FromDer;
+use x509_parser::x509::X509Name;
 
 use crate::stores::KeyEntry;
 use crate::stores::der::{self, BIT_STRING, EXPLICIT_1, INTEGER, OCTET_STRING, SEQUENCE};
+use crate::trust::algorithms::{self, NEW_KEY};
 use crate::{Error, names};
 
 /// The usable entries of a keystore; none without a keystore.
@@ -26,9 +29,9 @@ impl Identity {
         keys.into_iter().collect::<Result<_, _>>().map(Self)
     }
 
-    /// The first key's certificate, and those of its issuers.
-    pub(crate) fn chain(&self) -> Option<(&CertificateDer<'static>, &[CertificateDer<'static>])> {
-        self.0.first()?.cert.split_first()
+    /// For each key its certificate, and those of its issuers.
+    pub(crate) fn chains(&self) -> impl Iterator<Item = (&CertificateDer<'static>, &[CertificateDer<'static>])> {
+        self.0.iter().filter_map(|entry| entry.cert.split_first())
     }
 
     fn signing_with(&self, schemes: &[SignatureScheme]) -> impl Iterator<Item = &Arc<CertifiedKey>> {
@@ -45,8 +48,10 @@ impl ResolvesServerCert for Identity {
 impl ResolvesClientCert for Identity {
     /// As in Java, a client shows no certificate of an issuer that the server does not ask for.
     fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let parsed = issuers.iter().filter_map(|issuer| X509Name::from_der(issuer).ok());
+        let wanted: Vec<_> = parsed.map(|(_, issuer)| names::canonical(&issuer)).collect();
         let is_wanted = |certificate: &CertificateDer<'_>| {
-            names::parse(certificate).is_ok_and(|parsed| issuers.contains(&parsed.issuer().as_raw()))
+            names::parse(certificate).is_ok_and(|parsed| wanted.contains(&names::canonical(parsed.issuer())))
         };
         self.signing_with(schemes).find(|entry| issuers.is_empty() || entry.cert.iter().any(is_wanted)).cloned()
     }
@@ -59,9 +64,11 @@ impl ResolvesClientCert for Identity {
 fn certified(KeyEntry { key, chain }: KeyEntry) -> Result<Arc<CertifiedKey>, Error> {
     let certificate = names::parse(chain.first().ok_or("a private key has no certificate")?)?;
     let (name, public) = (names::subject(&certificate), certificate.public_key());
+    algorithms::key_of(&certificate).map_err(|fault| format!("the certificate of {name} {fault}"))?;
     let completed = || any_supported_type(&with_public_point(&key, &public.subject_public_key.data)?).ok();
     let signing = any_supported_type(&key).ok().or_else(completed).ok_or_else(|| {
-        format!("the private key of {name} must be RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
+        let kinds = "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519";
+        format!("the private key of {name} must be {kinds}; {NEW_KEY}")
     })?;
     if signing.public_key().is_some_and(|own| own.as_ref() != public.raw) {
         return Err(format!("the private key does not belong to the certificate of {name}").into());
@@ -72,7 +79,7 @@ fn certified(KeyEntry { key, chain }: KeyEntry) -> Result<Arc<CertifiedKey>, Err
 /// Java writes an EC key without its public point (RFC 5915), which ring needs. The certificate has it.
 fn with_public_point(key: &PrivateKeyDer<'_>, point: &[u8]) -> Option<PrivateKeyDer<'static>> {
     let info = PrivateKeyInfoRef::try_from(key.secret_der()).ok()?;
-    let scalar = der::second_field(info.private_key.as_bytes())?;
+    let scalar = der::field(info.private_key.as_bytes(), 1)?;
     let padding = vec![0; (point.len() / 2).checked_sub(scalar.len())?];
     let private = der::value(OCTET_STRING, &[&padding, scalar]);
     let public = der::value(EXPLICIT_1, &[&der::value(BIT_STRING, &[&[0], point])]);

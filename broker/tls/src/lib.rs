@@ -18,6 +18,8 @@ mod tests;
 mod trust;
 mod verifier;
 
+use rustls::{CertificateError, InvalidMessage, PeerMisbehaved};
+
 pub use configs::Configs;
 pub use principal::PrincipalRules;
 pub use reloading::Tls;
@@ -37,5 +39,23 @@ impl From<String> for Error {
 impl From<&str> for Error {
     fn from(text: &str) -> Self {
         Self(text.to_owned())
+    }
+}
+
+/// Puts the common failures of a handshake into plain words.
+impl From<rustls::Error> for Error {
+    fn from(error: rustls::Error) -> Self {
+        Self(match error {
+            rustls::Error::InvalidCertificate(CertificateError::Other(reason)) => reason.to_string(),
+            rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+                "the peer does not speak TLS".to_owned()
+            }
+            rustls::Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
+                "the client connects to a host name that is malformed or ends in a label of digits, which is not \
+                 supported; use another name or the address in advertised.listeners and bootstrap.servers"
+                    .to_owned()
+            }
+            other => other.to_string(),
+        })
     }
 }

@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::net::IpAddr;
 
-use x509_parser::asn1_rs::{Any, FromDer, Tag};
+use x509_parser::asn1_rs::{Any, FromDer, Oid, Tag};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
-use x509_parser::x509::AttributeTypeAndValue;
+use x509_parser::oid_registry::OID_X509_COMMON_NAME;
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use crate::Error;
 use crate::stores::der;
@@ -24,6 +25,9 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
+/// The parts of a distinguished name, the most general first, in a form that can be compared.
+pub(crate) type CanonicalName = Vec<String>;
+
 pub(crate) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
     let parsed = X509Certificate::from_der(certificate).map(|(_, parsed)| parsed);
     parsed.map_err(|_| "a certificate cannot be read".into())
@@ -31,7 +35,10 @@ pub(crate) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
 
 /// The distinguished name as `X500Principal.getName` writes it (RFC 2253).
 pub(crate) fn subject(certificate: &X509Certificate<'_>) -> String {
-    let parts = certificate.subject().iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
+    let parts = certificate
+        .subject()
+        .iter()
+        .map(|part| part.iter().map(|it| attribute(it, text)).collect::<Vec<_>>().join("+"));
     let mut parts: Vec<String> = parts.collect();
     parts.reverse();
     parts.join(",")
@@ -41,28 +48,96 @@ pub(crate) fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> &'a
     certificate.subject_alternative_name().ok().flatten().map_or(&[], |names| &names.value.general_names)
 }
 
+/// The last common name of the subject.
+pub(crate) fn common_name<'a>(certificate: &'a X509Certificate<'a>) -> Option<&'a Any<'a>> {
+    let is_common_name = |attribute: &&AttributeTypeAndValue<'_>| *attribute.attr_type() == OID_X509_COMMON_NAME;
+    let found = certificate.subject().iter().filter_map(|part| part.iter().find(is_common_name));
+    found.last().map(AttributeTypeAndValue::attr_value)
+}
+
+/// Case, repeated blanks and the choice between the two usual string types make no difference, as in Java.
+/// Unlike Java, we do not fold characters beyond ASCII.
+pub(crate) fn canonical(name: &X509Name<'_>) -> CanonicalName {
+    let folded = |value: &Any<'_>| {
+        let text = match value.tag() {
+            Tag::PrintableString => value.data.iter().copied().map(char::from).collect(),
+            Tag::Utf8String => text(value)?,
+            _ => return None,
+        };
+        Some(text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ").to_ascii_lowercase())
+    };
+    let parts = name.iter().map(|part| {
+        let mut attributes: Vec<_> = part.iter().map(|it| attribute(it, folded)).collect();
+        attributes.sort();
+        attributes.join("+")
+    });
+    parts.collect()
+}
+
+pub(crate) fn are_equal(one: &X509Name<'_>, other: &X509Name<'_>) -> bool {
+    canonical(one) == canonical(other)
+}
+
+pub(crate) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    are_equal(certificate.subject(), certificate.issuer())
+}
+
+/// Whether Java can read an alternative name. If it cannot read one, it ignores all.
+pub(crate) fn is_well_formed(name: &GeneralName<'_>) -> bool {
+    match name {
+        GeneralName::URI(uri) => uri.split_once(':').is_some_and(|(scheme, rest)| {
+            let consists_of =
+                |text: &str, more: &str| text.chars().all(|it| it.is_ascii_alphanumeric() || more.contains(it));
+            scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+                && consists_of(scheme, "+-.")
+                && !rest.is_empty()
+                && consists_of(rest, "-._~:/?#[]@!$&'()*+,;=%")
+        }),
+        GeneralName::RFC822Name(address) => !address.is_empty() && !address.ends_with('@') && !address.ends_with("@."),
+        GeneralName::IPAddress(address) => matches!(address.len(), 4 | 16),
+        GeneralName::Invalid(..) => false,
+        _ => true,
+    }
+}
+
+/// Whether each label has only letters, digits and hyphens, and no hyphen at its start.
+pub(crate) fn is_host_name(text: &str) -> bool {
+    text.split('.').all(|label| {
+        label.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    })
+}
+
 /// Checks that the certificate is for this host. The common name counts if there is no DNS name (RFC 2818).
 pub(crate) fn check_host(certificate: &X509Certificate<'_>, host: &str) -> Result<(), Error> {
     let names = alternative_names(certificate);
+    let are_well_formed = names.iter().all(is_well_formed);
     let is_named = match host.parse() {
-        Ok(IpAddr::V4(address)) => names.contains(&GeneralName::IPAddress(&address.octets())),
-        Ok(IpAddr::V6(address)) => names.contains(&GeneralName::IPAddress(&address.octets())),
-        Err(_) if names.iter().any(|name| matches!(name, GeneralName::DNSName(_))) => {
-            names.iter().any(|name| matches!(name, GeneralName::DNSName(pattern) if covers(pattern, host)))
-        }
+        Ok(IpAddr::V4(address)) => are_well_formed && names.contains(&GeneralName::IPAddress(&address.octets())),
+        Ok(IpAddr::V6(address)) => are_well_formed && names.contains(&GeneralName::IPAddress(&address.octets())),
         Err(_) => {
-            let common_name = certificate.subject().iter_common_name().last();
-            common_name.and_then(|name| text(name.attr_value())).is_some_and(|pattern| covers(&pattern, host))
+            let host = host.strip_suffix('.').unwrap_or(host);
+            if !is_host_name(host) {
+                return Err(format!("Illegal given domain name: {host}").into());
+            }
+            let is_common_name = common_name(certificate).and_then(text).is_some_and(|pattern| covers(&pattern, host));
+            if names.iter().any(|name| matches!(name, GeneralName::DNSName(_))) {
+                let is_listed = names.iter().any(|name| matches!(name, GeneralName::DNSName(it) if covers(it, host)));
+                is_listed && (are_well_formed || is_common_name)
+            } else {
+                is_common_name
+            }
         }
     };
     if is_named {
         return Ok(());
     }
-    Err(format!("No name matching {host} found in the certificate of {}", subject(certificate)).into())
+    let hint = if are_well_formed { "" } else { ", whose subjectAltName is malformed" };
+    Err(format!("No name matching {host} found in the certificate of {}{hint}", subject(certificate)).into())
 }
 
 /// A `*` in the first of several labels stands for any part of that label.
-fn covers(pattern: &str, host: &str) -> bool {
+pub(crate) fn covers(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.trim_end_matches('.').to_ascii_lowercase());
     match pattern.split_once('*') {
         Some((before, after)) if !before.contains('.') && after.contains('.') => {
@@ -73,21 +148,32 @@ fn covers(pattern: &str, host: &str) -> bool {
     }
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let (id, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+/// A value for which `text` has no answer is written in hex.
+fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option<String>) -> String {
+    let (id, value) = (dotted(attribute.attr_type()), attribute.attr_value());
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
     if let (Some(keyword), Some(text)) = (keyword, text(value)) {
         return format!("{keyword}={}", escaped(&text));
     }
-    let mut written = format!("{}=#", keyword.unwrap_or(&id));
-    for byte in der::value(value.tag().0 as u8, &[value.data]) {
+    format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::value(value.tag().0 as u8, &[value.data])))
+}
+
+/// An object identifier as numbers with dots. That takes quadratic time, so an absurdly long one is written in hex.
+pub(crate) fn dotted(id: &Oid<'_>) -> String {
+    const BYTES_MAX: usize = 128;
+    if id.as_bytes().len() <= BYTES_MAX { id.to_id_string() } else { format!("#{}", hex(id.as_bytes())) }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let mut written = String::new();
+    for byte in bytes {
         // Writing to a string cannot fail.
         let _ = write!(written, "{byte:02x}");
     }
     written
 }
 
-fn text(value: &Any<'_>) -> Option<String> {
+pub(crate) fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::GeneralString => {
             String::from_utf8(value.data.to_vec()).ok()

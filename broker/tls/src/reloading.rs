@@ -44,7 +44,8 @@ impl Tls {
         }
     }
 
-    /// The configurations for a new connection. Changed stores that cannot be used leave the earlier ones in force.
+    /// The configurations for a new connection. Changed stores that cannot be used, or whose certificate has lost a
+    /// name, leave the earlier ones in force.
     ///
     /// # Errors
     /// The stores could never be used.
@@ -57,7 +58,12 @@ impl Tls {
             Some(configs) if state.read_at == stamps => return Ok(Arc::clone(configs)),
             earlier => earlier.clone(),
         };
-        let configs = match (Configs::load(&state.settings), earlier) {
+        let loaded = Configs::load(&state.settings).and_then(|loaded| match &earlier {
+            // The broker has checked changed settings before it stored them. Nothing has checked a replaced file.
+            Some(earlier) if state.read_at.is_some() => earlier.check_names_are_kept(&loaded).map(|()| loaded),
+            _ => Ok(loaded),
+        });
+        let configs = match (loaded, earlier) {
             (loaded, None) => Arc::new(loaded?),
             (Ok(loaded), Some(_)) => {
                 tracing::info!(target: LOGGER, "New connections use the changed keystore and truststore");

@@ -9,38 +9,59 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
 
 use crate::settings::{ClientAuth, Settings};
-use crate::trust::{Side, Trust, is_signature_of};
+use crate::stores::der;
+use crate::trust::{Side, Trust};
 use crate::{Error, names, stores};
 
 type Verdict<T = HandshakeSignatureValid> = Result<T, rustls::Error>;
 
-#[derive(Debug)]
+/// Schemes for keys that Java accepts and we refuse: P-521, Ed448, and RSA-PSS with its three hashes. A listener offers
+/// them last, so that a client shows such a certificate and the log can name it. Otherwise the client would show none, and
+/// be ANONYMOUS where certificates are only requested. In TLS 1.2 rustls leaves out those for RSA-PSS.
+const REFUSED_SCHEMES: [u16; 5] = [0x0603, 0x0808, 0x0809, 0x080a, 0x080b];
+
+#[derive(Debug, Clone)]
 pub(crate) struct Verifier {
     /// Without a truststore it is filled at its first use: most listeners never need it.
-    trust: OnceLock<Trust>,
+    trust: Arc<OnceLock<Trust>>,
     algorithms: WebPkiSupportedAlgorithms,
     client_auth: ClientAuth,
     verifies_host: bool,
+    /// The host to verify in the place of the one that rustls knows.
+    host: Option<String>,
 }
 
 impl Verifier {
     pub(crate) fn load(settings: &Settings, algorithms: WebPkiSupportedAlgorithms) -> Result<Self, Error> {
-        let trust = match &settings.truststore {
-            Some(source) => Trust::new(stores::trusted(source)?, algorithms.all).into(),
+        let trust = Arc::new(match &settings.truststore {
+            Some(source) => Trust::new(stores::trusted(source)?).into(),
             None => OnceLock::new(),
-        };
-        Ok(Self { trust, algorithms, client_auth: settings.client_auth, verifies_host: settings.verifies_host })
+        });
+        let Settings { client_auth, verifies_host, .. } = *settings;
+        Ok(Self { trust, algorithms, client_auth, verifies_host, host: None })
+    }
+
+    pub(crate) fn for_host(&self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self.clone() }
     }
 
     pub(crate) fn trust(&self) -> &Trust {
-        self.trust.get_or_init(|| Trust::new(stores::trusted_by_system(), self.algorithms.all))
+        self.trust.get_or_init(|| Trust::new(stores::trusted_by_system()))
+    }
+
+    /// Checks that the certificate is for this host, unless the settings turn that off.
+    pub(crate) fn check_host(&self, certificate: &[u8], host: &str) -> Result<(), Error> {
+        if self.verifies_host { names::check_host(&names::parse(certificate)?, host) } else { Ok(()) }
     }
 
     fn check_tls12(&self, message: &[u8], signer: &[u8], signed: &DigitallySignedStruct) -> Verdict {
         let signer = names::parse(signer).map_err(refusal)?;
+        let key = signer.public_key();
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let mut algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
-        if algorithms.any(|algorithm| is_signature_of(&signer, *algorithm, message, signed.signature())) {
+        let algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
+        let mut of_key =
+            algorithms.filter(|algorithm| der::field(key.raw, 0) == Some(algorithm.public_key_alg_id().as_ref()));
+        if of_key.any(|it| it.verify_signature(&key.subject_public_key.data, message, signed.signature()).is_ok()) {
             return Ok(HandshakeSignatureValid::assertion());
         }
         Err(CertificateError::BadSignature.into())
@@ -67,9 +88,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Verdict<ServerCertVerified> {
         self.trust().check(certificate, issuers, Side::Server, now).map_err(refusal)?;
-        if self.verifies_host {
-            names::parse(certificate).and_then(|parsed| names::check_host(&parsed, &host.to_str())).map_err(refusal)?;
-        }
+        self.check_host(certificate, self.host.as_deref().unwrap_or(&host.to_str())).map_err(refusal)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -100,7 +119,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        [self.algorithms.supported_schemes(), REFUSED_SCHEMES.map(SignatureScheme::from).into()].concat()
     }
 
     fn verify_client_cert(

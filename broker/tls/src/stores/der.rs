@@ -1,4 +1,4 @@
-//! The few pieces of DER that repacking a key needs.
+//! The few pieces of DER that the libraries do not offer.
 
 use x509_parser::asn1_rs::{Any, FromDer};
 
@@ -25,9 +25,19 @@ pub(crate) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     value
 }
 
-/// The content of the second field of a sequence.
-pub(crate) fn second_field(sequence: &[u8]) -> Option<&[u8]> {
+/// The values that follow each other in `bytes`.
+pub(crate) fn values(mut bytes: &[u8]) -> Option<Vec<Any<'_>>> {
+    let mut values = Vec::new();
+    while !bytes.is_empty() {
+        let (rest, value) = Any::from_der(bytes).ok()?;
+        values.push(value);
+        bytes = rest;
+    }
+    Some(values)
+}
+
+/// The content of the field at `index` of a sequence.
+pub(crate) fn field(sequence: &[u8], index: usize) -> Option<&[u8]> {
     let (_, sequence) = Any::from_der(sequence).ok()?;
-    let (rest, _) = Any::from_der(sequence.data).ok()?;
-    Some(Any::from_der(rest).ok()?.1.data)
+    Some(values(sequence.data)?.get(index)?.data)
 }

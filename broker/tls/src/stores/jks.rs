@@ -50,7 +50,7 @@ fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec<Entry<'a>>
 
 /// A protected key is a salt, the key XOR a chain of hashes of the salt, and a hash of the key.
 fn recover(protected: &[u8], password: &str) -> Option<Vec<u8>> {
-    let (salt, rest) = der::second_field(protected)?.split_first_chunk::<SHA1_OUTPUT_LEN>()?;
+    let (salt, rest) = der::field(protected, 1)?.split_first_chunk::<SHA1_OUTPUT_LEN>()?;
     let (encrypted, checksum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>()?;
     let mut key = Vec::with_capacity(encrypted.len());
     let mut mask = hash(password, salt);

@@ -11,7 +11,7 @@ use std::path::Path;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::Error;
-use crate::settings::{Secret, Settings, Source};
+use crate::settings::{Secret, Source};
 
 /// Fifty times the size of Java's own truststore.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -19,6 +19,11 @@ const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Where Linux distributions keep the authorities that they trust.
 const SYSTEM_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+
+const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
+
+const CONVERT_STORE: &str =
+    "`keytool -importkeystore -srckeystore OLD -destkeystore NEW -deststoretype PKCS12` converts it";
 
 pub(crate) type Certificates = Vec<CertificateDer<'static>>;
 
@@ -58,17 +63,6 @@ pub(crate) fn trusted(source: &Source) -> Result<Certificates, Error> {
     })
 }
 
-impl Settings {
-    /// The certificates of the truststore in DER, or those of the operating system if there is none.
-    ///
-    /// # Errors
-    /// The truststore cannot be read.
-    pub fn trusted_certificates(&self) -> Result<Vec<Vec<u8>>, Error> {
-        let certificates = self.truststore.as_ref().map_or_else(|| Ok(trusted_by_system()), trusted)?;
-        Ok(certificates.iter().map(|certificate| certificate.to_vec()).collect())
-    }
-}
-
 /// The authorities that the operating system trusts, in the place of Java's `cacerts`.
 pub(crate) fn trusted_by_system() -> Certificates {
     SYSTEM_BUNDLES.iter().find_map(|path| trusted(&Source::PemFile(path.into())).ok()).unwrap_or_default()
@@ -86,6 +80,7 @@ fn open<T>(source: &Source, parse: impl FnOnce(Content<'_>) -> Result<T, Error>)
             let parsed = read(path).and_then(|bytes| match bytes.first() {
                 _ if bytes.starts_with(&jks::MAGIC) => parse(Content::Jks(&bytes, password)),
                 Some(&der::SEQUENCE) => parse(Content::Pkcs12(&bytes, password)),
+                _ if bytes.starts_with(&JCEKS_MAGIC) => Err(format!("JCEKS is not supported; {CONVERT_STORE}").into()),
                 _ => Err("it is neither JKS nor PKCS12; a PEM file needs the type PEM".into()),
             });
             (parsed, format!("Failed to load SSL keystore {} of type {kind}", path.display()))

@@ -4,13 +4,17 @@ use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12Im
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::der::{self, EXPLICIT_0, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
-use super::{Certificates, KeyEntry};
+use super::{CONVERT_STORE, Certificates, KeyEntry};
 use crate::Error;
 
 /// 1.2.840.113549.1.7.1
 const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
 /// 1.2.840.113549.1.12.10.1.2
 const SHROUDED_KEY_BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
+
+/// Kafka on Java 17 cannot read OpenSSL's default cipher, so the command names one that both read.
+const CONVERT_KEY: &str =
+    "`openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -provider legacy -provider default -in OLD -out NEW` converts the key";
 
 pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error> {
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(unreadable)?;
@@ -23,10 +27,10 @@ pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error>
     Ok(keys.collect())
 }
 
-/// The issuers in the chain of a key are not trusted. OpenSSL marks nothing as trusted, so a store without keys trusts all.
+/// As in Java, only certificates that are marked as trusted and those of keys count. OpenSSL 3.0 marks none.
 pub(super) fn trusted(bytes: &[u8], password: &str) -> Result<Certificates, Error> {
     let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(unreadable)?;
-    let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some() || store.keys.is_empty());
+    let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some());
     Ok(bags.map(|bag| certificate(&bag.cert)).collect())
 }
 
@@ -39,8 +43,10 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
     let list_of = |item: &[u8]| typed(DATA, &der::value(OCTET_STRING, &[&der::value(SEQUENCE, &[item])]));
     let safes = list_of(&list_of(&typed(SHROUDED_KEY_BAG, encrypted)));
     let store = der::value(SEQUENCE, &[&der::value(INTEGER, &[&[3]]), &safes]);
-    let store = Pkcs12Archive::from_pkcs12(&store, password)
-        .map_err(|error| format!("ssl.key.password does not decrypt the private key ({error})"))?;
+    let store = Pkcs12Archive::from_pkcs12(&store, password).map_err(|error| match error {
+        error if is_about_cipher(&error) => format!("the cipher of the private key is not supported; {CONVERT_KEY}"),
+        error => format!("ssl.key.password does not decrypt the private key ({error})"),
+    })?;
     store.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "the private key is damaged".into())
 }
 
@@ -55,6 +61,12 @@ fn certificate(certificate: &Certificate) -> CertificateDer<'static> {
 fn unreadable(error: p12_keystore::error::Error) -> Error {
     match error {
         p12_keystore::error::Error::MacError(_) => "keystore password was incorrect".into(),
+        error if is_about_cipher(&error) => format!("its cipher is not supported; {CONVERT_STORE}").into(),
         other => other.to_string().into(),
     }
+}
+
+fn is_about_cipher(error: &p12_keystore::error::Error) -> bool {
+    use p12_keystore::error::Error::{UnsupportedEncryptionScheme, UnsupportedMacAlgorithm};
+    matches!(error, UnsupportedEncryptionScheme | UnsupportedMacAlgorithm)
 }

@@ -1,11 +1,13 @@
 //! Handshakes in memory, with the stores that `testdata/make.sh` made by OpenSSL and keytool.
 
+mod table;
+
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CipherSuite, ClientConnection, Connection, ServerConnection, SignatureScheme};
+use rustls::{CipherSuite, Connection, ServerConnection, SignatureScheme};
 
 use super::*;
 
@@ -36,17 +38,16 @@ fn showing(file: &str, more: &str) -> Configs {
 }
 
 /// The server's end.
-fn handshake(server: &Configs, client: &Configs, host: &'static str) -> Result<Connection, String> {
+fn handshake(server: &Configs, client: &Configs, host: &str) -> Result<Connection, String> {
     let mut server = Connection::from(ServerConnection::new(Arc::clone(&server.server)).unwrap());
-    let client = ClientConnection::new(Arc::clone(&client.client), host.try_into().unwrap());
-    let mut client = Connection::from(client.unwrap());
+    let mut client = Connection::from(client.connect(host).unwrap());
     let pass = |from: &mut Connection, to: &mut Connection| {
         let mut bytes = Vec::new();
         from.write_tls(&mut bytes).unwrap();
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             to.read_tls(&mut rest).unwrap();
-            to.process_new_packets().map_err(|error| error.to_string())?;
+            to.process_new_packets().map_err(|error| Error::from(error).to_string())?;
         }
         Ok::<_, String>(())
     };
@@ -111,8 +112,12 @@ fn a_client_needs_a_valid_certificate_of_a_trusted_authority() {
         assert_eq!(of("chained-v1").unwrap(), bob);
         fails(of("expired"), "has expired");
         fails(of("expired-v1"), "has expired");
-        fails(of("constrained-v1"), "extensions");
-        for name in ["foreign", "foreign-v1", "too-deep-v1", "signed-by-leaf-v1"] {
+        fails(
+            of("constrained-v1"),
+            "the name DNSName(localhost), which the nameConstraints of CN=constrained do not allow",
+        );
+        fails(of("too-deep-v1"), "its issuer CN=intermediate has more authorities below it");
+        for name in ["foreign", "foreign-v1", "signed-by-leaf-v1"] {
             fails(of(name), "no authority");
         }
         let without = load(&store("trust", "ca.pem")).unwrap();
@@ -211,6 +216,34 @@ fn a_replaced_file_counts_once_it_is_whole() {
     assert!(Arc::ptr_eq(&first, &tls.configs().unwrap()));
     fs::write(&file, renewed).unwrap();
     handshake(&tls.configs().unwrap(), &showing("alice.pem", ""), "renewed").unwrap();
+}
+
+#[test]
+fn a_replaced_file_must_keep_the_names() {
+    let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
+    let keys = store("key", file.path().to_str().unwrap());
+    let tls = Tls::new(settings(&keys).unwrap());
+    let install = |name| {
+        fs::copy(path(name), &file).unwrap();
+        tls.configs().unwrap()
+    };
+    let first = install("renewed.pem");
+    for other in ["v1.pem", "broker.pem"] {
+        assert!(Arc::ptr_eq(&first, &install(other)), "{other}");
+    }
+    tls.reconfigure(settings(&format!("{keys} | allow.dn.changes=true | allow.san.changes=true")).unwrap());
+    assert!(!Arc::ptr_eq(&tls.configs().unwrap(), &install("v1.pem")));
+}
+
+#[test]
+fn a_node_judges_its_own_certificate_as_its_peers_do() {
+    let judge = |file, keys, host| showing(file, keys).check_own_certificate(host);
+    judge("broker.pem", "client.auth=required", Some("localhost")).unwrap();
+    fails(judge("broker.pem", "", Some("other")), "No name matching other");
+    judge("broker.pem", "endpoint.identification.algorithm=", Some("other")).unwrap();
+    fails(judge("alice.pem", "", None), "extendedKeyUsage lacks serverAuth");
+    fails(judge("foreign.pem", "", None), "no authority");
+    load("").unwrap().check_own_certificate(Some("localhost")).unwrap();
 }
 
 #[test]

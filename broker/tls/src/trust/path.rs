@@ -1,0 +1,181 @@
+//! Checks one path from a peer's certificate to a certificate of the truststore, the root (RFC 5280, section 6.1).
+//!
+//! As in Java, the dates and the path length of the root do not count, and neither does the extended key usage of an
+//! issuer. Unlike in Java, the name constraints of the root count.
+//!
+//! A fault is the rest of a sentence that begins with "it" or "its issuer".
+
+use rustls::pki_types::UnixTime;
+use x509_parser::asn1_rs::Tag;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{ParsedExtension, X509Extension};
+use x509_parser::x509::X509Version;
+
+use super::name_constraints::{self, Place};
+use super::policies::Policies;
+use super::{Path, Refusal, Side, algorithms};
+use crate::names;
+use crate::stores::der::{self, BIT_STRING, SEQUENCE};
+
+/// The extensions that the rules read. Only these may be critical.
+const KNOWN_EXTENSIONS: [&str; 9] = [
+    "2.5.29.15", // keyUsage
+    "2.5.29.17", // subjectAltName
+    "2.5.29.19", // basicConstraints
+    "2.5.29.30", // nameConstraints
+    "2.5.29.32", // certificatePolicies
+    "2.5.29.33", // policyMappings
+    "2.5.29.36", // policyConstraints
+    "2.5.29.37", // extendedKeyUsage
+    "2.5.29.54", // inhibitAnyPolicy
+];
+const NETSCAPE_CERTIFICATE_TYPE: &str = "2.16.840.1.113730.1.1";
+
+pub(super) fn check(path: Path<'_, '_>, root: &X509Certificate<'_>, side: Side, now: UnixTime) -> Result<(), Refusal> {
+    let blame = |certificate: &X509Certificate<'_>, fault: String| {
+        Refusal::Fault(if std::ptr::eq(certificate.as_raw(), path[0].as_raw()) {
+            format!("it {fault}")
+        } else {
+            format!("its issuer {} {fault}", names::subject(certificate))
+        })
+    };
+
+    // Signatures come first and from the root down, so the rules below read only what an authority has signed.
+    let mut issuer = root;
+    for certificate in path.iter().rev() {
+        let key = algorithms::key_of(issuer).map_err(|fault| blame(issuer, fault))?;
+        if !key.has_signed(certificate).map_err(|fault| blame(certificate, fault))? {
+            return Err(Refusal::Foreign);
+        }
+        issuer = certificate;
+    }
+
+    // A root before version 3 cannot say that it is an authority.
+    if root.version() != X509Version::V1 && root.version() != X509Version::V2 {
+        check_authority(root).map_err(|fault| blame(root, fault))?;
+    }
+    let top = path[path.len() - 1];
+    check_root_is_meant(top, root).map_err(|fault| blame(top, fault))?;
+
+    let mut policies = Policies::new();
+    for (position, certificate) in path.iter().enumerate().rev() {
+        let (below, above) = (&path[..position], &path[position + 1..]);
+        let mut check = || {
+            check_form(certificate)?;
+            check_dates(certificate, now)?;
+            if below.is_empty() || !names::is_self_issued(certificate) {
+                name_constraints::check(certificate, root, Place::Root)?;
+                above
+                    .iter()
+                    .try_for_each(|issuer| name_constraints::check(certificate, issuer, Place::Intermediate))?;
+            }
+            if below.is_empty() {
+                policies.check_last(certificate)?;
+                return check_usage(certificate, side);
+            }
+            policies.add_issuer(certificate)?;
+            check_authority(certificate)?;
+            check_path_length(certificate, below)
+        };
+        check().map_err(|fault| blame(certificate, fault))?;
+    }
+    Ok(())
+}
+
+/// A certificate can name the key identifier and the serial number of its issuer. Java compares them only with the root.
+fn check_root_is_meant(certificate: &X509Certificate<'_>, root: &X509Certificate<'_>) -> Result<(), String> {
+    let root_key = extensions(root).find_map(|extension| match extension {
+        ParsedExtension::SubjectKeyIdentifier(key) => Some(key),
+        _ => None,
+    });
+    let is_meant = extensions(certificate).all(|extension| {
+        let ParsedExtension::AuthorityKeyIdentifier(meant) = extension else { return true };
+        let has_serial = |serial: &[u8]| root.version() != X509Version::V3 || serial == root.raw_serial();
+        meant.key_identifier.as_ref().zip(root_key).is_none_or(|(meant, key)| meant == key)
+            && meant.authority_cert_serial.is_none_or(has_serial)
+    });
+    require(is_meant, "names another certificate than that of the truststore in its authorityKeyIdentifier")
+}
+
+fn check_form(certificate: &X509Certificate<'_>) -> Result<(), String> {
+    let all = certificate.extensions();
+    let has_version = certificate.version() == X509Version::V3 || certificate.version().0 < 2 && all.is_empty();
+    let is_consistent = encode(certificate).is_some_and(|encoded| encoded == certificate.as_raw());
+    require(has_version && is_consistent && certificate.extensions_map().is_ok(), "is malformed")?;
+
+    for extension in all {
+        let id = names::dotted(&extension.oid);
+        let is_known = KNOWN_EXTENSIONS.contains(&id.as_str());
+        if extension.critical && !is_known {
+            return Err(format!("has the critical extension {id}, which is not supported"));
+        }
+        if (is_known || id == NETSCAPE_CERTIFICATE_TYPE) && extension.parsed_extension().error().is_some() {
+            return Err(format!("has the extension {id} in a form that cannot be read"));
+        }
+    }
+
+    let alternative_names = names::alternative_names(certificate);
+    let are_critical = certificate.subject_alternative_name().ok().flatten().is_some_and(|names| names.critical);
+    require(!are_critical || alternative_names.iter().all(names::is_well_formed), "has a malformed subjectAltName")?;
+    let has_name = certificate.subject().iter().next().is_some() || are_critical && !alternative_names.is_empty();
+    require(has_name, "has neither a subject nor a critical subjectAltName")
+}
+
+/// The certificate as its signed part and its signature determine it. x509-parser is lenient about the bytes around them.
+fn encode(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
+    let signed = certificate.tbs_certificate.as_ref();
+    // The algorithm is the first sequence, after the optional version and the serial number.
+    let fields = der::values(der::values(signed)?.first()?.data)?;
+    let algorithm = fields.iter().find(|field| field.tag() == Tag::Sequence)?.data;
+    let signature = der::value(BIT_STRING, &[&[0], &certificate.signature_value.data]);
+    Some(der::value(SEQUENCE, &[signed, &der::value(SEQUENCE, &[algorithm]), &signature]))
+}
+
+fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), String> {
+    let validity = certificate.validity();
+    let seconds = validity.not_before.timestamp()..=validity.not_after.timestamp();
+    require(seconds.contains(&(now.as_secs() as i64)), "has expired or is not valid yet")
+}
+
+fn check_authority(issuer: &X509Certificate<'_>) -> Result<(), String> {
+    require(issuer.is_ca(), "is no authority: its basicConstraints lack CA:TRUE")?;
+    let may_sign = issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    require(may_sign, "is no authority: its keyUsage lacks keyCertSign")
+}
+
+fn check_path_length(issuer: &X509Certificate<'_>, below: Path<'_, '_>) -> Result<(), String> {
+    let authorities = below.iter().skip(1).filter(|authority| !names::is_self_issued(authority)).count();
+    let limit = issuer.basic_constraints().ok().flatten().and_then(|found| found.value.path_len_constraint);
+    require(
+        limit.is_none_or(|limit| authorities <= limit as usize),
+        "has more authorities below it than its pathlen allows",
+    )
+}
+
+/// All our cipher suites sign the handshake, so both sides need `digitalSignature`.
+fn check_usage(certificate: &X509Certificate<'_>, side: Side) -> Result<(), String> {
+    for extension in extensions(certificate) {
+        let lack = match (extension, side) {
+            (ParsedExtension::KeyUsage(usage), _) if !usage.digital_signature() => "keyUsage lacks digitalSignature",
+            (ParsedExtension::ExtendedKeyUsage(usage), Side::Server) if !usage.any && !usage.server_auth => {
+                "extendedKeyUsage lacks serverAuth"
+            }
+            (ParsedExtension::ExtendedKeyUsage(usage), Side::Client) if !usage.any && !usage.client_auth => {
+                "extendedKeyUsage lacks clientAuth"
+            }
+            (ParsedExtension::NSCertType(kind), Side::Server) if !kind.ssl_server() => "nsCertType lacks server",
+            (ParsedExtension::NSCertType(kind), Side::Client) if !kind.ssl_client() => "nsCertType lacks client",
+            _ => continue,
+        };
+        return Err(format!("has extensions that do not allow this use: {lack}"));
+    }
+    Ok(())
+}
+
+pub(super) fn extensions<'c>(certificate: &'c X509Certificate<'c>) -> impl Iterator<Item = &'c ParsedExtension<'c>> {
+    certificate.extensions().iter().map(X509Extension::parsed_extension)
+}
+
+pub(super) fn require(holds: bool, fault: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(fault.to_owned()) }
+}
