@@ -26,7 +26,6 @@ mod literal;
 mod load;
 mod log_config;
 mod origins;
-pub mod properties;
 pub(crate) mod providers;
 pub(crate) mod readvertised;
 mod roles;
@@ -53,6 +52,7 @@ pub use listeners::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, of_l
 pub use load::{Loaded, Sources, load};
 pub(crate) use load::{explain, given};
 pub use log_config::log_config;
+pub use milena_jvm::properties;
 pub use server_config::{ProcessRoles, QuorumConfig, ServerConfig, Voter};
 pub use settings::{BrokerSettings, ListenerLimits};
 pub use tls::{TlsListener, TlsListeners};

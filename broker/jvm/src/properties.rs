@@ -19,11 +19,13 @@ pub struct PropertiesError {
 
 /// One key with its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub struct Entry {
     /// The natural line, counted from 1, where the key starts.
-    pub(super) line: usize,
-    pub(super) key: String,
-    pub(super) value: String,
+    pub line: usize,
+    /// The key, without escapes.
+    pub key: String,
+    /// The value, without escapes.
+    pub value: String,
 }
 
 /// Keys and values of a properties file.
@@ -32,7 +34,7 @@ pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> 
 }
 
 /// The lines from which [`parse`] reads these keys and values.
-pub(crate) fn write(values: &BTreeMap<String, String>) -> String {
+pub fn write(values: &BTreeMap<String, String>) -> String {
     let escaped = |text: &str, special: &[u8]| -> String {
         let escape = |(at, unit): (usize, u16)| match u8::try_from(unit) {
             Ok(byte) if special.contains(&byte) || byte == b' ' && at == 0 => format!("\\{}", char::from(byte)),
@@ -46,12 +48,12 @@ pub(crate) fn write(values: &BTreeMap<String, String>) -> String {
 }
 
 /// Every byte is the character of its number.
-pub(super) fn latin_1(bytes: &[u8]) -> Vec<u16> {
+pub fn latin_1(bytes: &[u8]) -> Vec<u16> {
     bytes.iter().copied().map(u16::from).collect()
 }
 
 /// The entries in their order, repeated keys included.
-pub(super) fn entries(text: &[u16]) -> Result<Vec<Entry>, PropertiesError> {
+pub fn entries(text: &[u16]) -> Result<Vec<Entry>, PropertiesError> {
     let mut entries = Vec::new();
     let mut natural = natural_lines(text).zip(1..);
     while let Some((first, line)) = natural.next() {
@@ -75,7 +77,7 @@ pub(super) fn entries(text: &[u16]) -> Result<Vec<Entry>, PropertiesError> {
 }
 
 /// Where the natural lines lie, without their ends.
-pub(super) fn natural_lines(text: &[u16]) -> impl Iterator<Item = Range<usize>> {
+pub fn natural_lines(text: &[u16]) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     std::iter::from_fn(move || {
         let rest = text.get(start..).filter(|rest| !rest.is_empty())?;
@@ -91,27 +93,29 @@ fn is(unit: u16, byte: u8) -> bool {
     unit == u16::from(byte)
 }
 
-pub(super) fn is_blank(unit: u16) -> bool {
+/// Whether it is a space, a tab or a form feed.
+pub fn is_blank(unit: u16) -> bool {
     is(unit, b' ') || is(unit, b'\t') || unit == 0x0c
 }
 
-pub(super) fn skip_blanks(text: &[u16]) -> &[u16] {
+/// The text without its leading blanks.
+pub fn skip_blanks(text: &[u16]) -> &[u16] {
     let start = text.iter().position(|unit| !is_blank(*unit)).unwrap_or(text.len());
     &text[start..]
 }
 
 /// Of a natural line without its leading blanks.
-pub(super) fn is_comment_or_empty(line: &[u16]) -> bool {
+pub fn is_comment_or_empty(line: &[u16]) -> bool {
     line.first().is_none_or(|first| is(*first, b'#') || is(*first, b'!'))
 }
 
 /// An odd number of backslashes stands at the end.
-pub(super) fn ends_in_continuation(line: &[u16]) -> bool {
+pub fn ends_in_continuation(line: &[u16]) -> bool {
     line.iter().rev().take_while(|unit| is(**unit, b'\\')).count() % 2 == 1
 }
 
 /// The key up to the first unescaped separator, and the value behind it.
-pub(super) fn split(line: &[u16]) -> (&[u16], &[u16]) {
+pub fn split(line: &[u16]) -> (&[u16], &[u16]) {
     let is_separator = |unit: u16| is(unit, b'=') || is(unit, b':');
     let mut escaped = false;
     let end = line.iter().position(|unit| {
@@ -128,7 +132,7 @@ pub(super) fn split(line: &[u16]) -> (&[u16], &[u16]) {
 }
 
 /// `None` for a malformed `\u`. A lone surrogate becomes U+FFFD.
-pub(super) fn unescape(text: &[u16]) -> Option<String> {
+pub fn unescape(text: &[u16]) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut rest = text.iter().copied();
     while let Some(unit) = rest.next() {

@@ -1,0 +1,3 @@
+//! What operators write for Java: [`properties`] files.
+
+pub mod properties;
