@@ -30,6 +30,7 @@ use registration::{give_up_metadata, register, unfence, unless_contradicted, unl
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
+use crate::config::jvm::ONLY_IPV4;
 use crate::config::{Bind, LiveConfig, ServerConfig, Voter};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
@@ -235,6 +236,14 @@ fn hosts(bind: &Bind) -> Vec<String> {
     }
 }
 
+/// As [`hosts`], under the options of the JVM.
+fn bound_hosts(config: &ServerConfig, bind: &Bind) -> Vec<String> {
+    match bind {
+        Bind::Wildcard if config.jvm.is_true(ONLY_IPV4) => vec!["0.0.0.0".to_owned()],
+        _ => hosts(bind),
+    }
+}
+
 fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
     let settings = &config.settings;
     let options = SocketOptions {
@@ -243,7 +252,7 @@ fn bind(config: &ServerConfig) -> Result<Vec<BoundListener>, StartError> {
         backlog: settings.socket_listen_backlog_size,
     };
     let bound = config.listeners.iter().map(|listener| {
-        let hosts = hosts(&listener.bind);
+        let hosts = bound_hosts(config, &listener.bind);
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
         BoundListener::bind(&listener.name, &hosts, listener.port, options).map_err(StartError::from)
     });

@@ -156,3 +156,45 @@ fn cve_2025_27817_and_cve_2025_27818_no_request_sets_an_address_or_a_login_modul
         assert!(refused.unwrap_err().to_string().starts_with("SASL cannot be changed"), "{key}");
     }
 }
+
+/// A proxy that connects every client to `target`, whichever host the client names.
+fn proxy(target: String) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for mut near in listener.incoming().flatten() {
+            BufReader::new(&near).lines().map_while(Result::ok).find(String::is_empty);
+            near.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            let far = std::net::TcpStream::connect(&target).unwrap();
+            for (mut from, mut to) in [(near.try_clone().unwrap(), far.try_clone().unwrap()), (far, near)] {
+                std::thread::spawn(move || {
+                    let _ = std::io::copy(&mut from, &mut to);
+                    to.shutdown(std::net::Shutdown::Both)
+                });
+            }
+        }
+    });
+    port
+}
+
+#[test]
+fn jvm_options_name_the_truststore_and_the_proxy_of_a_provider() {
+    let (dir, keys) = (tempfile::tempdir().unwrap(), provider(Arc::new(Mutex::new(JWKS.to_owned()))));
+    let address = keys.split('/').nth(2).unwrap();
+    // Only the proxy knows the provider's port.
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mut config = configure(dir.path(), &keys.replace(address, &closed));
+    let mut load = |more: &str| {
+        let options = format!(
+            "-Djava.security.auth.login.config={}/jaas.conf -Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort={} \
+             -Dhttp.nonProxyHosts= {more}",
+            dir.path().display(),
+            proxy(address.to_owned())
+        );
+        config.jvm = milena_sasl::JvmOptions::of_node(&[("JAVA_TOOL_OPTIONS".to_owned(), options)]).unwrap();
+        Sasl::load(&config).err().map(|error| error.0)
+    };
+    assert!(load("").unwrap().contains("certificate"));
+    assert_eq!(load(&format!("-Djavax.net.ssl.trustStore={STORES}/ca.jks")), None);
+    assert!(load("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:a").unwrap().contains("is not allowed"));
+}

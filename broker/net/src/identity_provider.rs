@@ -6,7 +6,7 @@ use std::error::Error;
 use std::time::{Duration, SystemTime};
 
 use milena_sasl::oauth::{Endpoint, Failure};
-use milena_tls::{Configs, Settings};
+use milena_tls::{Configs, Role, Settings};
 use ureq::Body;
 use ureq::http::Response;
 
@@ -20,7 +20,7 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     if let Some(path) = endpoint.path() {
         return Ok(std::fs::read(path)?);
     }
-    let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).max_redirects(0).proxy(None);
+    let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).max_redirects(0).proxy(proxy(endpoint)?);
     let configs = if endpoint.url.starts_with("http:") { None } else { Some(tls(endpoint)?) };
     let agent = https::agent(config.http_status_as_error(false).build(), configs);
     let mut response = match request {
@@ -40,6 +40,14 @@ pub fn fetch(endpoint: &Endpoint, request: Option<(&str, &str)>) -> Result<Vec<u
     }
 }
 
+/// The proxy of the JVM options, which is for HTTPS only.
+fn proxy(endpoint: &Endpoint) -> Result<Option<ureq::Proxy>, Box<dyn Error>> {
+    let url: ureq::http::Uri = endpoint.url.parse()?;
+    let host = url.host().filter(|_| url.scheme_str() == Some("https"));
+    let proxy = host.and_then(|host| endpoint.jvm.https_proxy(host));
+    Ok(proxy.map(|(host, port)| ureq::Proxy::new(&format!("http://{host}:{port}"))).transpose()?)
+}
+
 /// The wall clock, by which tokens expire.
 pub(crate) fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
@@ -50,7 +58,7 @@ pub(crate) fn now_ms() -> i64 {
 fn tls(endpoint: &Endpoint) -> Result<Configs, milena_tls::Error> {
     let mut options = endpoint.ssl_options();
     options.retain(|key, _| key.starts_with("ssl.key") || key.starts_with("ssl.trust"));
-    Configs::load(&Settings::read(&options)?)
+    Configs::load(&Settings::read_under(&options, &endpoint.jvm, Role::Https)?)
 }
 
 /// Names the target of a redirect without its query, which may contain a secret.

@@ -11,6 +11,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 
+use milena_jvm::JvmOptions;
+
 use crate::mechanism::Mechanism;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings};
@@ -18,13 +20,9 @@ use crate::settings::{ConfigError, Settings};
 const KEY: &str = "sasl.jaas.config";
 const PROPERTY: &str = "java.security.auth.login.config";
 
-/// The file that the JVM options in `KAFKA_OPTS` name.
-pub fn path_in(kafka_opts: &str) -> Option<&str> {
-    let mut options = kafka_opts.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
-    let path = options.find_map(|option| option.strip_prefix("-D")?.strip_prefix(PROPERTY)?.strip_prefix('='))?;
-    // Java also takes `==path` and a URL.
-    let path = path.trim_start_matches(['=', '"', '\'']);
-    Some(path.strip_prefix("file:").unwrap_or(path))
+/// The file that the JVM options name.
+pub fn path_in(jvm: &JvmOptions) -> Option<&str> {
+    jvm.path(PROPERTY)
 }
 
 /// The sections of a JAAS file.
@@ -59,11 +57,10 @@ impl JaasFile {
         Ok(Self(sections))
     }
 
-    /// Replaces `${name}` in values with the system property that `kafka_opts` sets by `-Dname=value`, as Java does.
+    /// Replaces `${name}` in values with the system property that `-Dname=value` sets, as Java does.
     #[must_use]
-    pub fn with_properties(mut self, kafka_opts: &str) -> Self {
-        let options = kafka_opts.split_whitespace().rev();
-        for (name, value) in options.filter_map(|option| option.strip_prefix("-D")?.split_once('=')) {
+    pub fn with_properties(mut self, jvm: &JvmOptions) -> Self {
+        for (name, value) in jvm.properties() {
             for option in self.0.values_mut().flatten().flat_map(|module| module.options.values_mut()) {
                 *option = Secret::new(&option.expose().replace(&format!("${{{name}}}"), value));
             }
@@ -104,8 +101,8 @@ impl Module {
     }
 }
 
-/// The login modules of one section or key.
-pub(crate) struct Modules(Vec<Module>);
+/// The login modules of one section or key, and the options of the JVM in which they would run.
+pub(crate) struct Modules(Vec<Module>, pub(crate) JvmOptions);
 
 impl Modules {
     /// Those of a listener: its key for the mechanism, else its section of the file, else the section of all listeners.
@@ -113,10 +110,11 @@ impl Modules {
         listener: &str,
         settings: Settings<'_>,
         file: Option<&JaasFile>,
+        jvm: &JvmOptions,
     ) -> Result<Self, ConfigError> {
         let listener = listener.to_lowercase();
         let own = format!("{listener}.KafkaServer");
-        Self::find(settings.prefixed(KEY), file, &[&own, "KafkaServer"])?.ok_or_else(|| {
+        Self::find(settings.prefixed(KEY), file, &[&own, "KafkaServer"], jvm)?.ok_or_else(|| {
             let mechanism = settings.mechanism.map_or("", Mechanism::name).to_lowercase();
             ConfigError(format!(
                 "Could not find a 'KafkaServer' or '{own}' entry in the JAAS configuration: set \
@@ -126,13 +124,22 @@ impl Modules {
         })
     }
 
-    pub(crate) fn of_client(settings: Settings<'_>, file: Option<&JaasFile>) -> Result<Self, ConfigError> {
-        Self::find(settings.text(KEY), file, &["KafkaClient"])?.ok_or_else(|| {
+    pub(crate) fn of_client(
+        settings: Settings<'_>,
+        file: Option<&JaasFile>,
+        jvm: &JvmOptions,
+    ) -> Result<Self, ConfigError> {
+        Self::find(settings.text(KEY), file, &["KafkaClient"], jvm)?.ok_or_else(|| {
             ConfigError(format!("Could not find a 'KafkaClient' entry in the JAAS configuration: set {KEY}"))
         })
     }
 
-    fn find(text: Option<&str>, file: Option<&JaasFile>, sections: &[&str]) -> Result<Option<Self>, ConfigError> {
+    fn find(
+        text: Option<&str>,
+        file: Option<&JaasFile>,
+        sections: &[&str],
+        jvm: &JvmOptions,
+    ) -> Result<Option<Self>, ConfigError> {
         let modules = if let Some(text) = text {
             let (mut tokens, _) = tokens(text);
             let module = Module::parse(&mut tokens)?;
@@ -149,12 +156,13 @@ impl Modules {
             }
             modules.clone()
         };
+        modules.iter().try_for_each(|module| crate::jvm::check_module(&module.class, jvm))?;
         let known = Mechanism::ALL.map(Mechanism::login_module);
         match modules.iter().find(|module| !known.contains(&module.class.as_str())) {
             Some(Module { class, .. }) => Err(ConfigError(format!(
                 "the login module {class} is not supported: only Kafka's own for PLAIN, SCRAM and OAUTHBEARER are"
             ))),
-            None => Ok(Some(Self(modules))),
+            None => Ok(Some(Self(modules, jvm.clone()))),
         }
     }
 

@@ -9,6 +9,7 @@
 mod client_exchange;
 mod frames;
 pub mod jaas;
+mod jvm;
 mod login;
 mod mechanism;
 pub mod oauth;
@@ -24,6 +25,7 @@ mod tests;
 pub use client_exchange::{ClientError, ClientExchange, ClientStep, Opening};
 pub use jaas::JaasFile;
 pub use login::Login;
+pub use milena_jvm::JvmOptions;
 pub use scram::random_text;
 pub use server::Server;
 pub use server_exchange::{ServerExchange, ServerStep, Session};

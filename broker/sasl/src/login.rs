@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_jvm::JvmOptions;
+
 use crate::jaas::{JaasFile, Modules};
+use crate::jvm::{check_endpoint, check_mechanism};
 use crate::mechanism::Mechanism;
 use crate::oauth::Provider;
 use crate::oauth::unsigned::Template;
@@ -28,8 +31,12 @@ pub(crate) enum Proof {
 
 impl Login {
     /// Reads a client's properties.
-    pub fn of_client(keys: &BTreeMap<String, String>, file: Option<&JaasFile>) -> Result<Self, ConfigError> {
-        Self::new(keys, "sasl.mechanism", |settings| Modules::of_client(settings, file))
+    pub fn of_client(
+        keys: &BTreeMap<String, String>,
+        file: Option<&JaasFile>,
+        jvm: &JvmOptions,
+    ) -> Result<Self, ConfigError> {
+        Self::new(keys, "sasl.mechanism", |settings| Modules::of_client(settings, file, jvm))
     }
 
     /// The login of a node at the `listener` of other nodes. `keys` are as for [`Server`](crate::Server), and
@@ -39,8 +46,9 @@ impl Login {
         keys: &BTreeMap<String, String>,
         mechanism_key: &str,
         file: Option<&JaasFile>,
+        jvm: &JvmOptions,
     ) -> Result<Self, ConfigError> {
-        Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file))
+        Self::new(keys, mechanism_key, |settings| Modules::of_listener(listener, settings, file, jvm))
     }
 
     /// Returns the identity provider if this login gets its tokens from one.
@@ -57,6 +65,7 @@ impl Login {
             Mechanism::configured(mechanism_key, keys.get(mechanism_key).map_or("GSSAPI", |name| name.trim()))?;
         let settings = Settings::of(keys, mechanism)?;
         let modules = modules(settings)?;
+        check_mechanism(mechanism, &modules.1)?;
         let option = |name| {
             let missing = || ConfigError(format!("the JAAS configuration lacks the option {name}"));
             modules.option(mechanism, name).ok_or_else(missing)
@@ -69,7 +78,9 @@ impl Login {
                 Proof::Scram(Account { hash, user: user?, password: password?, is_token })
             }
             Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {
-                Proof::ProvidedToken(Arc::new(Provider::configure(settings, &modules)?))
+                let provider = Provider::configure(settings, &modules)?;
+                check_endpoint(&provider.endpoint, &modules.1)?;
+                Proof::ProvidedToken(Arc::new(provider))
             }
             Mechanism::OAuthBearer => Proof::UnsignedToken(Template::configure(&modules)?),
         };

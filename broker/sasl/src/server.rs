@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_jvm::JvmOptions;
 use milena_metadata::scram::ScramMechanism;
 
 use crate::jaas::{JaasFile, Modules};
+use crate::jvm::{check_endpoint, check_mechanism};
 use crate::mechanism::Mechanism;
 use crate::oauth::{Jwks, Validator};
 use crate::scram::token_credentials::TokenCredentials;
@@ -46,14 +48,16 @@ impl Server {
         listener: &str,
         keys: &BTreeMap<String, String>,
         file: Option<&JaasFile>,
+        jvm: &JvmOptions,
     ) -> Result<Self, ConfigError> {
         let common = Settings { keys, mechanism: None };
         let named = list(common.text(MECHANISMS).unwrap_or("GSSAPI"));
         let named = named.map(|name| Mechanism::configured(MECHANISMS, name)).collect::<Result<Vec<_>, _>>()?;
         let mut enabled = Vec::new();
         for mechanism in Mechanism::ALL.into_iter().filter(|mechanism| named.contains(mechanism)) {
+            check_mechanism(mechanism, jvm)?;
             let settings = Settings::of(keys, mechanism)?;
-            let modules = Modules::of_listener(listener, settings, file)?;
+            let modules = Modules::of_listener(listener, settings, file, jvm)?;
             let check = match mechanism {
                 Mechanism::Plain => Check::Plain { users: modules.with_prefix(mechanism, "user_") },
                 Mechanism::Scram(hash) => Check::Scram {
@@ -62,6 +66,9 @@ impl Server {
                 },
                 Mechanism::OAuthBearer => Check::OAuthBearer(Validator::configure(settings, &modules)?),
             };
+            if let Check::OAuthBearer(Validator::Signed(rules)) = &check {
+                check_endpoint(&rules.jwks.endpoint, jvm)?;
+            }
             let lifetime_ms_max = Some(settings.number("connections.max.reauth.ms", 0)?).filter(|ms| *ms > 0);
             enabled.push(Arc::new(Enabled { mechanism, check, lifetime_ms_max }));
         }

@@ -118,9 +118,13 @@ fn random_uuid() -> Uuid {
 }
 
 fn load_file(file: &Path) -> Result<ServerConfig, String> {
-    load(&Sources { file: Some(file.to_path_buf()), ..Sources::default() })
-        .map(|loaded| loaded.config)
-        .map_err(|error| error.to_string())
+    load(&Sources {
+        file: Some(file.to_path_buf()),
+        environment: milena_jvm::JvmOptions::variables(),
+        ..Sources::default()
+    })
+    .map(|loaded| loaded.config)
+    .map_err(|error| error.to_string())
 }
 
 /// All directories that are formatted: the log dirs and the one of the metadata.

@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
+use milena_jvm::JvmOptions;
+
 use super::{
     BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, TlsListeners, environment, file, forgiven,
-    key_classes, key_names, legacy, listeners, literal,
+    jvm, key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
     providers, rules, session,
     shipped::{self, Unset},
@@ -100,12 +102,12 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));
     let variables = origins.variables(&set);
-    let checked = check_set(set.clone(), unset, &shipped).map_err(|error| origins.locate(error, &set))?;
+    let jvm = JvmOptions::of_node(&sources.environment).map_err(|error| ConfigError::Invalid(error.to_string()))?;
+    warnings.extend(jvm::check(&jvm)?);
+    let checked = check_set(set.clone(), unset, &shipped, jvm).map_err(|error| origins.locate(error, &set))?;
     warnings.extend(checked.warnings);
     let mut config = checked.config;
     config.cluster_id = environment::cluster_id(&sources.environment);
-    let kafka_opts = sources.environment.iter().find(|(name, _)| name == "KAFKA_OPTS");
-    config.kafka_opts = kafka_opts.map(|(_, value)| value.clone()).unwrap_or_default();
     let notes = variables.into_iter().chain([directories(&config)]).collect();
     Ok(Loaded { config, warnings, notes })
 }
@@ -120,7 +122,7 @@ fn directories(config: &ServerConfig) -> String {
 
 /// Checks a complete set of keys.
 pub(super) fn check(set: BTreeMap<String, String>, unset: Unset) -> Result<Loaded, ConfigError> {
-    check_set(set, unset, &BTreeMap::new())
+    check_set(set, unset, &BTreeMap::new(), JvmOptions::default())
 }
 
 /// As [`check`]; nobody is warned about a key that still has the value in `shipped`.
@@ -128,6 +130,7 @@ fn check_set(
     mut set: BTreeMap<String, String>,
     unset: Unset,
     shipped: &BTreeMap<String, String>,
+    jvm: JvmOptions,
 ) -> Result<Loaded, ConfigError> {
     let mut warnings = legacy::translate(&mut set, unset)?;
     let zookeeper = ZooKeeperConfig::read(&set, &mut warnings);
@@ -159,7 +162,7 @@ fn check_set(
         is_node_id_set,
         process_roles: roles,
         cluster_id: None,
-        kafka_opts: String::new(),
+        jvm,
         listeners: network.listeners,
         controller_listeners: network.controller_listeners,
         controller_protocol: network.controller_protocol,

@@ -18,6 +18,7 @@ mod error;
 mod file;
 mod forgiven;
 mod initial_controllers;
+pub(crate) mod jvm;
 mod key_classes;
 mod key_names;
 mod legacy;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
+use milena_jvm::JvmOptions;
 use milena_metadata::authorizer::Authorizer;
 
 use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners, ZooKeeperConfig};
@@ -67,8 +68,8 @@ pub struct ServerConfig {
     pub process_roles: ProcessRoles,
     /// `CLUSTER_ID` of the environment: a data directory of another cluster is refused, a new one is formatted with it.
     pub cluster_id: Option<String>,
-    /// `KAFKA_OPTS` of the environment, which may name a JAAS file.
-    pub kafka_opts: String,
+    /// The options that the environment has for Kafka's JVM.
+    pub jvm: JvmOptions,
     /// The listeners that serve clients and brokers, in their order; the controller's are not among them.
     pub listeners: Vec<Listener>,
     /// `controller.listener.names` with their addresses, which the controller binds.

@@ -4,7 +4,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use milena_tls::{Configs, Error, PrincipalRules, Settings, Tls};
+use milena_jvm::JvmOptions;
+use milena_tls::{Configs, Error, PrincipalRules, Role, Settings, Tls};
 
 use super::{ConfigError, SecurityProtocol, ServerConfig, broker_keys::base_name, of_listener};
 
@@ -23,6 +24,8 @@ pub struct TlsListener {
     pub rules: Arc<PrincipalRules>,
     /// SSL or SASL_SSL.
     pub protocol: SecurityProtocol,
+    role: Role,
+    jvm: JvmOptions,
 }
 
 impl TlsListeners {
@@ -34,14 +37,23 @@ impl TlsListeners {
         let served = config.listeners.iter().chain(&config.controller_listeners);
         let served: BTreeMap<_, _> = served.map(|listener| (listener.name.as_str(), listener.protocol)).collect();
         let read = |name: &str, protocol| -> Result<TlsListener, Error> {
-            let settings = settings(&config.static_config, name, protocol)?;
+            let is_between_nodes = name == config.inter_broker_listener_name
+                || config.listener_of_controllers().is_some_and(|(it, _)| it == name);
+            let role = if is_between_nodes { Role::Node } else { Role::Listener };
+            let settings = Settings::read_under(&keys_of(&config.static_config, name, protocol), &config.jvm, role)?;
             if served.contains_key(name) && !settings.has_keystore() {
                 return Err("it has no certificate: set ssl.keystore.location or ssl.keystore.key".into());
             }
             let keys = of_listener(&config.static_config, name);
             let rules =
                 PrincipalRules::parse(keys.get("ssl.principal.mapping.rules").map_or("DEFAULT", |rules| rules))?;
-            Ok(TlsListener { tls: Arc::new(Tls::new(settings)), rules: Arc::new(rules), protocol })
+            Ok(TlsListener {
+                tls: Arc::new(Tls::new(settings)),
+                rules: Arc::new(rules),
+                protocol,
+                role,
+                jvm: config.jvm.clone(),
+            })
         };
         let all = served.clone().into_iter().chain(config.listener_of_controllers());
         let secured = all.filter(|(_, protocol)| protocol.uses_tls()).map(|(name, protocol)| {
@@ -72,6 +84,11 @@ impl TlsListeners {
             if asks && listener.protocol.uses_sasl() && !set.contains_key(&own) {
                 warnings.push(format!("ssl.client.auth does not count for a listener with SASL; {own} does"));
             }
+            if listener.tls.settings().checks_clients_by_system() {
+                warnings.push(format!(
+                    "the listener {name} accepts client certificates of all public authorities: set ssl.truststore.location"
+                ));
+            }
         }
         warnings
     }
@@ -97,7 +114,7 @@ impl TlsListeners {
     /// Takes over the keys in force.
     pub(super) fn reconfigure(&self, set: &Keys) {
         for (name, listener) in &self.0 {
-            match settings(set, name, listener.protocol) {
+            match listener.settings(name, set) {
                 Ok(settings) => listener.tls.reconfigure(settings),
                 Err(error) => tracing::error!("the TLS of listener {name} stays as it was: {error}"),
             }
@@ -107,8 +124,8 @@ impl TlsListeners {
     /// Checks the keys that would be in force after a change. Brokers change one after the other, so on their listener the
     /// old and the new stores must accept each other. An old certificate that has expired does not block its renewal.
     pub(super) fn validate(&self, set: &Keys, inter_broker_listener: &str) -> Result<(), Error> {
-        for (name, TlsListener { tls, protocol, .. }) in &self.0 {
-            let (before, after) = (tls.settings(), settings(set, name, *protocol)?);
+        for (name, listener @ TlsListener { tls, .. }) in &self.0 {
+            let (before, after) = (tls.settings(), listener.settings(name, set)?);
             if before == after {
                 continue;
             }
@@ -124,18 +141,24 @@ impl TlsListeners {
     }
 }
 
+impl TlsListener {
+    fn settings(&self, name: &str, set: &Keys) -> Result<Settings, Error> {
+        Settings::read_under(&keys_of(set, name, self.protocol), &self.jvm, self.role)
+    }
+}
+
 /// The `ssl.*` key that `listener.name.<listener>.ssl.*` sets for one listener.
 pub(super) fn of_single_listener(key: &str) -> Option<&str> {
     Some(base_name(key)).filter(|base| *base != key && base.starts_with("ssl."))
 }
 
-fn settings(set: &Keys, listener: &str, protocol: SecurityProtocol) -> Result<Settings, Error> {
+fn keys_of(set: &Keys, listener: &str, protocol: SecurityProtocol) -> Keys {
     let mut set = set.clone();
     if protocol.uses_sasl() {
         // Only the listener's own key asks for a certificate in addition to SASL (KIP-684).
         set.remove("ssl.client.auth");
     }
-    Settings::read(&of_listener(&set, listener))
+    of_listener(&set, listener)
 }
 
 fn refused(listener: &str, error: &Error) -> ConfigError {

@@ -47,14 +47,15 @@ impl Sasl {
         {
             return Err(about(listener, &format!("{mechanism_key} must be included in sasl.enabled.mechanisms")));
         }
-        Login::of_node(listener, &keys, mechanism_key, jaas_file(config)?.as_ref())
+        Login::of_node(listener, &keys, mechanism_key, jaas_file(config)?.as_ref(), &config.jvm)
             .map_err(|error| about(listener, &error))
     }
 }
 
 fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigError> {
     let name = &listener.name;
-    let server = Server::configure(name, &of_listener(&config.static_config, name), jaas_file(config)?.as_ref())?;
+    let server =
+        Server::configure(name, &of_listener(&config.static_config, name), jaas_file(config)?.as_ref(), &config.jvm)?;
     let has = |mechanism| server.mechanisms().any(|enabled| enabled == mechanism);
     match server.jwks() {
         Some(jwks) => jwks::follow(jwks)?,
@@ -70,7 +71,7 @@ fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigEr
 }
 
 fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
-    let Some(path) = milena_sasl::jaas::path_in(&config.kafka_opts) else { return Ok(None) };
+    let Some(path) = milena_sasl::jaas::path_in(&config.jvm) else { return Ok(None) };
     let unreadable = |error: &dyn std::fmt::Display| ConfigError(format!("cannot read the JAAS file {path}: {error}"));
     let text = match std::fs::read(path) {
         // Kafka's images demand the option even if keys hold all JAAS text, and Kafka then does not open the file.
@@ -80,7 +81,7 @@ fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
         }
         text => text.map_err(|error| unreadable(&error))?,
     };
-    Ok(Some(JaasFile::parse(&text).map_err(|error| unreadable(&error))?.with_properties(&config.kafka_opts)))
+    Ok(Some(JaasFile::parse(&text).map_err(|error| unreadable(&error))?.with_properties(&config.jvm)))
 }
 
 fn about(listener: &str, error: &dyn std::fmt::Display) -> ConfigError {

@@ -9,7 +9,7 @@ use milena_protocol::principal::Principal;
 use milena_sasl::Opening;
 use tokio::sync::mpsc;
 
-use super::{StartError, hosts};
+use super::{StartError, bound_hosts};
 use crate::config::{Listener, SecurityProtocol, ServerConfig};
 use crate::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, Sasl};
 use crate::server::BoundListener;
@@ -60,7 +60,7 @@ pub(super) fn of_controller(
                 "The listener {name} lets anybody speak as a node: use SASL or ssl.client.auth=required on it"
             );
         }
-        controller.listeners.push(ListenAddress { hosts: hosts(bind), port: *port, access });
+        controller.listeners.push(ListenAddress { hosts: bound_hosts(config, bind), port: *port, access });
         entrances.push(BoundListener::of_controller(name, arriving));
     }
     Ok(entrances)

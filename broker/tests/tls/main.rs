@@ -6,3 +6,4 @@ mod cluster;
 mod identity_providers;
 mod listeners;
 mod node;
+mod options;

@@ -21,7 +21,9 @@ pub(crate) const ADMIN: &str = "ssl.keystore.location=broker.pem";
 pub(crate) struct Node {
     pub(crate) broker: String,
     pub(crate) controller: String,
-    settings: String,
+    pub(crate) settings: String,
+    /// The environment of the next start.
+    pub(crate) variables: Vec<(&'static str, String)>,
     dir: TempDir,
     process: Option<Child>,
 }
@@ -40,7 +42,7 @@ pub(crate) fn nodes<const COUNT: usize>() -> [Node; COUNT] {
              inter.broker.listener.name=BROKER | {TRUST} | {ADMIN}",
             dir.path().display()
         );
-        Node { broker, controller, settings, dir, process: None }
+        Node { broker, controller, settings, variables: Vec::new(), dir, process: None }
     })
 }
 
@@ -51,7 +53,9 @@ impl Node {
         let file = self.dir.path().join("server.properties");
         fs::write(&file, format!("{} | {}", self.settings, settings.join(" | ")).replace(" | ", "\n")).unwrap();
         let log = File::create(self.dir.path().join("log")).unwrap();
-        self.process = Some(milena().arg(file).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        let variables = self.variables.clone();
+        self.process =
+            Some(milena().arg(file).envs(variables).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
         self
     }
 
@@ -130,7 +134,7 @@ pub(crate) fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
     }
 }
 
-fn milena() -> Command {
+pub(crate) fn milena() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command.current_dir(STORES).env_clear();
     command

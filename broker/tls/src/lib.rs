@@ -8,6 +8,7 @@
 
 mod configs;
 mod identity;
+mod jvm;
 mod names;
 mod principal;
 mod reloading;
@@ -21,6 +22,7 @@ mod verifier;
 use rustls::{CertificateError, InvalidMessage, PeerMisbehaved};
 
 pub use configs::Configs;
+pub use jvm::Role;
 pub use principal::PrincipalRules;
 pub use reloading::Tls;
 pub use settings::Settings;

@@ -13,7 +13,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use crate::Error;
 
 /// Java's names. AES-128 is first because it is the fastest.
-static CIPHER_SUITES: [(&str, &SupportedCipherSuite); 9] = [
+pub(crate) static CIPHER_SUITES: [(&str, &SupportedCipherSuite); 9] = [
     ("TLS_AES_128_GCM_SHA256", &cipher_suite::TLS13_AES_128_GCM_SHA256),
     ("TLS_AES_256_GCM_SHA384", &cipher_suite::TLS13_AES_256_GCM_SHA384),
     ("TLS_CHACHA20_POLY1305_SHA256", &cipher_suite::TLS13_CHACHA20_POLY1305_SHA256),
@@ -66,7 +66,7 @@ pub(crate) enum ClientAuth {
 
 /// A text that `Debug` does not show.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Secret(String);
+pub(crate) struct Secret(pub(crate) String);
 
 impl Secret {
     pub(crate) fn expose(&self) -> &str {

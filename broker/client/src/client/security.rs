@@ -1,10 +1,10 @@
 //! `security.protocol`, `ssl.*` and `sasl.*` of a client, and its errors when it is refused.
 
-use std::{collections::BTreeMap, env, fs, io, sync::Arc};
+use std::{collections::BTreeMap, fs, io, sync::Arc};
 
 use milena_net::{ConnectionSetup, Connector, SaslClient, TlsFailure};
-use milena_sasl::{ClientError, JaasFile, Login, Opening, jaas};
-use milena_tls::Tls;
+use milena_sasl::{ClientError, JaasFile, JvmOptions, Login, Opening, jaas};
+use milena_tls::{Role, Tls};
 
 use super::Error;
 
@@ -14,12 +14,14 @@ pub(super) fn connector(
     client_id: &str,
     setup: ConnectionSetup,
 ) -> Result<Connector, Error> {
+    let jvm = || JvmOptions::of_tool().map_err(invalid);
     let tls = || {
-        let tls = Tls::new(milena_tls::Settings::read(properties).map_err(invalid)?);
+        let tls = Tls::new(milena_tls::Settings::read_under(properties, &jvm()?, Role::Client).map_err(invalid)?);
         tls.configs().map(|_| Arc::new(tls)).map_err(invalid)
     };
     let sasl = || {
-        let login = Login::of_client(properties, jaas_file(properties)?.as_ref()).map_err(invalid)?;
+        let jvm = jvm()?;
+        let login = Login::of_client(properties, jaas_file(properties, &jvm)?.as_ref(), &jvm).map_err(invalid)?;
         Ok::<_, Error>(SaslClient { login, client_id: client_id.to_owned(), opening: Opening::ApiVersions })
     };
     let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
@@ -46,14 +48,13 @@ pub(super) fn connection_error(what: &str, error: &io::Error) -> Error {
     }
 }
 
-/// The file that `KAFKA_OPTS` names, unless the properties have their own JAAS text.
-fn jaas_file(properties: &BTreeMap<String, String>) -> Result<Option<JaasFile>, Error> {
-    let options = env::var("KAFKA_OPTS").unwrap_or_default();
-    let path = jaas::path_in(&options).filter(|_| !properties.contains_key("sasl.jaas.config"));
+/// The file that the JVM options name, unless the properties have their own JAAS text.
+fn jaas_file(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<JaasFile>, Error> {
+    let path = jaas::path_in(jvm).filter(|_| !properties.contains_key("sasl.jaas.config"));
     let Some(path) = path else { return Ok(None) };
     let bytes = fs::read(path).map_err(|error| invalid(format!("{path}: {error}")))?;
     let file = JaasFile::parse(bytes).map_err(|error| invalid(format!("{path}: {error}")))?;
-    Ok(Some(file.with_properties(&options)))
+    Ok(Some(file.with_properties(jvm)))
 }
 
 fn invalid(reason: impl ToString) -> Error {

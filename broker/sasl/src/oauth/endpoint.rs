@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_jvm::JvmOptions;
+
 use crate::jaas::Modules;
 use crate::mechanism::Mechanism;
 use crate::secret::Secret;
@@ -11,12 +13,18 @@ use crate::secret::Secret;
 pub struct Endpoint {
     /// With the scheme `https`, `http` or `file`.
     pub url: String,
+    /// They may name a proxy and a truststore.
+    pub jvm: JvmOptions,
     ssl_options: BTreeMap<String, Secret>,
 }
 
 impl Endpoint {
     pub(super) fn new(url: &str, modules: &Modules) -> Self {
-        Self { url: url.to_owned(), ssl_options: modules.with_prefix(Mechanism::OAuthBearer, "ssl.") }
+        Self {
+            url: url.to_owned(),
+            jvm: modules.1.clone(),
+            ssl_options: modules.with_prefix(Mechanism::OAuthBearer, "ssl."),
+        }
     }
 
     /// The path, if it is a file.

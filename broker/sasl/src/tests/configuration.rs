@@ -1,12 +1,17 @@
 //! JAAS, and configurations that are refused.
 
 use super::{ALICE, SCRAM, configure, keys, login, module};
-use crate::jaas::{JaasFile, Modules, path_in};
+use crate::jaas::{JaasFile, Modules};
 use crate::mechanism::Mechanism::Plain;
 use crate::settings::Settings;
+use crate::{JvmOptions, Login};
+
+fn jvm(options: &str) -> JvmOptions {
+    JvmOptions::of_node(&[("KAFKA_OPTS".to_owned(), options.to_owned())]).unwrap()
+}
 
 fn password(listener: &str, set: &[(&str, &str)], file: Option<&JaasFile>) -> Option<String> {
-    let modules = Modules::of_listener(listener, Settings::of(&keys(set), Plain).ok()?, file).ok()?;
+    let modules = Modules::of_listener(listener, Settings::of(&keys(set), Plain).ok()?, file, &jvm("")).ok()?;
     modules.option(Plain, "password").map(str::to_owned)
 }
 
@@ -31,7 +36,7 @@ fn files_are_read_as_java_reads_them() {
     for case in cases {
         let (latin1, expected): (String, Vec<String>) = serde_json::from_str(case).unwrap();
         let file = JaasFile::parse(latin1.chars().map(|char| char as u8).collect::<Vec<_>>()).expect(case);
-        let modules = Modules::of_client(Settings::of(&keys(&[]), Plain).unwrap(), Some(&file)).expect(case);
+        let modules = Modules::of_client(Settings::of(&keys(&[]), Plain).unwrap(), Some(&file), &jvm("")).expect(case);
         let options = modules.with_prefix(Plain, "").into_iter();
         let mut found: Vec<String> = options.map(|(name, value)| format!("{name}={}", value.expose())).collect();
         found.sort();
@@ -53,15 +58,18 @@ fn the_key_wins_over_the_listeners_section_and_that_over_the_common_one() {
     assert_eq!(password("A", &[("plain.sasl.jaas.config", &key)], Some(&file)).unwrap(), "key");
     assert_eq!(password("A", &[("sasl.jaas.config", &key)], Some(&file)).unwrap(), "own");
     assert_eq!(password("B", &[], Some(&file)), None, "the property is not set");
-    assert_eq!(password("B", &[], Some(&file.with_properties("-Dcommon=set"))).unwrap(), "set");
+    assert_eq!(password("B", &[], Some(&file.with_properties(&jvm("-Dcommon=set")))).unwrap(), "set");
 }
 
 #[test]
-fn the_file_is_found_among_other_options() {
-    for value in ["/a.conf", "=/a.conf", "file:/a.conf", "\"/a.conf\""] {
-        assert_eq!(path_in(&format!("-Xmx1g -Djava.security.auth.login.config={value} -Da=b")), Some("/a.conf"));
-    }
-    assert_eq!(path_in("-Djava.security.auth.login.configs=a"), None);
+fn jvm_options_limit_login_modules() {
+    let set = keys(&[("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", &module(Plain, ALICE))]);
+    let is_allowed = |options: &str| {
+        let options = options.replace("-D", "-Dorg.apache.kafka.").replace("PLAIN", Plain.login_module());
+        Login::of_client(&set, None, &jvm(&options)).is_ok()
+    };
+    assert!(is_allowed("-Dallowed.login.modules=a,PLAIN -Ddisallowed.login.modules=PLAIN"));
+    assert!(!is_allowed("-Dallowed.login.modules=a") && !is_allowed("-Ddisallowed.login.modules=PLAIN"));
 }
 
 #[test]

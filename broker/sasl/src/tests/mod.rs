@@ -69,7 +69,7 @@ fn configure(more: &[(&str, &str)]) -> Result<Server, ConfigError> {
     let all = Mechanism::ALL.map(Mechanism::name).join(",");
     let mut set = keys(&[("sasl.enabled.mechanisms", &all), (SERVER_HANDLER, UNSECURED_VALIDATOR)]);
     set.extend(keys(more));
-    Server::configure("SECURE", &set, Some(&JaasFile::parse(&file)?))
+    Server::configure("SECURE", &set, Some(&JaasFile::parse(&file)?), &JvmOptions::default())
 }
 
 fn server(more: &[(&str, &str)]) -> ServerExchange {
@@ -78,7 +78,7 @@ fn server(more: &[(&str, &str)]) -> ServerExchange {
 
 fn login(mechanism: Mechanism, options: &str) -> Login {
     let set = keys(&[("sasl.mechanism", mechanism.name()), ("sasl.jaas.config", &module(mechanism, options))]);
-    Login::of_client(&set, None).unwrap()
+    Login::of_client(&set, None, &JvmOptions::default()).unwrap()
 }
 
 /// Runs an exchange in which every frame passes `wire`. An error is the client's.

@@ -22,7 +22,7 @@ fn provider(options: &str, more: &[(&str, &str)]) -> Result<Arc<Provider>, Confi
         ),
     ]);
     set.extend(keys(more));
-    Ok(Arc::clone(Login::of_client(&set, None)?.provider().unwrap()))
+    Ok(Arc::clone(Login::of_client(&set, None, &crate::JvmOptions::default())?.provider().unwrap()))
 }
 
 fn token(expiry_s: i64) -> String {

@@ -60,7 +60,11 @@ pub(super) fn log_in(
     let module = if mechanism == "OAUTHBEARER" { OAUTH_MODULE } else { SCRAM_MODULE };
     let keys =
         [("sasl.mechanism", mechanism.to_owned()), ("sasl.jaas.config", module.replace(';', &format!(" {options};")))];
-    let login = Login::of_client(&keys.map(|(key, value)| (key.to_owned(), value)).into(), None)?;
+    let login = Login::of_client(
+        &keys.map(|(key, value)| (key.to_owned(), value)).into(),
+        None,
+        &milena_sasl::JvmOptions::default(),
+    )?;
     let now_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64;
     let (mut exchange, mut frame) = ClientExchange::start(&login, "compat", Opening::ApiVersions, now_ms);
     let mut connection = open_listener(context, "ALL")?;

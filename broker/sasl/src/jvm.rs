@@ -1,0 +1,47 @@
+//! The JVM options with which Kafka limits SASL.
+
+use milena_jvm::JvmOptions;
+
+use crate::mechanism::Mechanism;
+use crate::oauth::Endpoint;
+use crate::settings::{ConfigError, list};
+
+const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
+const DISALLOWED_MODULES: &str = "org.apache.kafka.disallowed.login.modules";
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+const DISABLED_MECHANISMS: &str = "jdk.sasl.disabledMechanisms";
+
+/// Source: `JaasContext`. The list of allowed modules wins.
+pub(crate) fn check_module(class: &str, jvm: &JvmOptions) -> Result<(), ConfigError> {
+    match (is_listed(class, ALLOWED_MODULES, jvm), is_listed(class, DISALLOWED_MODULES, jvm)) {
+        (Some(false), _) => Err(not_allowed(class, ALLOWED_MODULES)),
+        (None, Some(true)) => Err(not_allowed(class, DISALLOWED_MODULES)),
+        _ => Ok(()),
+    }
+}
+
+/// Without the option Kafka allows no address. Here all are allowed then, because no request can set one.
+pub(crate) fn check_endpoint(endpoint: &Endpoint, jvm: &JvmOptions) -> Result<(), ConfigError> {
+    match is_listed(&endpoint.url, ALLOWED_URLS, jvm) {
+        Some(false) => Err(not_allowed(&endpoint.url, ALLOWED_URLS)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn check_mechanism(mechanism: Mechanism, jvm: &JvmOptions) -> Result<(), ConfigError> {
+    let properties = jvm.security_properties().map_err(|error| ConfigError(error.to_string()))?;
+    let name = mechanism.name();
+    if properties.get(DISABLED_MECHANISMS).is_some_and(|disabled| disabled.contains(&name)) {
+        return Err(ConfigError(format!("{name} is disabled by {DISABLED_MECHANISMS} of -Djava.security.properties")));
+    }
+    Ok(())
+}
+
+/// `None` if the property is not set.
+fn is_listed(item: &str, property: &str, jvm: &JvmOptions) -> Option<bool> {
+    jvm.get(property).map(|items| list(items.trim_matches(['"', '\''])).any(|it| it == item))
+}
+
+fn not_allowed(item: &str, property: &str) -> ConfigError {
+    ConfigError(format!("{item} is not allowed by the JVM option -D{property}"))
+}

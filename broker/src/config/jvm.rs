@@ -1,0 +1,35 @@
+//! The JVM options that concern a node as a whole. `milena-tls` and `milena-sasl` read their own.
+
+use milena_jvm::JvmOptions;
+
+use super::ConfigError;
+
+/// With it Java listens on IPv4 only, and a firewall may have no rules for IPv6.
+pub(crate) const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
+
+const SECURITY_MANAGER: &str = "java.security.manager";
+
+/// The beginnings of properties without effect that an operator may rely on. Those for the JVM's internals get no warning.
+const WITHOUT_EFFECT: [&str; 9] = [
+    "com.sun.management.jmxremote.port",
+    "http.proxyHost",
+    "https.proxyUser",
+    "java.security.krb5.",
+    "javax.net.debug",
+    "javax.net.ssl.keyStore",
+    "jdk.certpath.disabledAlgorithms",
+    "jdk.tls.disabledAlgorithms",
+    "socksProxyHost",
+];
+
+/// Refuses what must not start, and returns the warning about options without effect.
+pub(super) fn check(jvm: &JvmOptions) -> Result<Option<String>, ConfigError> {
+    if jvm.get(SECURITY_MANAGER).is_some_and(|value| !["allow", "disallow"].contains(&value)) {
+        return Err(ConfigError::Invalid(format!(
+            "the JVM option -D{SECURITY_MANAGER} is not supported: its policy would not be enforced"
+        )));
+    }
+    let names = jvm.properties().map(|(name, _)| name);
+    let names: Vec<&str> = names.filter(|name| WITHOUT_EFFECT.iter().any(|start| name.starts_with(start))).collect();
+    Ok((!names.is_empty()).then(|| format!("JVM options without effect: -D{}", names.join(", -D"))))
+}
