@@ -18,6 +18,7 @@ mod descriptors;
 pub mod env;
 pub mod fetch;
 pub mod handlers;
+mod kept_security;
 mod lifecycle;
 pub mod logging;
 mod maintenance;

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use milena_controller::Changes;
 use milena_metadata::ConfigResourceType;
+use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
 use crate::config::readvertised;
+use crate::kept_security;
 use crate::logging::lifecycle;
 use crate::node::Node;
 
@@ -17,7 +19,12 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` is true or the controller has ended. First the dynamic configuration takes effect, then the
 /// partitions follow; `Replicas::apply` publishes the new image to the handlers last.
-pub(crate) async fn apply_all(node: Arc<Node>, mut changes: Changes, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn apply_all(
+    node: Arc<Node>,
+    disk: Arc<dyn Disk>,
+    mut changes: Changes,
+    mut stop: watch::Receiver<bool>,
+) {
     loop {
         let change = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -31,6 +38,9 @@ pub(crate) async fn apply_all(node: Arc<Node>, mut changes: Changes, mut stop: w
         if !change.delta.configs.is_empty() {
             node.live.on_image(&change.image);
             node.replication_quotas.configure(&change.delta.configs, &change.image);
+        }
+        if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
+            crate::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
         if change.image.cordons_log_dirs() && !(change.delta.configs.is_empty() && change.delta.features.is_empty()) {
             node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);

@@ -3,6 +3,7 @@
 //! Ports are bound first, so that a port in use leaves every directory untouched; connections are accepted last, when
 //! this broker leads what the metadata says.
 
+mod check;
 mod error;
 mod log_dirs;
 mod meeting;
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+pub(crate) use check::check;
 pub use error::StartError;
 use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
 
@@ -49,10 +51,9 @@ use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::hanging;
 use crate::replica::host::Host;
-use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::topic_settings::LiveTopicSettings;
-use crate::{Broker, descriptors, metadata_updates, replication};
+use crate::{Broker, descriptors, kept_security, metadata_updates, replication};
 
 /// The broker epoch of a node that is only a controller.
 const NO_BROKER: i64 = -1;
@@ -64,9 +65,11 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
-    let sasl = Sasl::load(&config)?;
-    config.tls.load()?;
-    let to_brokers = security::to_brokers(&config, &sasl)?;
+    let sasl = security::load(&mut config, &*disk)?;
+    let to_brokers = security::to_brokers(&config)?;
+    if config.is_one_of_several() {
+        security::warn_of_own_certificates(&config);
+    }
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
@@ -127,6 +130,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let live = Arc::new(LiveConfig::new(&config));
     let image = changes.start();
     live.on_image(&image);
+    kept_security::update(&*disk, &config, &image);
     // Not earlier: the metadata may name newer stores than the file.
     if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
         security::check_reaches_brokers(&config, &sasl)?;
@@ -183,7 +187,8 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         last_complaint: AtomicI64::new(-1),
     });
     let (stop_following, following_stopped) = watch::channel(false);
-    let follower = tokio::spawn(metadata_updates::apply_all(Arc::clone(&node), changes, following_stopped));
+    let follower =
+        tokio::spawn(metadata_updates::apply_all(Arc::clone(&node), Arc::clone(&disk), changes, following_stopped));
     if is_broker {
         node.coordinators.run(&node.controller, &stopped);
         duties.spawn(replication::run(Arc::clone(&node), brokers, stopped.clone()));
@@ -217,8 +222,7 @@ pub(crate) async fn open_stopped(
     disk: &Arc<dyn Disk>,
     env: &Env,
 ) -> Result<(ControllerConfig, Directories), StartError> {
-    let sasl = Sasl::load(&config)?;
-    config.tls.load()?;
+    let sasl = security::load(&mut config, &**disk)?;
     let descriptors = Descriptors::new(1, 0);
     let found = log_dirs::open(&mut config, disk, &descriptors).await?;
     let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;

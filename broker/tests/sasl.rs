@@ -146,15 +146,27 @@ fn a_key_without_effect_may_change_while_the_broker_runs() {
     assert_eq!(validate_broker_replace(&config, &MetadataImage::empty(), BrokerScope::ThisBroker, &entries), Ok(()));
 }
 
-#[test]
-fn cve_2025_27817_and_cve_2025_27818_no_request_sets_an_address_or_a_login_module() {
-    let config = configure(tempfile::tempdir().unwrap().path(), PLAIN);
-    for key in ["oauthbearer.sasl.oauthbearer.jwks.endpoint.url", "plain.sasl.jaas.config"] {
-        let key = format!("listener.name.sasl_plaintext.{key}");
-        let refused =
-            validate_broker_replace(&config, &MetadataImage::empty(), BrokerScope::ThisBroker, &[(&key, "x")]);
-        assert!(refused.unwrap_err().to_string().starts_with("SASL cannot be changed"), "{key}");
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn cve_2025_27817_and_cve_2025_27818_a_stored_address_or_login_module_is_never_used() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
+    let (client, stored) = (dir.path().join("client"), dir.path().join("stored"));
+    let jaas = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let login = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{jaas} username=ann password=pencil;");
+    std::fs::write(&client, login).unwrap();
+    let prefix = "listener.name.sasl_plaintext";
+    let keys = format!("{prefix}.plain.{jaas} user_eve=pen;\n{prefix}.sasl.oauthbearer.jwks.endpoint.url=file:missing");
+    std::fs::write(&stored, keys).unwrap();
+    let words = "configs --broker 1 --alter --command-config client --add-config-file stored --bootstrap-server";
+    let mut alter = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let altered =
+        alter.current_dir(&dir).args(words.split(' ')).arg(broker.addresses()[0].to_string()).output().unwrap();
+    assert!(altered.status.success(), "{altered:?}");
+
+    Box::pin(broker.shutdown()).await;
+    let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
+    assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
+    assert!(first_answer(&broker, "PLAIN", "\0eve\0pen").is_none());
 }
 
 /// A proxy that connects every client to `target`, whichever host the client names.

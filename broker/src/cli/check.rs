@@ -1,9 +1,16 @@
-//! `milena check`: what a start would make of a configuration. It binds no port and opens no log dir.
+//! `milena check`: what a start would make of a configuration. It binds no port and writes no file.
 
-use std::process::ExitCode;
+use std::{fmt, process::ExitCode, sync::mpsc};
+
+use tracing::{Event, Level, Subscriber, field::Field};
+use tracing_subscriber::{
+    Layer, Registry,
+    layer::{Context, SubscriberExt as _},
+};
 
 use super::{fail, say};
-use crate::config::{Sources, explain, load};
+use crate::config::{Loaded, Sources, explain, load};
+use crate::startup;
 
 /// Values up to this length have their origins in one column.
 const WIDTH: usize = 60;
@@ -14,14 +21,31 @@ pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
     for (line, origin) in explain(sources, loaded.as_ref().ok().map(|loaded| &loaded.config)) {
         say(&format!("{line:<WIDTH$}  ({origin})"));
     }
-    match loaded {
-        Ok(loaded) => {
-            for warning in earlier_warnings.iter().chain(&loaded.warnings) {
-                say(&format!("warning: {warning}"));
-            }
-            say("The configuration is accepted. All other keys have their defaults.");
-            ExitCode::SUCCESS
+    let Loaded { config, warnings, .. } = match loaded {
+        Ok(loaded) => loaded,
+        Err(error) => return fail(&format!("refused: {error}")),
+    };
+
+    let (sender, logged) = mpsc::channel();
+    let checked =
+        tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || startup::check(config));
+    for warning in earlier_warnings.iter().cloned().chain(warnings).chain(logged.try_iter()) {
+        say(&format!("warning: {warning}"));
+    }
+    if let Err(error) = checked {
+        return fail(&format!("refused: {error}"));
+    }
+    say("The configuration is accepted. All other keys have their defaults.");
+    ExitCode::SUCCESS
+}
+
+/// Passes on the messages that are logged as warnings or errors.
+struct Warnings(mpsc::Sender<String>);
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() <= Level::WARN {
+            event.record(&mut |_: &Field, message: &dyn fmt::Debug| drop(self.0.send(format!("{message:?}"))));
         }
-        Err(error) => fail(&format!("refused: {error}")),
     }
 }

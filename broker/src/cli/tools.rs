@@ -22,7 +22,7 @@ const CLUSTER_COMMANDS: [&str; 3] = ["cluster-id", "unregister", "list-endpoints
 
 const PROPERTY_RULES: PropertyRules = PropertyRules {
     parse: |bytes| properties::parse(bytes).map_err(|error| error.to_string()),
-    resolve: |keys| providers::resolve(keys).map_err(|error| error.to_string()),
+    resolve: |keys| providers::resolve(keys).map(drop).map_err(|error| error.to_string()),
 };
 
 /// The tool that a command line is for, and the arguments of the tool.

@@ -10,8 +10,9 @@ use super::{
     BrokerSettings, ConfigError, ServerConfig,
     broker_keys::{UpdateMode, base_name, broker_key, replication_rate},
     describe::synonym_names,
-    listeners, log_config, readvertised, rules,
-    sasl_keys::{self, sasl_key},
+    listeners, log_config,
+    providers::Providers,
+    readvertised, rules, sasl,
     settings::is_listener_limit,
     shipped::Unset,
     tls::{self, TlsListeners},
@@ -26,6 +27,7 @@ pub struct LiveConfig {
     static_config: Arc<BTreeMap<String, String>>,
     settings: ArcSwap<BrokerSettings>,
     tls: TlsListeners,
+    providers: Providers,
     changes: watch::Sender<()>,
 }
 
@@ -37,6 +39,7 @@ impl LiveConfig {
             static_config: Arc::clone(&config.static_config),
             settings: ArcSwap::new(Arc::clone(&config.settings)),
             tls: config.tls.clone(),
+            providers: config.providers.clone(),
             changes: watch::Sender::new(()),
         }
     }
@@ -61,13 +64,29 @@ impl LiveConfig {
             }
         }
         let set = overlay(&self.static_config, &readable(default), &readable(own));
-        self.tls.reconfigure(&set);
+        match self.providers.resolve_dynamic(&set, &self.static_config) {
+            Ok(resolved) => self.tls.reconfigure(&resolved),
+            Err(error) => tracing::error!("no listener takes the changed TLS configs: {error}"),
+        }
         match read(&set) {
             Ok(settings) => {
                 self.settings.store(Arc::new(settings));
                 self.changes.send_replace(());
             }
             Err(error) => tracing::error!("the broker configs stay as they were: {error}"),
+        }
+    }
+}
+
+impl ServerConfig {
+    /// Lays the node's own dynamic configs for TLS and SASL over its file, before the node has the metadata.
+    pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) {
+        let own: ConfigMap = own.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
+        let set = overlay(&self.static_config, &ConfigMap::default(), &readable(&own));
+        self.dynamic_sasl = sasl::at_next_start(&set);
+        match self.providers.resolve_dynamic(&set, &self.static_config) {
+            Ok(resolved) => self.tls.begin_with(&resolved),
+            Err(error) => tracing::warn!("All listeners begin with the TLS of the file: {error}"),
         }
     }
 }
@@ -298,11 +317,6 @@ fn validate<'a>(
     listed("These security configs can be dynamically updated only per-listener using the listener prefix", &|name| {
         PER_LISTENER_ONLY.contains(&name)
     })?;
-    listed("SASL cannot be changed while this broker runs; set these configs in its file and restart it", &|name| {
-        let is_new = scope.stored(config, image).get(name) != resulting.get(name);
-        let has_effect = sasl_key(name).is_some_and(|key| sasl_keys::reason(key).is_none());
-        is_new && has_effect && config.sasl_listeners().next().is_some()
-    })?;
     for (name, value) in resulting {
         check_type(base_name(name), value)?;
     }
@@ -358,8 +372,10 @@ fn check_type(name: &str, value: &str) -> Result<(), InvalidAlteration> {
     let definition = replication_rate(name).or_else(|| broker_key(name).map(|key| key.definition));
     let Some(definition) = definition else { return Ok(()) };
     parse(&definition, value).map_err(|error| invalid_request(&error))?;
-    // Kafka loads the class; here only the one that is named by default exists.
-    if definition.kind == ConfigType::Class && Some(value.trim()) != definition.default {
+    // Kafka loads the class; here only the one that is named by default exists, and those for SASL.
+    let exists = Some(value.trim()) == definition.default
+        || name.starts_with("sasl.") && milena_sasl::BUILT_IN_CLASSES.contains(&value.trim());
+    if definition.kind == ConfigType::Class && !exists {
         let reason = format!("Class {value} could not be found.");
         return Err(invalid_request(&ConfigError::invalid_value(name, value, &reason)));
     }
@@ -413,7 +429,12 @@ fn check_whole(
         }
     }
     check_listener_limits(before, after)?;
-    let stores = config.tls.validate(after, &config.inter_broker_listener_name);
+    if sasl::at_next_start(before) != sasl::at_next_start(after) {
+        sasl::validate(config, after).map_err(|error| InvalidAlteration::InvalidRequest(error.0))?;
+    }
+    let resolved = config.providers.resolve_dynamic(after, &config.static_config);
+    let stores =
+        config.tls.validate(&resolved.map_err(|error| invalid_request(&error))?, &config.inter_broker_listener_name);
     stores.map_err(|error| {
         reconfiguration(&format!("Validation of dynamic config update of SSLFactory failed: {error}"))
     })?;

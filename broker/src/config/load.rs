@@ -97,7 +97,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     if let Some(file) = sources.file.as_ref().filter(|_| set.is_empty()) {
         return Err(ConfigError::EmptyFile(file.clone()));
     }
-    providers::resolve(&mut set).map_err(|error| origins.locate(error, &set))?;
+    let providers = providers::resolve(&mut set).map_err(|error| origins.locate(error, &set))?;
     let name = sources.file.as_ref().map(|file| file.display().to_string());
     warnings.extend(forgiven::forgive(&mut set, &origins, name.as_deref())?);
     warnings.extend(literal::warnings(&set, &origins));
@@ -107,6 +107,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let checked = check_set(set.clone(), unset, &shipped, jvm).map_err(|error| origins.locate(error, &set))?;
     warnings.extend(checked.warnings);
     let mut config = checked.config;
+    config.providers = providers;
     config.cluster_id = environment::cluster_id(&sources.environment);
     let notes = variables.into_iter().chain([directories(&config)]).collect();
     Ok(Loaded { config, warnings, notes })
@@ -196,6 +197,8 @@ fn check_set(
         },
         settings: Arc::new(BrokerSettings::from_values(&values, &set)?),
         static_config: Arc::new(shown(set, unset)),
+        providers: providers::Providers::default(),
+        dynamic_sasl: BTreeMap::new(),
     };
     config.tls = TlsListeners::read(&config)?;
     warnings.extend(config.tls.warnings(&config.static_config));

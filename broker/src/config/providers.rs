@@ -1,80 +1,176 @@
 //! `config.providers` (KIP-421): values that stand in another file or in a variable, as secrets often do.
 //!
-//! References are replaced only at the start. No request makes a broker read a file (CVE-2024-31141). Source:
-//! `ConfigTransformer`, and the three providers that come with Kafka.
+//! A request can use only the providers of the node's file, and only for the secrets of TLS, which no answer or error shows
+//! (CVE-2024-31141). Source: `ConfigTransformer`, and the three providers that come with Kafka.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
-use super::{ConfigError, properties};
+use milena_metadata::ConfigType;
+
+use super::{
+    ConfigError,
+    broker_keys::{base_name, broker_key},
+    properties,
+    tls::is_about_tls,
+    values::split_list,
+};
 
 const KEY: &str = "config.providers";
 
-#[derive(Clone, Copy)]
-enum Provider {
+/// The largest file that a dynamic config may refer to.
+const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+type Keys = BTreeMap<String, String>;
+
+/// The providers that a configuration lists, by name.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Providers(BTreeMap<String, Provider>);
+
+#[derive(Debug, Clone)]
+struct Provider {
+    class: String,
+    /// `allowed.paths`
+    allowed_paths: Vec<String>,
+    /// `allowlist.pattern`
+    allowed_variables: Option<String>,
+}
+
+/// What a reference names.
+enum Place<'a> {
     /// `${name:VARIABLE}`
-    Environment,
+    Variable(&'a str),
     /// `${name:file:key}`
-    File,
+    Key(PathBuf, &'a str),
     /// `${name:directory:file}`
-    Directory,
+    File(PathBuf),
 }
 
 /// Replaces the references in all values, and removes the providers' own keys.
-pub(crate) fn resolve(set: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
-    let Some(names) = set.get(KEY).filter(|names| !names.trim().is_empty()).cloned() else { return Ok(()) };
-    let class = |name: &str| Provider::of_class(set.get(&format!("{KEY}.{name}.class"))?.trim());
-    let providers: BTreeMap<&str, _> = names.split(',').map(str::trim).map(|name| (name, class(name))).collect();
+pub(crate) fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
+    let names = split_list(set.get(KEY).map_or("", String::as_str));
+    if names.is_empty() {
+        return Ok(Providers::default());
+    }
+    let providers = Providers(names.into_iter().map(|name| (name.clone(), Provider::named(&name, set))).collect());
     set.retain(|key, _| !key.starts_with("config.providers."));
     for (key, value) in set {
-        let replaced = replace(value, |reference| {
-            let (name, place) = reference.split_once(':')?;
-            let found = match providers.get(name) {
-                None => Err(format!("{KEY} does not list {name}")),
-                Some(Some(provider)) => provider.read(place),
-                Some(None) => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
-            };
-            Some(found.map_err(|reason| format!("cannot replace ${{{reference}}} in {key}: {reason}")))
-        });
-        *value = replaced.map_err(ConfigError::Invalid)?;
+        *value = providers.replace(key, value, |_, _| Ok(()))?;
     }
-    Ok(())
+    Ok(providers)
 }
 
-/// Replaces each `${reference}` for which there is a lookup. What was put in is not searched again.
-fn replace(mut rest: &str, lookup: impl Fn(&str) -> Option<Result<String, String>>) -> Result<String, String> {
-    let mut text = String::new();
-    while let Some((before, opened)) = rest.split_once("${")
-        && let Some((reference, after)) = opened.split_once('}')
-    {
-        text += before;
-        text += &lookup(reference).unwrap_or_else(|| Ok(format!("${{{reference}}}")))?;
-        rest = after;
+impl Providers {
+    /// The keys in force, with the references replaced in the `ssl.*` keys that differ from the node's file.
+    pub(super) fn resolve_dynamic(&self, set: &Keys, static_config: &Keys) -> Result<Keys, ConfigError> {
+        let mut set = set.clone();
+        for (key, value) in &mut set {
+            // Without providers only a whole reference is a mistake: a password may contain anything.
+            let may_refer = !self.0.is_empty() || value.starts_with("${") && value.ends_with('}');
+            if !may_refer || !is_about_tls(key) || static_config.get(key) == Some(value) {
+                continue;
+            }
+            let is_secret = broker_key(base_name(key)).is_some_and(|key| key.definition.kind == ConfigType::Password);
+            *value = self.replace(key, value, |provider, place| {
+                if is_secret {
+                    provider.check_allows(place)
+                } else {
+                    Err("a dynamic config may refer only to a password, a key or certificates".to_owned())
+                }
+            })?;
+        }
+        Ok(set)
     }
-    Ok(text + rest)
+
+    /// Replaces each `${name:place}` that passes `check`. What was put in is not searched again.
+    fn replace(
+        &self,
+        key: &str,
+        mut rest: &str,
+        check: impl Fn(&Provider, &Place<'_>) -> Result<(), String>,
+    ) -> Result<String, ConfigError> {
+        let lookup = |name: &str, place: &str| {
+            let provider = self.0.get(name).ok_or_else(|| format!("{KEY} in the file does not list {name}"))?;
+            let place = provider.place(name, place)?;
+            check(provider, &place)?;
+            place.read()
+        };
+        let mut text = String::new();
+        while let Some((before, opened)) = rest.split_once("${")
+            && let Some((reference, after)) = opened.split_once('}')
+        {
+            let whole = format!("${{{reference}}}");
+            let found =
+                reference.split_once(':').map_or_else(|| Ok(whole.clone()), |(name, place)| lookup(name, place));
+            text += before;
+            text +=
+                &found.map_err(|reason| ConfigError::Invalid(format!("cannot replace {whole} in {key}: {reason}")))?;
+            rest = after;
+        }
+        Ok(text + rest)
+    }
 }
 
 impl Provider {
-    fn of_class(class: &str) -> Option<Self> {
-        match class.strip_prefix("org.apache.kafka.common.config.provider.")? {
-            "EnvVarConfigProvider" => Some(Self::Environment),
-            "FileConfigProvider" => Some(Self::File),
-            "DirectoryConfigProvider" => Some(Self::Directory),
-            _ => None,
+    fn named(name: &str, set: &Keys) -> Self {
+        let value = |key: &str| set.get(&format!("{KEY}.{name}.{key}")).map(|value| value.trim());
+        Self {
+            class: value("class").unwrap_or_default().to_owned(),
+            allowed_paths: split_list(value("param.allowed.paths").unwrap_or_default()),
+            allowed_variables: value("param.allowlist.pattern").map(str::to_owned),
         }
     }
 
-    /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
-    fn read(self, place: &str) -> Result<String, String> {
-        let (path, key) = place.split_once(':').unwrap_or(("", place));
-        let found = match self {
-            Self::Environment => std::env::var(key).ok(),
-            Self::File => {
-                let bytes = fs::read(path).map_err(|error| error.to_string())?;
-                properties::parse(&bytes).map_err(|_| "it is no properties file")?.remove(key)
+    fn place<'a>(&self, name: &str, text: &'a str) -> Result<Place<'a>, String> {
+        let (path, key) = text.split_once(':').unwrap_or(("", text));
+        match self.class.strip_prefix("org.apache.kafka.common.config.provider.").unwrap_or(&self.class) {
+            "EnvVarConfigProvider" | "io.strimzi.kafka.EnvVarConfigProvider" => Ok(Place::Variable(key)),
+            "FileConfigProvider" => Ok(Place::Key(path.into(), key)),
+            "DirectoryConfigProvider" => Ok(Place::File(Path::new(path).join(key))),
+            class if class.starts_with("io.strimzi.kafka.Kubernetes") => Err(format!(
+                "{class} asks the Kubernetes API, which this program does not; mount the Secret or ConfigMap as a \
+                 volume, and read it with Kafka's DirectoryConfigProvider"
+            )),
+            _ => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
+        }
+    }
+
+    /// Checks a place that a request has named. A device or a pipe would never end.
+    fn check_allows(&self, place: &Place<'_>) -> Result<(), String> {
+        let path = match (place, &self.allowed_variables) {
+            (Place::Variable(_), None) => return Ok(()),
+            (Place::Variable(name), Some(pattern)) => {
+                let is_allowed = regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|it| it.is_match(name));
+                return if is_allowed { Ok(()) } else { Err("allowlist.pattern does not allow it".to_owned()) };
             }
-            Self::Directory => Some(fs::read_to_string(Path::new(path).join(key)).map_err(|error| error.to_string())?),
+            (Place::Key(path, _) | Place::File(path), _) => path,
         };
-        found.ok_or_else(|| format!("{key} is not set"))
+        let is_below = |allowed: &String| matches!((fs::canonicalize(path), fs::canonicalize(allowed)), (Ok(path), Ok(allowed)) if path.starts_with(&allowed));
+        if !self.allowed_paths.is_empty() && !self.allowed_paths.iter().any(is_below) {
+            return Err("it is no file within allowed.paths".to_owned());
+        }
+        if !fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() <= FILE_BYTES_MAX) {
+            return Err(format!("it is no regular file of at most {FILE_BYTES_MAX} bytes"));
+        }
+        Ok(())
+    }
+}
+
+impl Place<'_> {
+    /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
+    fn read(&self) -> Result<String, String> {
+        let (found, name) = match self {
+            Self::Variable(name) => (std::env::var(name).ok(), name),
+            Self::Key(path, key) => {
+                let bytes = fs::read(path).map_err(|error| error.to_string())?;
+                (properties::parse(&bytes).map_err(|_| "it is no properties file")?.remove(*key), key)
+            }
+            Self::File(path) => return fs::read_to_string(path).map_err(|error| error.to_string()),
+        };
+        found.ok_or_else(|| format!("{name} is not set"))
     }
 }
 
@@ -102,6 +198,36 @@ mod tests {
         assert_eq!(resolved("${Directory:DIR:again}").unwrap(), "${EnvVar:PATH}");
         assert_eq!(resolved("${EnvVar:PATH}").unwrap(), std::env::var("PATH").unwrap());
         assert_eq!(resolved("${A} ${").unwrap(), "${A} ${");
+    }
+
+    #[test]
+    fn a_request_reads_only_secrets_and_only_where_the_file_allows() {
+        let dir = tempfile::tempdir().unwrap();
+        let with_dir = |text: &str| text.replace("DIR", dir.path().to_str().unwrap());
+        fs::create_dir(dir.path().join("open")).unwrap();
+        fs::write(dir.path().join("open/pin"), "1234").unwrap();
+        fs::write(dir.path().join("closed"), "5678").unwrap();
+        let file = with_dir(
+            "config.providers=dir,env\n\
+             config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
+             config.providers.dir.param.allowed.paths=DIR/open\n\
+             config.providers.env.class=io.strimzi.kafka.EnvVarConfigProvider\n\
+             config.providers.env.param.allowlist.pattern=PAT|CARGO_PKG_.*",
+        );
+        let providers = resolve(&mut properties::parse(file.as_bytes()).unwrap()).unwrap();
+        for (key, value, expected) in [
+            ("ssl.key.password", "${dir:DIR/open:pin}", Some("1234")),
+            ("ssl.key.password", "${env:CARGO_PKG_NAME}", Some("milena")),
+            ("ssl.key.password", "${dir:DIR/open:../closed}", None),
+            ("ssl.key.password", "${dir:DIR/open:.}", None),
+            ("ssl.key.password", "${env:PATH}", None),
+            ("ssl.keystore.location", "${dir:DIR/open:pin}", None),
+            ("max.connections", "${env:CARGO_PKG_NAME}", Some("${env:CARGO_PKG_NAME}")),
+        ] {
+            let key = format!("listener.name.a.{key}");
+            let resolved = providers.resolve_dynamic(&Keys::from([(key.clone(), with_dir(value))]), &Keys::new());
+            assert_eq!(resolved.as_ref().ok().map(|set| &*set[&key]), expected, "{key}={value}");
+        }
     }
 
     #[test]

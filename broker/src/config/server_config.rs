@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use milena_jvm::JvmOptions;
 use milena_metadata::authorizer::Authorizer;
 
+use super::providers::Providers;
 use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners, ZooKeeperConfig};
 
 /// `process.roles`.
@@ -94,6 +95,10 @@ pub struct ServerConfig {
     pub settings: Arc<BrokerSettings>,
     /// Every key that was set, with its text: source 4 (STATIC_BROKER_CONFIG) of DescribeConfigs.
     pub static_config: Arc<BTreeMap<String, String>>,
+    /// `config.providers`, to which dynamic configs may refer.
+    pub(super) providers: Providers,
+    /// The values for SASL that take the place of the file's since this start.
+    pub(crate) dynamic_sasl: BTreeMap<String, String>,
 }
 
 impl ServerConfig {

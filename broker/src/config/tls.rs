@@ -67,11 +67,16 @@ impl TlsListeners {
         self.0.get(listener)
     }
 
+    /// Whether no listener uses TLS.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Warnings about keys that look as if they secured a listener, and do not.
     pub(super) fn warnings(&self, set: &Keys) -> Vec<String> {
         let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
         let is_used = |key: &str| self.0.keys().any(|name| key.starts_with("ssl.") || key.starts_with(&prefix(name)));
-        let keys = set.keys().map(String::as_str).filter(|key| base_name(key).starts_with("ssl.") && !is_used(key));
+        let keys = set.keys().map(String::as_str).filter(|key| is_about_tls(key) && !is_used(key));
         let unused = keys.collect::<Vec<_>>().join(", ");
         let mut warnings = Vec::new();
         if !unused.is_empty() {
@@ -111,6 +116,26 @@ impl TlsListeners {
         checked.map_err(|error| refused(listener, &format!("brokers could not connect to each other: {error}").into()))
     }
 
+    /// Begins with the keys that were in force before this start. A listener keeps those of the file if only they work:
+    /// the node must reach the quorum, or nobody can correct its dynamic configs.
+    pub(super) fn begin_with(&self, set: &Keys) {
+        for (name, listener) in &self.0 {
+            let trusts_itself = |settings: &Settings| Configs::load(settings).and_then(|it| it.check_trusts(&it));
+            let usable = listener.settings(name, set).and_then(|settings| {
+                if listener.role == Role::Node && trusts_itself(&listener.tls.settings()).is_ok() {
+                    trusts_itself(&settings)?;
+                } else {
+                    Configs::load(&settings)?;
+                }
+                Ok(settings)
+            });
+            match usable {
+                Ok(settings) => listener.tls.reconfigure(settings),
+                Err(error) => tracing::warn!("The listener {name} begins with the TLS of the file: {error}"),
+            }
+        }
+    }
+
     /// Takes over the keys in force.
     pub(super) fn reconfigure(&self, set: &Keys) {
         for (name, listener) in &self.0 {
@@ -145,6 +170,11 @@ impl TlsListener {
     fn settings(&self, name: &str, set: &Keys) -> Result<Settings, Error> {
         Settings::read_under(&keys_of(set, name, self.protocol), &self.jvm, self.role)
     }
+}
+
+/// Whether it is an `ssl.*` key, of all listeners or of one.
+pub(crate) fn is_about_tls(key: &str) -> bool {
+    base_name(key).starts_with("ssl.")
 }
 
 /// The `ssl.*` key that `listener.name.<listener>.ssl.*` sets for one listener.

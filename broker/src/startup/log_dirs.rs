@@ -4,6 +4,7 @@
 //! beyond them, a start that would make an empty cluster beside existing data is refused.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -50,16 +51,7 @@ pub(super) async fn open(
         }
         Ok(())
     });
-    if !config.is_node_id_set
-        && let Some(id) = dirs
-            .iter()
-            .filter_map(LogDir::meta_properties)
-            .filter(|meta| meta.version > 0)
-            .find_map(|meta| meta.node_id)
-        && milena_zookeeper::GENERATED_IDS.contains(&id)
-    {
-        config.take_node_id(id);
-    }
+    take_generated_id(config, &dirs);
     let checked = opened
         .and_then(
             |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },
@@ -103,6 +95,42 @@ pub(super) async fn open(
         );
     }
     Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting })
+}
+
+/// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
+pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result<(), StartError> {
+    let mut dirs = Vec::new();
+    let is_missing = |path: &Path| disk.metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    for path in config.log_dirs.iter().filter(|path| !is_missing(path)) {
+        // The broker may run as another user.
+        if disk.read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+            tracing::warn!("The log dirs are not checked, since this user may not read {}", path.display());
+            return Ok(());
+        }
+        match LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path) {
+            Ok(dir) => dirs.push(dir),
+            Err(error) if may_be_left_out(config, path, &error) => {
+                tracing::warn!("The log dir {} will be offline: {error}", path.display());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    take_generated_id(config, &dirs);
+    check_places(config, &**disk, &dirs)?;
+    check_identity(config, &dirs)?;
+    // A script may check the file before it formats.
+    if let Err(error) = check_quorum(config, &dirs) {
+        tracing::warn!("{error}");
+    }
+    Ok(())
+}
+
+/// A node without `node.id` keeps the id that it got from ZooKeeper.
+fn take_generated_id(config: &mut ServerConfig, dirs: &[LogDir]) {
+    let id = dirs.iter().filter_map(LogDir::meta_properties).filter(|meta| meta.version > 0).find_map(|it| it.node_id);
+    if let Some(id) = id.filter(|id| !config.is_node_id_set && milena_zookeeper::GENERATED_IDS.contains(id)) {
+        config.take_node_id(id);
+    }
 }
 
 /// Three new nodes that find each other by `controller.quorum.bootstrap.servers` would each begin a cluster of its own.

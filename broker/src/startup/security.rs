@@ -4,23 +4,50 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_controller::{Access, ControllerConfig, ListenAddress};
+use milena_metadata::MetadataImage;
 use milena_net::{ConnectionSetup, Connector, SaslClient};
 use milena_protocol::principal::Principal;
 use milena_sasl::Opening;
+use milena_storage::disk::Disk;
 use tokio::sync::mpsc;
 
 use super::{StartError, bound_hosts};
+use crate::config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, login};
 use crate::config::{Listener, SecurityProtocol, ServerConfig};
-use crate::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, Sasl};
+use crate::kept_security;
+use crate::sasl::Sasl;
 use crate::server::BoundListener;
 
 /// Connections to a controller's listener that may wait until this node serves them.
 const WAITING_CLIENTS_MAX: usize = 64;
 
+/// Reads the stores, the JAAS file and the keys of identity providers.
+pub(super) fn load(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Sasl, StartError> {
+    kept_security::apply(disk, config);
+    let sasl = Sasl::load(config)?;
+    config.tls.load()?;
+    Ok(sasl)
+}
+
+/// Names the certificates that a node with the same truststore refuses. Others may have another one, so the start goes on.
+pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
+    let of_controllers = config.listener_of_controllers().map(|(name, _)| name);
+    for name in [config.inter_broker_listener_name.as_str()].into_iter().chain(of_controllers) {
+        let Some(listener) = config.tls.get(name) else { continue };
+        // A broker shows its certificate to controllers only if they ask for one.
+        let is_served = config.listeners.iter().chain(&config.controller_listeners).any(|it| it.name == name);
+        if (is_served || listener.tls.settings().requires_client_certificate())
+            && let Err(error) = listener.tls.configs().and_then(|it| it.check_trusts(&it))
+        {
+            tracing::warn!("Other nodes will refuse the certificate of the listener {name}: {error}");
+        }
+    }
+}
+
 /// How this broker connects to other brokers.
-pub(super) fn to_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<Connector, StartError> {
+pub(super) fn to_brokers(config: &ServerConfig) -> Result<Connector, StartError> {
     match config.listeners.iter().find(|listener| listener.name == config.inter_broker_listener_name) {
-        Some(listener) => connector(config, sasl, (&listener.name, listener.protocol), INTER_BROKER_MECHANISM),
+        Some(listener) => connector(config, (&listener.name, listener.protocol), INTER_BROKER_MECHANISM),
         None => Ok(Connector::default()),
     }
 }
@@ -29,7 +56,7 @@ pub(super) fn to_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<Connector
 pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<(), StartError> {
     let listener = &config.inter_broker_listener_name;
     if sasl.server(listener).is_some() {
-        sasl.login(config, listener, INTER_BROKER_MECHANISM)?;
+        login(config, listener, INTER_BROKER_MECHANISM)?;
     }
     Ok(config.tls.check_trusts_itself(listener)?)
 }
@@ -42,14 +69,16 @@ pub(super) fn of_controller(
 ) -> Result<Vec<BoundListener>, StartError> {
     if let Some(listener) = config.listener_of_controllers() {
         listener.0.clone_into(&mut controller.listener_name);
-        controller.connector = connector(config, sasl, listener, CONTROLLER_MECHANISM)?;
+        controller.connector = connector(config, listener, CONTROLLER_MECHANISM)?;
     }
+    let formatted = Arc::new(MetadataImage::from_records(&controller.bootstrap_records, 0, 0));
     let mut entrances = Vec::new();
     for Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
         let (clients, arriving) = mpsc::channel(WAITING_CLIENTS_MAX);
         let access = Access {
             tls: config.tls.get(name).map(|it| (Arc::clone(&it.tls), Arc::clone(&it.rules))),
             sasl: sasl.server(name).cloned(),
+            formatted: Arc::clone(&formatted),
             authorizer: config.authorizer.clone(),
             clients: Some(clients),
         };
@@ -80,11 +109,10 @@ fn clients_authenticate(config: &ServerConfig) -> bool {
 
 fn connector(
     config: &ServerConfig,
-    sasl: &Sasl,
     (listener, protocol): (&str, SecurityProtocol),
     mechanism_key: &str,
 ) -> Result<Connector, StartError> {
-    let login = match protocol.uses_sasl().then(|| sasl.login(config, listener, mechanism_key)).transpose() {
+    let login = match protocol.uses_sasl().then(|| login(config, listener, mechanism_key)).transpose() {
         // The JAAS configuration of a lone node often names only its clients.
         Err(error) if !config.is_one_of_several() => {
             tracing::warn!("This node could not connect to the listener {listener} of another one: {error}");

@@ -2,8 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
+mod check;
 mod cluster;
 mod identity_providers;
 mod listeners;
 mod node;
 mod options;
+mod restarts;

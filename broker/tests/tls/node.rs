@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -50,13 +51,29 @@ impl Node {
     /// Later settings replace earlier ones. A `|` separates two of them.
     pub(crate) fn start(&mut self, settings: &[&str]) -> &Self {
         self.kill();
-        let file = self.dir.path().join("server.properties");
-        fs::write(&file, format!("{} | {}", self.settings, settings.join(" | ")).replace(" | ", "\n")).unwrap();
+        let file = self.file(settings);
         let log = File::create(self.dir.path().join("log")).unwrap();
         let variables = self.variables.clone();
         self.process =
             Some(milena().arg(file).envs(variables).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
         self
+    }
+
+    /// Runs `milena check`.
+    pub(crate) fn check(&self, settings: &[&str]) -> Result<String, String> {
+        printed(milena().arg("check").arg(self.file(settings)))
+    }
+
+    /// Runs `milena storage format` with one more option.
+    pub(crate) fn format(&self, settings: &[&str], option: &str) {
+        let words = ["storage", "format", "-t", "5L6g3nShT-eMCtK--X86sw", option, "-c"];
+        printed(milena().args(words).arg(self.file(settings))).unwrap();
+    }
+
+    fn file(&self, settings: &[&str]) -> PathBuf {
+        let file = self.dir.path().join("server.properties");
+        fs::write(&file, format!("{} | {}", self.settings, settings.join(" | ")).replace(" | ", "\n")).unwrap();
+        file
     }
 
     pub(crate) fn kill(&mut self) {
@@ -115,7 +132,12 @@ pub(crate) fn tool(at: &str, client: &str, line: &str, input: &str) -> Result<St
     let (name, rest) = line.split_once(' ').unwrap();
     let mut command = milena();
     command.args([name, at, "--command-config"]).arg(properties.path()).args(rest.split(' '));
-    let output = command.stdin(stdin.reopen().unwrap()).output().unwrap();
+    printed(command.stdin(stdin.reopen().unwrap()))
+}
+
+/// The standard output of a command, or everything that it printed if it failed.
+pub(crate) fn printed(command: &mut Command) -> Result<String, String> {
+    let output = command.output().unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
     if output.status.success() { Ok(stdout) } else { Err(stdout + &String::from_utf8_lossy(&output.stderr)) }
 }

@@ -3,21 +3,16 @@
 use std::fs;
 use std::net::TcpStream;
 
-use crate::node::{MUTUAL, Node, fails, milena, nodes};
+use crate::node::{MUTUAL, Node, fails, milena, nodes, printed};
 
 /// Lists the topics with a client certificate and without a key for the truststore.
-fn list(node: &Node, certificate: &str, options: &str) -> Result<(), String> {
+fn list(node: &Node, certificate: &str, options: &str) -> Result<String, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, format!("security.protocol=SSL\nssl.keystore.type=PEM\nssl.keystore.location={certificate}"))
         .unwrap();
     let mut command = milena();
     command.args(["topics", "--list", "--bootstrap-server", &node.broker, "--command-config"]).arg(file.path());
-    let output = command.env("_JAVA_OPTIONS", options).output().unwrap();
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-    }
+    printed(command.env("_JAVA_OPTIONS", options))
 }
 
 #[test]

@@ -3,7 +3,11 @@
 //! After TLS, the first request tells nodes from Kafka's clients. A node begins with its greeting, or with SaslHandshake on
 //! a listener with SASL. Kafka's clients begin with ApiVersions: the server takes them over and authenticates them.
 
-use std::{fmt, io, net::IpAddr, sync::Arc};
+use std::{
+    fmt, io,
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
 
 use kafka_protocol::messages::ApiKey;
 use milena_metadata::MetadataImage;
@@ -52,11 +56,18 @@ impl Access {
         let mut stream = PeerStream::from(incoming);
         let principal = match (&self.sasl, &self.tls) {
             (Some(_), _) if key == KEY => None,
-            (Some(server), _) => Some(authenticate(server, &mut stream, &peers.published.image(), clock).await?),
+            (Some(server), _) => Some(authenticate(server, &mut stream, &self.users(peers), clock).await?),
             (None, Some((_, rules))) => Some(rules.principal(certificate.as_deref()).map_err(denied)?),
             (None, None) => Some(Principal::anonymous()),
         };
         Ok(Some((stream, Caller { access: self, principal, host })))
+    }
+
+    /// The image with the SCRAM credentials. While the log is still being read, a password may have been changed in it.
+    fn users(&self, peers: &Peers) -> Arc<MetadataImage> {
+        let has_read_log = peers.is_new.load(Ordering::Acquire) || peers.member.get().is_some();
+        let image = peers.published.image();
+        if has_read_log && image.cluster.is_none() { Arc::clone(&self.formatted) } else { image }
     }
 }
 

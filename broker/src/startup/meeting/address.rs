@@ -14,8 +14,8 @@ use milena_zookeeper::Address;
 
 use super::LOG;
 use super::note::Note;
+use crate::config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use crate::config::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
-use crate::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use crate::startup::registration::host_name;
 use crate::startup::{StartError, hosts};
 
@@ -100,7 +100,9 @@ fn broker_host(config: &ServerConfig) -> String {
 fn add_twin(config: &mut ServerConfig) {
     let model = inter_broker_listener(config).clone();
     let keys = Arc::make_mut(&mut config.static_config);
-    if let Some(mechanism) = keys.get(INTER_BROKER_MECHANISM).cloned() {
+    if let Some(mechanism) =
+        config.dynamic_sasl.get(INTER_BROKER_MECHANISM).or(keys.get(INTER_BROKER_MECHANISM)).cloned()
+    {
         keys.entry(CONTROLLER_MECHANISM.to_owned()).or_insert(mechanism);
     }
     config.controller_listeners.push(Listener { port: 0, advertised: Advertised::AsReached, ..model });

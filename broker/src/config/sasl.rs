@@ -1,0 +1,82 @@
+//! The SASL of each listener, as the keys and the JAAS file describe it. Nothing here asks an identity provider.
+
+use std::collections::BTreeMap;
+
+use milena_sasl::{ConfigError, JaasFile, Login, Server};
+
+use super::{ServerConfig, of_listener};
+
+/// The key that names the mechanism between brokers.
+pub(crate) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+/// The key that names the mechanism towards controllers.
+pub(crate) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
+
+/// The dynamic configs that count from the broker's next start. As in Kafka, all others about SASL are only stored.
+pub(crate) const AT_NEXT_START: [&str; 2] = ["sasl.enabled.mechanisms", INTER_BROKER_MECHANISM];
+
+/// How a listener checks its peers.
+pub(crate) fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
+    let server = || Server::configure(listener, &keys(config, listener), jaas_file(config)?.as_ref(), &config.jvm);
+    server().map_err(|error| about(listener, &error))
+}
+
+/// How this node authenticates at the `listener` of other nodes.
+pub(crate) fn login(config: &ServerConfig, listener: &str, mechanism_key: &str) -> Result<Login, ConfigError> {
+    let keys = keys(config, listener);
+    let enabled = keys.get("sasl.enabled.mechanisms").filter(|_| config.sasl_listeners().any(|it| it.name == listener));
+    if let (Some(enabled), Some(mechanism)) = (enabled, keys.get(mechanism_key))
+        && !enabled.split(',').any(|enabled| enabled.trim() == mechanism.trim())
+    {
+        return Err(about(listener, &format!("{mechanism_key} must be included in sasl.enabled.mechanisms")));
+    }
+    Login::of_node(listener, &keys, mechanism_key, jaas_file(config)?.as_ref(), &config.jvm)
+        .map_err(|error| about(listener, &error))
+}
+
+/// Checks that the broker could start again with these keys in force.
+pub(super) fn validate(config: &ServerConfig, set: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    let next = ServerConfig { dynamic_sasl: at_next_start(set), ..config.clone() };
+    for listener in config.listeners.iter().filter(|listener| listener.protocol.uses_sasl()) {
+        server(&next, &listener.name)?;
+        // A lone broker may have started without a login.
+        if listener.name == config.inter_broker_listener_name
+            && login(config, &listener.name, INTER_BROKER_MECHANISM).is_ok()
+        {
+            login(&next, &listener.name, INTER_BROKER_MECHANISM)?;
+        }
+    }
+    Ok(())
+}
+
+/// The part of `set` that [`AT_NEXT_START`] names.
+pub(super) fn at_next_start(set: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    AT_NEXT_START.into_iter().filter_map(|key| Some((key.to_owned(), set.get(key)?.clone()))).collect()
+}
+
+/// An error with the name of its listener.
+pub(crate) fn about(listener: &str, error: &dyn std::fmt::Display) -> ConfigError {
+    ConfigError(format!("listener {listener}: {error}"))
+}
+
+/// As in Kafka, the listeners of controllers know only the file.
+fn keys(config: &ServerConfig, listener: &str) -> BTreeMap<String, String> {
+    let mut set = (*config.static_config).clone();
+    if config.listeners.iter().any(|it| it.name == listener) {
+        set.extend(config.dynamic_sasl.clone());
+    }
+    of_listener(&set, listener)
+}
+
+fn jaas_file(config: &ServerConfig) -> Result<Option<JaasFile>, ConfigError> {
+    let Some(path) = milena_sasl::jaas::path_in(&config.jvm) else { return Ok(None) };
+    let unreadable = |error: &dyn std::fmt::Display| ConfigError(format!("cannot read the JAAS file {path}: {error}"));
+    let text = match std::fs::read(path) {
+        // Kafka's images demand the option even if keys hold all JAAS text, and Kafka then does not open the file.
+        Err(error) if config.static_config.keys().any(|key| key.ends_with(".sasl.jaas.config")) => {
+            tracing::warn!("{}", unreadable(&error));
+            return Ok(None);
+        }
+        text => text.map_err(|error| unreadable(&error))?,
+    };
+    Ok(Some(JaasFile::parse(&text).map_err(|error| unreadable(&error))?.with_properties(&config.jvm)))
+}

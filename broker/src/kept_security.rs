@@ -1,0 +1,69 @@
+//! A copy of this node's dynamic configs for TLS and SASL, beside the metadata log.
+//!
+//! A node must reach the quorum before it has the metadata, and the certificate that its file names may have expired since
+//! `kafka-configs.sh` replaced it. So a start begins with this copy. Kafka's brokers read their last snapshot instead.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use milena_controller::METADATA_DIRECTORY;
+use milena_metadata::MetadataImage;
+use milena_storage::disk::Disk;
+
+use crate::config::sasl::AT_NEXT_START;
+use crate::config::{ServerConfig, has_effect_only_in_file, is_about_tls, properties};
+
+const FILE: &str = "security.properties";
+const LOGGER: &str = "kafka.server.DynamicBrokerConfig";
+
+type Keys = BTreeMap<String, String>;
+
+/// Puts the copy in force. The node's file alone counts if the copy cannot be read.
+pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) {
+    let Some(path) = path(config) else { return };
+    match read(disk, &path) {
+        Ok(kept) if kept.is_empty() => {}
+        Ok(kept) => {
+            let names = kept.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            tracing::info!(target: LOGGER, "Starting with the dynamic configs in {}: {names}", path.display());
+            config.begin_with(&kept);
+        }
+        Err(error) => tracing::warn!(target: LOGGER, "Cannot read {}: {error}", path.display()),
+    }
+}
+
+/// Makes the copy equal to the metadata, and warns of configs that do not act as an operator may expect.
+pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
+    let Some(path) = path(config) else { return };
+    let own = image.configs.broker(config.node_id);
+    for key in own.keys().filter(|key| has_effect_only_in_file(key)) {
+        tracing::warn!(target: LOGGER, "The dynamic config {key} has no effect, as in Kafka: set it in the file and restart");
+    }
+
+    let kept = own.iter().filter(|(key, _)| is_about_tls(key) || AT_NEXT_START.contains(&&***key));
+    let kept: Keys = kept.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    let before = read(disk, &path).ok();
+    if before.as_ref() == Some(&kept) {
+        return;
+    }
+    for key in AT_NEXT_START.into_iter().filter(|key| before.as_ref().and_then(|it| it.get(*key)) != kept.get(*key)) {
+        tracing::warn!(target: LOGGER, "The change of the dynamic config {key} takes effect at the next start");
+    }
+    if let Err(error) = disk.replace(&path, properties::write(&kept).as_bytes()) {
+        tracing::warn!(target: LOGGER, "Cannot write {}, so the next start begins with older configs: {error}", path.display());
+    }
+}
+
+/// `None` for a node without TLS and SASL.
+fn path(config: &ServerConfig) -> Option<PathBuf> {
+    let is_secured = !config.tls.is_empty() || config.sasl_listeners().next().is_some();
+    is_secured.then(|| config.metadata_log_dir.join(METADATA_DIRECTORY).join(FILE))
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {
+    match disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Keys::new()),
+        bytes => properties::parse(&bytes?).map_err(io::Error::other),
+    }
+}

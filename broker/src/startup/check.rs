@@ -1,0 +1,79 @@
+//! The checks of a start, without starting. They may run beside the node itself: no port is bound, and no file is written.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_controller::ControllerConfig;
+use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
+use uuid::Uuid;
+
+use super::{StartError, log_dirs, security};
+use crate::config::ServerConfig;
+
+/// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
+pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
+    let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
+    let sasl = security::load(&mut config, &*disk)?;
+    security::to_brokers(&config)?;
+    log_dirs::inspect(&mut config, &disk)?;
+    let mut controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
+    security::of_controller(&mut controller, &config, &sasl)?;
+    security::warn_of_own_certificates(&config);
+    if config.process_roles.broker && config.is_one_of_several() {
+        security::check_reaches_brokers(&config, &sasl)?;
+    }
+    Ok(())
+}
+
+/// The machine's disk without changes and without locks.
+#[derive(Debug)]
+struct ReadOnly;
+
+impl DiskLock for ReadOnly {}
+
+impl Disk for ReadOnly {
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
+        if how == Open::Read { OsDisk.open(path, how) } else { refused() }
+    }
+
+    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
+        refused()
+    }
+
+    fn remove_file(&self, _: &Path) -> io::Result<()> {
+        refused()
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.metadata(path).map(drop)
+    }
+
+    fn remove_dir_all(&self, _: &Path) -> io::Result<()> {
+        refused()
+    }
+
+    fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        OsDisk.read_dir(path)
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        OsDisk.metadata(path)
+    }
+
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        refused()
+    }
+
+    fn lock(&self, _: &Path) -> io::Result<Box<dyn DiskLock>> {
+        Ok(Box::new(Self))
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        OsDisk.space(path)
+    }
+}
+
+fn refused<T>() -> io::Result<T> {
+    Err(io::ErrorKind::ReadOnlyFilesystem.into())
+}
