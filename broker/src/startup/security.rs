@@ -11,9 +11,10 @@ use milena_sasl::Opening;
 use milena_storage::disk::Disk;
 use tokio::sync::mpsc;
 
+use super::registration::host_name;
 use super::{StartError, bound_hosts};
 use crate::config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, login};
-use crate::config::{Listener, SecurityProtocol, ServerConfig};
+use crate::config::{Advertised, Listener, SecurityProtocol, ServerConfig};
 use crate::kept_security;
 use crate::sasl::Sasl;
 use crate::server::BoundListener;
@@ -31,13 +32,22 @@ pub(super) fn load(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Sasl, S
 
 /// Names the certificates that a node with the same truststore refuses. Others may have another one, so the start goes on.
 pub(super) fn warn_of_own_certificates(config: &ServerConfig) {
-    let of_controllers = config.listener_of_controllers().map(|(name, _)| name);
-    for name in [config.inter_broker_listener_name.as_str()].into_iter().chain(of_controllers) {
+    let advertised = |listener: &Listener| match &listener.advertised {
+        Advertised::Endpoint(endpoint) => Some(endpoint.host.clone()),
+        Advertised::AsReached => None,
+    };
+    let of_brokers = config.listeners.iter().find(|listener| listener.name == config.inter_broker_listener_name);
+    let of_brokers = of_brokers.map(|listener| (&*listener.name, advertised(listener).or_else(|| Some(host_name()))));
+    let voter = config.quorum.voters.iter().find(|voter| voter.node_id == config.node_id);
+    let host = voter.map(|voter| voter.host.clone()).or_else(|| advertised(config.controller_listeners.first()?));
+    let of_controllers = config.listener_of_controllers().map(|(name, _)| (name, host));
+
+    for (name, host) in of_brokers.into_iter().chain(of_controllers) {
         let Some(listener) = config.tls.get(name) else { continue };
         // A broker shows its certificate to controllers only if they ask for one.
         let is_served = config.listeners.iter().chain(&config.controller_listeners).any(|it| it.name == name);
         if (is_served || listener.tls.settings().requires_client_certificate())
-            && let Err(error) = listener.tls.configs().and_then(|it| it.check_trusts(&it))
+            && let Err(error) = listener.tls.configs().and_then(|it| it.check_own_certificate(host.as_deref()))
         {
             tracing::warn!("Other nodes will refuse the certificate of the listener {name}: {error}");
         }

@@ -29,9 +29,12 @@ fn check_names_a_certificate_that_other_nodes_refuse() {
     let [node, _] = nodes();
     assert!(!node.check(&[MUTUAL]).unwrap().contains("warning"));
     fails(node.check(&[MUTUAL, "ssl.keystore.location=foreign.pem"]), "connect to each other");
-    let printed = node.check(&[MUTUAL, "listener.name.controller.ssl.keystore.location=alice.pem"]).unwrap();
-    assert!(
-        printed.contains("warning: Other nodes will refuse the certificate of the listener CONTROLLER"),
-        "{printed}"
-    );
+    for (setting, listener) in [
+        ("listener.name.controller.ssl.keystore.location=alice.pem", "CONTROLLER"),
+        ("advertised.listeners=BROKER://elsewhere:9092", "BROKER"),
+    ] {
+        let printed = node.check(&[MUTUAL, setting]).unwrap();
+        let warning = format!("warning: Other nodes will refuse the certificate of the listener {listener}");
+        assert!(printed.contains(&warning), "{printed}");
+    }
 }
