@@ -27,10 +27,10 @@ pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error>
     Ok(keys.collect())
 }
 
-/// As in Java, only certificates that are marked as trusted and those of keys count. OpenSSL 3.0 marks none.
+/// The issuers in the chain of a key are not trusted. OpenSSL marks nothing as trusted, so unlike in Java a store without keys trusts all.
 pub(super) fn trusted(bytes: &[u8], password: &str) -> Result<Certificates, Error> {
     let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(unreadable)?;
-    let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some());
+    let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some() || store.keys.is_empty());
     Ok(bags.map(|bag| certificate(&bag.cert)).collect())
 }
 

@@ -48,7 +48,7 @@ const REASONS: [(&str, &str); 12] = [
     ("pathLenConstraint", "pathlen"),
     ("name constraints check", "the nameConstraints of"),
     ("policy tree", "lacks a policy"),
-    ("trustAnchors parameter", "`keytool -importcert"),
+    ("trustAnchors parameter", "the truststore is empty"),
 ];
 
 #[test]
@@ -88,6 +88,8 @@ fn stores_get_the_verdicts_of_kafka() {
             // To read an own key that Kafka cannot read admits nobody.
             continue;
         };
+        // Java trusts nothing in this store. Release 0.1.0 trusted its certificates, and such configurations keep working.
+        let verdict = if file == "root-of-openssl.p12" { "ok" } else { verdict };
         differences.extend(difference(file, verdict, ours, listed(&STORES_REFUSED_ON_PURPOSE, file)));
     }
     assert!(differences.is_empty(), "{differences:#?}");

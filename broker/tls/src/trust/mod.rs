@@ -30,8 +30,7 @@ const SEARCHED_PATH_LENGTH_MAX: usize = 6;
 /// Bounds the work that a peer can cause with many issuers of the same name.
 const SEARCH_STEPS_MAX: usize = 32;
 
-const EMPTY: &str = "the truststore is empty, or ssl.truststore.password is missing; a PKCS12 file of OpenSSL marks no \
-                     certificate as trusted, but `keytool -importcert -file CERTIFICATE -keystore TRUSTSTORE` does";
+const EMPTY: &str = "the truststore is empty, or ssl.truststore.password is missing";
 
 /// Which end of a connection shows a certificate.
 #[derive(Debug, Clone, Copy)]
