@@ -138,6 +138,17 @@ fn a_listener_without_a_mechanism_does_not_start_open() {
     assert!(error.0.starts_with("listener SASL_PLAINTEXT: the SASL mechanism GSSAPI"), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_mechanism_that_cannot_be_served_does_not_stop_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    Box::pin(Broker::start(configure(dir.path(), PLAIN)).await.unwrap().shutdown()).await;
+    let copy = dir.path().join("data/milena-metadata/security.properties");
+    std::fs::write(copy, "sasl.enabled.mechanisms=GSSAPI\n").unwrap();
+
+    let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
+    assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
+}
+
 /// librdkafka's tests of the admin client set this key.
 #[test]
 fn a_key_without_effect_may_change_while_the_broker_runs() {

@@ -83,7 +83,11 @@ impl ServerConfig {
     pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) {
         let own: ConfigMap = own.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(&own));
-        self.dynamic_sasl = sasl::at_next_start(&set);
+        // The node must start, or nobody can correct its dynamic configs.
+        match sasl::validate(self, &set) {
+            Ok(()) => self.dynamic_sasl = sasl::at_next_start(&set),
+            Err(error) => tracing::warn!("All listeners begin with the SASL mechanisms of the file: {error}"),
+        }
         match self.providers.resolve_dynamic(&set, &self.static_config) {
             Ok(resolved) => self.tls.begin_with(&resolved),
             Err(error) => tracing::warn!("All listeners begin with the TLS of the file: {error}"),
