@@ -178,6 +178,11 @@ impl Log {
         if loaded.leader_epochs_changed {
             log.write_leader_epochs_when_there_is_room()?;
         }
+        if loaded.report.has_unlisted_holes {
+            // From now on every hole passes as the work of compaction, so no power cut may leave another one.
+            let synced = log.sync_handle().sync()?;
+            log.on_synced(&synced, open.now);
+        }
         log.publish();
         Ok((log, loaded.report))
     }

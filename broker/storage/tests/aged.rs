@@ -427,7 +427,9 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_has_just_become_compacted() {
 fn a_copied_log_with_holes_asks_to_be_listed_as_compacted() {
     for (later, first_dirty_offset) in [([2, 3], None), ([7, 8], Some(0))] {
         let disk = misnamed(&[0, 1], &later);
-        assert_eq!(compacted(&disk).open().reader().first_dirty_offset(), first_dirty_offset);
+        let log = compacted(&disk).open();
+        assert_eq!(log.reader().first_dirty_offset(), first_dirty_offset);
+        assert_eq!(log.recovery_point() == log.log_end_offset(), first_dirty_offset.is_some());
 
         disk.crash(Crash::Process);
         let log = Opener { first_dirty_offset, ..Opener::sim(&disk) }.open();
