@@ -72,7 +72,8 @@ fn identity_provider() -> SocketAddr {
             while !request.ends_with("grant_type=client_credentials") && socket.read_exact(&mut byte).is_ok() {
                 request.push(byte[0].into());
             }
-            let status = if request.contains("Basic YnJva2VyOnJpZ2h0") { "200 OK" } else { "401 Unauthorized" };
+            let is_known = request.contains("Basic YnJva2VyOnJpZ2h0");
+            let (status, body) = if is_known { ("200 OK", &*body) } else { ("401 Unauthorized", "wrong secret") };
             let _ = write!(socket, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         }
     });
@@ -102,7 +103,10 @@ fn nodes_and_tools_get_their_tokens_from_an_identity_provider() {
     );
     let client = format!("security.protocol=SASL_SSL | sasl.mechanism=OAUTHBEARER | {common} | {jaas}");
     let nodes = outlives_its_leader(&node, &client);
-    fails(nodes[0].tool(&client.replace(":secret", ":guess"), "topics --list"), "gives no token: http status: 401");
+    fails(
+        nodes[0].tool(&client.replace(":secret", ":guess"), "topics --list"),
+        "gives no token: HTTP status 401: wrong secret",
+    );
 }
 
 /// Without acknowledgements, a producer would not notice that the broker has closed its session.
