@@ -105,7 +105,7 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr]) {
         };
         info!(
             target: "milena",
-            "Ready. Next: milena topics --bootstrap-server {host}:{port} --create --topic first",
+            "Ready. Next: milena topics --bootstrap-server {host}:{port} --create --topic first, or kcat -b {host}:{port} -L",
             port = at.port()
         );
     }
