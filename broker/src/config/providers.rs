@@ -212,17 +212,17 @@ mod tests {
              config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
              config.providers.dir.param.allowed.paths=DIR/open\n\
              config.providers.env.class=io.strimzi.kafka.EnvVarConfigProvider\n\
-             config.providers.env.param.allowlist.pattern=PAT|CARGO_PKG_.*",
+             config.providers.env.param.allowlist.pattern=PAT|CARGO_MANIFEST_.*",
         );
         let providers = resolve(&mut properties::parse(file.as_bytes()).unwrap()).unwrap();
         for (key, value, expected) in [
             ("ssl.key.password", "${dir:DIR/open:pin}", Some("1234")),
-            ("ssl.key.password", "${env:CARGO_PKG_NAME}", Some("milena")),
+            ("ssl.key.password", "${env:CARGO_MANIFEST_DIR}", Some(env!("CARGO_MANIFEST_DIR"))),
             ("ssl.key.password", "${dir:DIR/open:../closed}", None),
             ("ssl.key.password", "${dir:DIR/open:.}", None),
             ("ssl.key.password", "${env:PATH}", None),
             ("ssl.keystore.location", "${dir:DIR/open:pin}", None),
-            ("max.connections", "${env:CARGO_PKG_NAME}", Some("${env:CARGO_PKG_NAME}")),
+            ("max.connections", "${env:CARGO_MANIFEST_DIR}", Some("${env:CARGO_MANIFEST_DIR}")),
         ] {
             let key = format!("listener.name.a.{key}");
             let resolved = providers.resolve_dynamic(&Keys::from([(key.clone(), with_dir(value))]), &Keys::new());
