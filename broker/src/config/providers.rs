@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_request_reads_only_secrets_and_only_where_the_file_allows() {
         let dir = tempfile::tempdir().unwrap();
-        let with_dir = |text: &str| text.replace("DIR", dir.path().to_str().unwrap());
+        let with_dir = |text: &str| text.replace("DIR/", &format!("{}/", dir.path().display()));
         fs::create_dir(dir.path().join("open")).unwrap();
         fs::write(dir.path().join("open/pin"), "1234").unwrap();
         fs::write(dir.path().join("closed"), "5678").unwrap();
