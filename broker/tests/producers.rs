@@ -1,4 +1,4 @@
-//! The producer tools deliver all input that Kafka's deliver, and say why if they cannot.
+//! The producer tools lose no input that Kafka's tools would deliver. If a record fails, they print the reason.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 

@@ -143,7 +143,7 @@ fn choose_ports(arguments: &Arguments) -> io::Result<Vec<u16>> {
     sockets.collect::<io::Result<Vec<_>>>()?.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
 }
 
-/// The port of a listener in the file of the last start.
+/// Reads a listener's port from the properties file that the previous start wrote.
 fn former_port(file: &Path, listener: &str) -> Option<u16> {
     let keys = config::properties::parse(&fs::read(file).ok()?).ok()?;
     let address = keys.get("listeners")?.split(',').find_map(|address| address.strip_prefix(listener))?;

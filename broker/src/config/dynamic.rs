@@ -79,7 +79,7 @@ impl LiveConfig {
 }
 
 impl ServerConfig {
-    /// Lays the node's own dynamic configs for TLS and SASL over its file, before the node has the metadata.
+    /// Applies the node's saved dynamic configs for TLS and SASL. A start calls it before the node has the metadata.
     pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) {
         let own: ConfigMap = own.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(&own));

@@ -45,7 +45,7 @@ fn provider(keys: &str, status: &'static str) -> u16 {
     port
 }
 
-/// What a node does at its start, with these options of its login module.
+/// Contacts the identity provider as a starting node does, with these options of its login module.
 fn fetch(port: u16, options: &str) -> Result<(), String> {
     let options: Vec<_> = pairs(options).map(|(key, value)| format!("{key}='{value}'")).collect();
     let text = format!(

@@ -27,7 +27,7 @@ pub(crate) struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
     client_auth: ClientAuth,
     verifies_host: bool,
-    /// The host to verify in the place of the one that rustls knows.
+    /// If set, the certificate must name this host instead of the server name that rustls was given.
     host: Option<String>,
 }
 

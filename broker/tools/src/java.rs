@@ -4,7 +4,7 @@ use std::fmt::{Debug, LowerExp};
 
 use jiff::Zoned;
 
-/// The parts of a list as `String.split` gives them: without empty ones at the end.
+/// Splits a list as Java's `String.split` does, which drops empty parts at the end.
 pub(crate) fn split(list: &str, separator: char) -> impl Iterator<Item = &str> {
     let trimmed = list.trim_end_matches(separator);
     trimmed.split(separator).filter(move |_| list.is_empty() || !trimmed.is_empty())
