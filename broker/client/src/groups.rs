@@ -93,7 +93,7 @@ pub struct Member {
     pub client_id: String,
     /// Its address as the coordinator sees it.
     pub host: String,
-    /// What it owns now.
+    /// The partitions that the member owns now.
     pub partitions: Vec<TopicPartition>,
     /// Its epoch and what it is to own; only of the new protocol.
     pub target: Option<(i32, Vec<TopicPartition>)>,

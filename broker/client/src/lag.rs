@@ -17,7 +17,7 @@ pub struct Progress<'a> {
     pub partition: TopicPartition,
     /// `None` before the group's first commit.
     pub committed: Option<Committed>,
-    /// The high watermark; `None` if no leader tells it.
+    /// The high watermark; `None` if no leader reports it.
     pub end: Option<i64>,
     /// The member that reads the partition now.
     pub owner: Option<&'a Member>,

@@ -39,7 +39,7 @@ impl Pattern {
     }
 }
 
-/// Rewrites what `fancy_regex` does not read as Java does: `\Q…\E` and the POSIX classes.
+/// Rewrites the syntax that `fancy_regex` reads differently from Java: `\Q…\E` and the POSIX classes.
 fn translate(mut rest: &str) -> String {
     let mut translated = String::new();
     while let Some((before, escaped)) = rest.split_once('\\') {

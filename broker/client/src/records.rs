@@ -25,15 +25,15 @@ pub enum Batch<'a> {
 /// A record with its own offset and timestamp.
 #[derive(Debug)]
 pub struct Record<'a> {
-    /// Its place in the partition.
+    /// The offset in the partition.
     pub offset: i64,
     /// Milliseconds since 1970.
     pub timestamp: i64,
-    /// `None` in format 0.
+    /// The timestamp type; `None` in format 0.
     pub timestamp_type: Option<TimestampType>,
-    /// `None` without a key.
+    /// The key, if there is one.
     pub key: Option<&'a [u8]>,
-    /// `None` is a tombstone.
+    /// The value; `None` for a tombstone.
     pub value: Option<&'a [u8]>,
     /// `None` in the old formats.
     pub headers: Option<Headers<'a>>,
@@ -77,7 +77,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// `None` in format 0.
+    /// The timestamp type; `None` in format 0.
     pub fn timestamp_type(&self) -> Option<TimestampType> {
         (self.magic() > 0).then(|| self.header().attributes.timestamp_type())
     }

@@ -1,7 +1,7 @@
-//! What operators write for Java: [`properties`] files, and the options of its virtual machine.
+//! Reads Java's [`properties`] files and the options of the JVM.
 //!
-//! Kafka takes part of its security from the JVM: the JAAS file, the default truststore, disabled algorithms. [`JvmOptions`]
-//! finds these options. The crates for TLS and SASL decide what they mean.
+//! Kafka takes part of its security from the JVM: the JAAS file, the default truststore, disabled algorithms.
+//! [`JvmOptions`] finds these options. The crates for TLS and SASL decide what they mean.
 
 mod options;
 pub mod properties;

@@ -27,7 +27,7 @@ const VARIABLES: [&str; 12] = [
     "_JAVA_OPTIONS",
 ];
 
-/// An argument file may name a file of options, which names no further one.
+/// Maximum nesting of files: an argument file may name a `-XX:VMOptionsFile`.
 const FILES_DEEP_MAX: usize = 2;
 
 type Properties = BTreeMap<String, String>;
@@ -40,11 +40,11 @@ pub struct OptionsError {
     reason: String,
 }
 
-/// The system properties that `-D` sets, and the security properties of the file that one of them names.
+/// The system properties that `-D` sets, and the security properties in the file of `java.security.properties`.
 #[derive(Clone)]
 pub struct JvmOptions {
     system: Properties,
-    /// An error counts only where TLS or SASL asks for a property.
+    /// An error is reported only when TLS or SASL reads these properties.
     security: Result<Properties, OptionsError>,
 }
 
@@ -54,7 +54,7 @@ impl Default for JvmOptions {
     }
 }
 
-/// Values may be passwords.
+/// Prints only the names, because values may be passwords.
 impl fmt::Debug for JvmOptions {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_list().entries(self.system.keys()).finish()
@@ -85,7 +85,7 @@ impl JvmOptions {
         Self::of_node(&variables)
     }
 
-    /// The variables of this process that concern the JVM.
+    /// The environment variables of this process that can hold JVM options.
     pub fn variables() -> Vec<(String, String)> {
         let value = |name: &str| Some((name.to_owned(), env::var_os(name)?.to_string_lossy().into_owned()));
         VARIABLES.into_iter().chain(["KAFKA_DEBUG"]).filter_map(value).collect()
@@ -101,7 +101,7 @@ impl JvmOptions {
         self.get(name).is_some_and(|value| value.trim_matches(['"', '\'']).eq_ignore_ascii_case("true"))
     }
 
-    /// The items of a system property with commas, unless it is missing or empty.
+    /// The items of a comma-separated system property; `None` if it is missing or empty.
     pub fn list(&self, name: &str) -> Option<Vec<&str>> {
         Some(items(self.get(name)?.trim_matches('"'))).filter(|items| !items.is_empty())
     }
@@ -133,7 +133,7 @@ impl JvmOptions {
             } else if let Some((path, syntax)) = argument_file.or(options_file) {
                 let failed = |reason: String| OptionsError { option: word.clone(), reason };
                 if files_deep == FILES_DEEP_MAX {
-                    return Err(failed("too many files name each other".to_owned()));
+                    return Err(failed("the files are nested too deeply".to_owned()));
                 }
                 let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
                 self.take(words::of_java(&String::from_utf8_lossy(&bytes), syntax), files_deep + 1)?;

@@ -1,6 +1,6 @@
 //! Java properties, as `java.util.Properties.load(InputStream)` reads them.
 //!
-//! Bytes are ISO-8859-1; `\uXXXX` reaches the rest, surrogate pairs included. A natural line ends at CR, LF or CRLF,
+//! Bytes are ISO-8859-1; other characters are `\uXXXX`, surrogate pairs included. A natural line ends at CR, LF or CRLF,
 //! a comment starts with `#` or `!`, an odd number of backslashes continues a line, the first unescaped `=`, `:` or
 //! blank ends the key. The last of two equal keys wins.
 //!
@@ -9,7 +9,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-/// A `\u` escape without four hexadecimal digits: the one thing that Java refuses.
+/// A `\u` escape without four hexadecimal digits. Java refuses nothing else.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed \\uxxxx encoding in line {line}; write \\\\ for a backslash")]
 pub struct PropertiesError {
@@ -33,7 +33,7 @@ pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> 
     Ok(entries(&latin_1(bytes))?.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
-/// The lines from which [`parse`] reads these keys and values.
+/// Writes keys and values so that [`parse`] reads them back.
 pub fn write(values: &BTreeMap<String, String>) -> String {
     let escaped = |text: &str, special: &[u8]| -> String {
         let escape = |(at, unit): (usize, u16)| match u8::try_from(unit) {
@@ -47,7 +47,7 @@ pub fn write(values: &BTreeMap<String, String>) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Every byte is the character of its number.
+/// Decodes ISO-8859-1.
 pub fn latin_1(bytes: &[u8]) -> Vec<u16> {
     bytes.iter().copied().map(u16::from).collect()
 }
@@ -76,7 +76,7 @@ pub fn entries(text: &[u16]) -> Result<Vec<Entry>, PropertiesError> {
     Ok(entries)
 }
 
-/// Where the natural lines lie, without their ends.
+/// The ranges of the natural lines, without their line breaks.
 pub fn natural_lines(text: &[u16]) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     std::iter::from_fn(move || {
@@ -104,17 +104,17 @@ pub fn skip_blanks(text: &[u16]) -> &[u16] {
     &text[start..]
 }
 
-/// Of a natural line without its leading blanks.
+/// Whether a natural line is a comment or empty. The caller removes its leading blanks.
 pub fn is_comment_or_empty(line: &[u16]) -> bool {
     line.first().is_none_or(|first| is(*first, b'#') || is(*first, b'!'))
 }
 
-/// An odd number of backslashes stands at the end.
+/// Whether the line ends in an odd number of backslashes.
 pub fn ends_in_continuation(line: &[u16]) -> bool {
     line.iter().rev().take_while(|unit| is(**unit, b'\\')).count() % 2 == 1
 }
 
-/// The key up to the first unescaped separator, and the value behind it.
+/// The key up to the first unescaped separator, and the value after it.
 pub fn split(line: &[u16]) -> (&[u16], &[u16]) {
     let is_separator = |unit: u16| is(unit, b'=') || is(unit, b':');
     let mut escaped = false;
@@ -131,7 +131,7 @@ pub fn split(line: &[u16]) -> (&[u16], &[u16]) {
     }
 }
 
-/// `None` for a malformed `\u`. A lone surrogate becomes U+FFFD.
+/// Resolves the escapes; `None` for a malformed `\u`. A lone surrogate becomes U+FFFD.
 pub fn unescape(text: &[u16]) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut rest = text.iter().copied();
@@ -166,7 +166,7 @@ mod tests {
 
     type Pairs = &'static [(&'static str, &'static str)];
 
-    /// What `java.util.Properties.load` of Java 17 made of these bytes.
+    /// The expected values come from `java.util.Properties.load` of Java 17.
     const JAVA: &[(&[u8], Pairs)] = &[
         (b"a=b", &[("a", "b")]),
         (b"a:b", &[("a", "b")]),

@@ -1,6 +1,6 @@
 //! Splits a text into options, as the shell or Java does.
 
-/// The words of a variable that Kafka's scripts expand. The shell keeps quotes. Quotes around whole options are dropped here,
+/// The words of a variable that Kafka's scripts expand. Unlike the shell, this drops quotes around whole options,
 /// because `docker --env-file` leaves them in the value.
 pub(crate) fn of_script(text: &str) -> Vec<String> {
     let mut open = None;
@@ -16,12 +16,12 @@ pub(crate) fn of_script(text: &str) -> Vec<String> {
     unquoted.collect()
 }
 
-/// Who reads a text.
+/// The rules by which Java splits a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syntax {
     /// Java's own variables and `-XX:VMOptionsFile`: quotes protect blanks.
     Quotes,
-    /// A file behind `@`: it also has comments, and escapes within quotes.
+    /// An argument file (`@path`): it also has comments, and escapes within quotes.
     ArgumentFile,
 }
 

@@ -63,13 +63,13 @@ impl Configs {
     /// Begins a handshake with a server.
     ///
     /// # Errors
-    /// rustls cannot make its first message.
+    /// rustls cannot build the `ClientHello`.
     pub fn connect(&self, host: &str) -> Result<ClientConnection, Error> {
         let connection = if let Ok(name) = ServerName::try_from(host) {
             ClientConnection::new(Arc::clone(&self.client), name.to_owned())
         } else {
-            // rustls refuses a name whose last label is a number, as that of a container can be. With an address in its
-            // place it sends no name, and the verifier still checks the real one.
+            // rustls refuses a name whose last label is a number, such as some container ids. Given an address
+            // instead, it sends no server name, and the verifier still checks the real one.
             let mut config = ClientConfig::clone(&self.client);
             config.dangerous().set_certificate_verifier(Arc::new(self.verifier.for_host(host)));
             ClientConnection::new(Arc::new(config), Ipv4Addr::UNSPECIFIED.into())
@@ -77,11 +77,11 @@ impl Configs {
         Ok(connection?)
     }
 
-    /// Judges each certificate of the keystore as another node with the same settings does: as that of a server, for
-    /// `host` if one is given, and as that of a client if the listener asks for one.
+    /// Checks that another node with the same settings accepts each certificate of the keystore: as a server
+    /// certificate (for `host`, if given), and as a client certificate if the listener asks for one.
     ///
     /// # Errors
-    /// Why that node refuses a certificate.
+    /// That node would refuse a certificate.
     pub fn check_own_certificate(&self, host: Option<&str>) -> Result<(), Error> {
         for (certificate, issuers) in self.identity.chains() {
             let check = |side| self.verifier.trust().check(certificate, issuers, side, UnixTime::now());

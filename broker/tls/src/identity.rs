@@ -29,7 +29,7 @@ impl Identity {
         keys.into_iter().collect::<Result<_, _>>().map(Self)
     }
 
-    /// For each key its certificate, and those of its issuers.
+    /// The certificate of each key, with the certificates of its issuers.
     pub(crate) fn chains(&self) -> impl Iterator<Item = (&CertificateDer<'static>, &[CertificateDer<'static>])> {
         self.0.iter().filter_map(|entry| entry.cert.split_first())
     }

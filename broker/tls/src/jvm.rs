@@ -1,4 +1,4 @@
-//! What the options of Kafka's JVM, and the keys that choose among Java's implementations, mean for TLS.
+//! Applies JVM options to the TLS settings, and checks the keys that choose a Java implementation.
 //!
 //! An option that makes Java stricter is honoured or refused. An option that makes Java more lenient has no effect.
 //! Source: the JSSE Reference Guide, and the comments in the JDK's `java.security`.
@@ -11,7 +11,7 @@ use rustls::version::{TLS12, TLS13};
 use crate::Error;
 use crate::settings::{CIPHER_SUITES, ClientAuth, Secret, Settings, Source};
 
-/// Keys that name an implementation, with those that follow the same rules as this one.
+/// Keys that choose a Java implementation, each with the values that behave like Milena's.
 const IMPLEMENTATIONS: [(&str, &[&str]); 4] = [
     ("ssl.provider", &["SunJSSE", "IBMJSSE2", "Conscrypt"]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX", "IbmX509"]),
@@ -24,13 +24,13 @@ const FIPS_SWITCHES: [&str; 3] = ["com.redhat.fips", "semeru.fips", "org.bouncyc
 /// The groups for the key exchange.
 const GROUPS: [&str; 3] = ["x25519", "secp256r1", "secp384r1"];
 
-/// Java's own limit for the certificates of a client.
+/// Java's default limit for the length of a client's chain.
 const CHAIN_LENGTH_MAX: u32 = 8;
 
 /// Java's names of algorithms that are never accepted here, in upper case.
 const UNUSED: [&str; 10] =
     ["TLSV1", "TLSV1.1", "DSA", "DH", "DHE", "DIFFIEHELLMAN", "ECDH", "ECDH_RSA", "ECDH_ECDSA", "DH_RSA"];
-/// Parts of further such names.
+/// An algorithm whose name contains one of these is never accepted either.
 const UNUSED_PARTS: [&str; 26] = [
     "SSLV",
     "DTLS",
@@ -59,25 +59,25 @@ const UNUSED_PARTS: [&str; 26] = [
     "SECP22",
     "SECP256K1",
 ];
-/// Parts of the names of cipher suites, which disable all suites that have them.
+/// Disabling one of these disables every cipher suite whose name contains it.
 const SUITE_PARTS: [&str; 6] =
     ["AES_128_GCM", "AES_256_GCM", "CHACHA20_POLY1305", "ECDHE_RSA", "ECDHE_ECDSA", "DHE_RSA"];
 
 /// Which connections use the settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Those that a listener accepts.
+    /// Connections that a listener accepts.
     Listener,
-    /// Those, and those that its node opens to other nodes.
+    /// Connections that a listener accepts, and connections that its node opens to other nodes.
     Node,
-    /// Those that a tool opens.
+    /// Connections that a tool opens.
     Client,
-    /// Those to an identity provider.
+    /// Connections to an identity provider.
     Https,
 }
 
 impl Role {
-    /// The beginnings of the names of Java's options for this role.
+    /// The prefixes of the JVM options that apply to this role.
     fn prefixes(self) -> &'static [&'static str] {
         match self {
             Self::Listener => &["jdk.tls.", "jdk.tls.server."],
@@ -92,7 +92,7 @@ impl Settings {
     /// Reads the `ssl.*` keys as Kafka does in a JVM with these options.
     ///
     /// # Errors
-    /// As [`Settings::read`], or Java would be stricter than this program can be.
+    /// As [`Settings::read`], or an option demands a restriction that Milena cannot enforce.
     pub fn read_under(keys: &BTreeMap<String, String>, jvm: &JvmOptions, role: Role) -> Result<Self, Error> {
         let mut settings = Self::read(keys)?;
         check_implementations(keys, jvm)?;
@@ -105,7 +105,7 @@ impl Settings {
             }
         }
 
-        // These lists only replace Java's defaults. Kafka sets the protocols itself, unless the keys leave them to Java.
+        // These lists only replace Java's defaults. Kafka uses the default protocols only if its keys name none.
         let is_empty = |key: &str| keys.get(key).map(|value| value.trim().is_empty());
         let has_default_protocols = keys.get("ssl.protocol").is_some_and(|name| !name.trim().starts_with("TLSv"))
             && (role == Role::Https || is_empty("ssl.enabled.protocols") == Some(true));
@@ -147,7 +147,7 @@ impl Settings {
         self.cipher_suites.retain(|suite| CIPHER_SUITES.iter().any(|(name, it)| *it == suite && is_kept(name)));
     }
 
-    /// Takes one item of a security property.
+    /// Applies one item of a security property.
     fn take_security_property(&mut self, property: &str, item: &str) -> Result<(), Error> {
         let upper = item.to_uppercase();
         let words: Vec<&str> = upper.split_whitespace().collect();
@@ -228,13 +228,13 @@ fn truststore(jvm: &JvmOptions) -> Result<Option<Source>, Error> {
     }))
 }
 
-/// Whether an item of a list of disabled algorithms names only what is never accepted here.
+/// Whether an item of a list of disabled algorithms names only algorithms that are never accepted here.
 fn is_unused(words: &[&str]) -> bool {
     let is_below = |relation: &str, bits: &str, smallest: u32| {
         bits.parse().is_ok_and(|bits: u32| relation == "<" && bits <= smallest || relation == "<=" && bits < smallest)
     };
     match words {
-        // The included property is checked by itself.
+        // The included property is checked separately.
         [] | ["INCLUDE", "JDK.DISABLED.NAMEDCURVES"] => true,
         ["RSA" | "RSASSA-PSS", "KEYSIZE", relation, bits, ..] => is_below(relation, bits, 2048),
         ["EC", "KEYSIZE", relation, bits, ..] => is_below(relation, bits, 256),

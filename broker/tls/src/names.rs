@@ -55,8 +55,8 @@ pub(crate) fn common_name<'a>(certificate: &'a X509Certificate<'a>) -> Option<&'
     found.last().map(AttributeTypeAndValue::attr_value)
 }
 
-/// Case, repeated blanks and the choice between the two usual string types make no difference, as in Java.
-/// Unlike Java, we do not fold characters beyond ASCII.
+/// Normalises a name. As in Java, it ignores case, repeated blanks, and the difference between `PrintableString` and
+/// `UTF8String`. Unlike Java, it leaves characters beyond ASCII unchanged.
 pub(crate) fn canonical(name: &X509Name<'_>) -> CanonicalName {
     let folded = |value: &Any<'_>| {
         let text = match value.tag() {
@@ -148,7 +148,7 @@ pub(crate) fn covers(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// A value for which `text` has no answer is written in hex.
+/// Writes the value in hex if `text` returns `None` for it.
 fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option<String>) -> String {
     let (id, value) = (dotted(attribute.attr_type()), attribute.attr_value());
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
@@ -158,7 +158,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option
     format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::value(value.tag().0 as u8, &[value.data])))
 }
 
-/// An object identifier as numbers with dots. That takes quadratic time, so an absurdly long one is written in hex.
+/// An object identifier in dotted form. The conversion takes quadratic time, so a very long one is written in hex.
 pub(crate) fn dotted(id: &Oid<'_>) -> String {
     const BYTES_MAX: usize = 128;
     if id.as_bytes().len() <= BYTES_MAX { id.to_id_string() } else { format!("#{}", hex(id.as_bytes())) }

@@ -44,8 +44,8 @@ impl Tls {
         }
     }
 
-    /// The configurations for a new connection. Changed stores that cannot be used, or whose certificate has lost a
-    /// name, leave the earlier ones in force.
+    /// The configurations for a new connection. The earlier stores stay in force if the changed ones cannot be used, or
+    /// if the new certificate lacks a name of the old one.
     ///
     /// # Errors
     /// The stores could never be used.

@@ -16,8 +16,8 @@ use crate::{Error, names, stores};
 type Verdict<T = HandshakeSignatureValid> = Result<T, rustls::Error>;
 
 /// Schemes for keys that Java accepts and we refuse: P-521, Ed448, and RSA-PSS with its three hashes. A listener offers
-/// them last, so that a client shows such a certificate and the log can name it. Otherwise the client would show none, and
-/// be ANONYMOUS where certificates are only requested. In TLS 1.2 rustls leaves out those for RSA-PSS.
+/// them last, so that a client shows such a certificate and the log can name it. Otherwise the client would show none,
+/// and be ANONYMOUS with `ssl.client.auth=requested`. In TLS 1.2 rustls does not offer the RSA-PSS schemes.
 const REFUSED_SCHEMES: [u16; 5] = [0x0603, 0x0808, 0x0809, 0x080a, 0x080b];
 
 #[derive(Debug, Clone)]

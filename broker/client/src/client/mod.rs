@@ -138,7 +138,7 @@ impl Client {
         }
     }
 
-    /// Gets a token from the identity provider, if the settings name one. The first request would do this, too.
+    /// Gets a token from the identity provider, if the settings name one. Otherwise the first request gets it.
     ///
     /// # Errors
     /// The provider refuses, or does not answer within `sasl.login.retry.backoff.max.ms`.

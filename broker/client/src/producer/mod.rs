@@ -42,11 +42,11 @@ const IDLE_MAX: Duration = Duration::from_secs(5);
 /// A record to send.
 #[derive(Debug)]
 pub struct Record {
-    /// It chooses the partition.
+    /// The key, which selects the partition.
     pub key: Option<Vec<u8>>,
-    /// `None` is a tombstone.
+    /// The value; `None` for a tombstone.
     pub value: Option<Vec<u8>>,
-    /// Names and values.
+    /// The name and the value of each header.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
     timestamp: i64,
     created: Instant,
@@ -57,9 +57,9 @@ pub struct Record {
 pub struct Sent {
     /// When [`Record::new`] made it.
     pub created: Instant,
-    /// `None` without a key.
+    /// The size of the key, if there is one.
     pub key_bytes: Option<usize>,
-    /// `None` without a value.
+    /// The size of the value, if there is one.
     pub value_bytes: Option<usize>,
 }
 
@@ -267,7 +267,7 @@ impl Producer {
             if let Entry::Vacant(entry) = self.links.entry(leader.node) {
                 entry.insert(self.client.link(leader.node).await?);
             }
-            // A broker closes the connection at a request above its own limit. What does not fit waits for the next round.
+            // A broker closes the connection if a request exceeds its limit, so further batches wait for the next round.
             let taken = request_bytes.entry(leader.node).or_default();
             let bytes = queue.largest_batch_bytes(&self.config) + BATCH_OVERHEAD;
             if *taken > 0 && *taken + bytes > self.config.request_bytes_max {

@@ -85,7 +85,7 @@ impl Queue {
         batch.bytes += record.bytes();
     }
 
-    /// The most that the next window adds to one request, without compression.
+    /// Maximum uncompressed bytes that the next window adds to one request.
     pub(super) fn largest_batch_bytes(&self, config: &Config) -> usize {
         self.batches.iter().take(config.in_flight).map(|batch| batch.bytes).max().unwrap_or_default()
     }

@@ -27,7 +27,8 @@ pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error>
     Ok(keys.collect())
 }
 
-/// The issuers in the chain of a key are not trusted. OpenSSL marks nothing as trusted, so unlike in Java a store without keys trusts all.
+/// The issuers in the chain of a key are not trusted. Unlike Java, we trust every certificate of a store without keys,
+/// because OpenSSL marks none as trusted.
 pub(super) fn trusted(bytes: &[u8], password: &str) -> Result<Certificates, Error> {
     let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(unreadable)?;
     let bags = store.certs.iter().filter(|bag| bag.trusted || bag.local_key_id.is_some() || store.keys.is_empty());

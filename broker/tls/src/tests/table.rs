@@ -1,6 +1,6 @@
 //! Compares our verdicts with those that Kafka gave on Java 17 (`testdata/table/make.sh`).
 //!
-//! We accept no chain that Kafka refuses. What we refuse although Kafka accepts it is listed here.
+//! We accept no chain that Kafka refuses. This file lists the cases that Kafka accepts and we refuse.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ const STORES_REFUSED_ON_PURPOSE: [(&str, &str); 4] = [
     ("keytool.jceks", "JCEKS is not supported; `keytool"),
 ];
 
-/// Parts of Java's reason and of ours, so that no case passes for another fault than it is meant to have.
+/// Parts of Java's reason and of ours, so that each case is refused for the intended fault.
 const REASONS: [(&str, &str); 12] = [
     ("NotAfter", "has expired"),
     ("Signature does not match", "no authority in the truststore"),
@@ -85,7 +85,7 @@ fn stores_get_the_verdicts_of_kafka() {
         } else if verdict == "ok" {
             load(&format!("{keys} | key.password=store-secret")).map(drop).map_err(|error| error.to_string())
         } else {
-            // To read an own key that Kafka cannot read admits nobody.
+            // Reading a keystore that Kafka cannot read admits no additional peer.
             continue;
         };
         // Java trusts nothing in this store. Release 0.1.0 trusted its certificates, and such configurations keep working.
@@ -161,8 +161,8 @@ impl Parts {
         CertificateDer::pem_slice_iter(self.text(names).as_bytes()).map(Result::unwrap).collect()
     }
 
-    /// The other end, which shows this chain as it is. If ring cannot sign with its key, another key stands in: such a
-    /// certificate must be refused before the signature is looked at.
+    /// A peer that sends this chain unchanged. If ring cannot sign with its key, the peer uses another key: such a
+    /// certificate must be refused before the handshake's signature is checked.
     fn peer(&self, key: &str, chain: &str, keys: &str) -> Configs {
         let signing = |key| any_supported_type(&PrivateKeyDer::from_pem_slice(self.text(key).as_bytes()).unwrap());
         let shown = CertifiedKey::new(self.certificates(chain), signing(key).or_else(|_| signing("p256")).unwrap());

@@ -51,7 +51,7 @@ enum Refusal {
 #[derive(Debug)]
 pub(crate) struct Trust {
     certificates: Vec<(CanonicalName, CertificateDer<'static>)>,
-    /// A server sends these, and clients choose their certificate by them.
+    /// The subjects of the certificates. A server sends them, so that clients can choose a certificate.
     pub(crate) subjects: Vec<DistinguishedName>,
 }
 
@@ -119,7 +119,7 @@ impl Trust {
         Err(refusal)
     }
 
-    /// The start of a chain that leads to the truststore in the order in which it was sent. Java tries no other path then.
+    /// The prefix of the chain that leads to the truststore without reordering. If there is one, Java tries no other path.
     fn path_in_order<'p, 'c>(&self, chain: Path<'p, 'c>) -> Option<Path<'p, 'c>> {
         for (length, issuer) in chain.iter().enumerate().skip(1) {
             if !names::are_equal(chain[length - 1].issuer(), issuer.subject()) {

@@ -35,7 +35,7 @@ pub(super) fn check(
     let constraints = authority.name_constraints().ok().flatten().ok_or_else(unreadable)?.value;
     let permitted = constraints.permitted_subtrees.as_deref().unwrap_or_default();
     let excluded = constraints.excluded_subtrees.as_deref().unwrap_or_default();
-    // x509-parser passes over what it does not understand, such as the `minimum` and `maximum` of a subtree.
+    // x509-parser skips fields that it does not understand, such as the `minimum` and `maximum` of a subtree.
     let is_whole = count_fields(extension.value) == Some(permitted.len() + excluded.len());
     if !is_whole || place == Place::Intermediate && !permitted.iter().chain(excluded).all(is_well_formed) {
         return Err(unreadable());
@@ -66,7 +66,8 @@ pub(super) fn check(
         return Err(format!("has a malformed subjectAltName, so {} cannot be checked", whose()));
     }
 
-    // The subject can hold an email address, and a host in its common name. They count unless alternative names replace them.
+    // The subject can hold an email address, and a host in its common name. They are checked unless alternative
+    // names replace them.
     let text = |value| names::text(value).ok_or("has a subject that cannot be read");
     for email in subject.iter_email().filter(|_| alternative_names.is_empty()) {
         check_name(&GeneralName::RFC822Name(&text(email.attr_value())?))?;
@@ -74,7 +75,7 @@ pub(super) fn check(
     let Some(common_name) = names::common_name(certificate).map(text).transpose()? else { return Ok(()) };
     let address = address(&common_name);
     let guess = match &address {
-        // Java takes a small number for neither an address nor a host.
+        // Java reads a plain number neither as an address nor as a host.
         Some(_) if !common_name.contains(['.', ':']) => return Ok(()),
         Some(address) => GeneralName::IPAddress(address),
         None if names::is_host_name(&common_name.replace('*', "z")) => GeneralName::DNSName(&common_name),
@@ -141,7 +142,7 @@ fn host_of(uri: &str) -> Option<&str> {
     (is_name && names::is_host_name(host) && port.parse::<u16>().is_ok()).then_some(host)
 }
 
-/// Java normalises Unicode before it compares, so parts that differ are surely different only in ASCII.
+/// Java normalises Unicode before it compares, so a difference is certain only if both parts are ASCII.
 fn directory_contains(base: &X509Name<'_>, name: &X509Name<'_>) -> Option<bool> {
     let (base, name) = (names::canonical(base), names::canonical(name));
     if name.starts_with(&base) {

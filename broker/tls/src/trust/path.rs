@@ -121,7 +121,7 @@ fn check_form(certificate: &X509Certificate<'_>) -> Result<(), String> {
     require(has_name, "has neither a subject nor a critical subjectAltName")
 }
 
-/// The certificate as its signed part and its signature determine it. x509-parser is lenient about the bytes around them.
+/// Encodes the certificate again from its signed part and its signature. x509-parser does not check the other bytes.
 fn encode(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let signed = certificate.tbs_certificate.as_ref();
     // The algorithm is the first sequence, after the optional version and the serial number.
