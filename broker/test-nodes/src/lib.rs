@@ -1,0 +1,380 @@
+//! Real nodes for tests: processes of the binary that `MILENA_BIN` names, on free ports of 127.0.0.1.
+//!
+//! [`Nodes::started`] is enough for most tests. Others call [`Nodes::new`], change single nodes, and call
+//! [`Nodes::start_all`]. Node ids begin at 1. Properties are `key=value` lines; a later value replaces an earlier one.
+//!
+//! Every function blocks, and panics if it fails. Dropping [`Nodes`] kills the processes, and prints the ends of their
+//! logs if the test has failed. Mark a test that uses this crate `#[ignore]`: the gate runs it with the release binary.
+
+mod ports;
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use tempfile::TempDir;
+
+pub use ports::free_port;
+
+/// How long a test waits for an event before it fails.
+pub const PATIENCE: Duration = Duration::from_mins(2);
+
+const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+const STARTED: &str = "Kafka Server started";
+const LOG_LINES_SHOWN: usize = 40;
+
+/// How the controllers know each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Voters {
+    /// `controller.quorum.voters`
+    Fixed,
+    /// `controller.quorum.bootstrap.servers`, with `kraft.version` 1.
+    Changeable,
+}
+
+/// The nodes of one cluster.
+#[derive(Debug)]
+pub struct Nodes {
+    dir: TempDir,
+    voters: Voters,
+    /// The ports of the controllers, by node id.
+    controllers: BTreeMap<i32, u16>,
+    /// The properties that a new node gets.
+    shared: BTreeMap<String, String>,
+    nodes: BTreeMap<i32, Node>,
+}
+
+#[derive(Debug)]
+struct Node {
+    port: u16,
+    properties: BTreeMap<String, String>,
+    process: Option<Child>,
+    /// How many times the node has logged its start, before its present process.
+    starts: usize,
+}
+
+/// What a command has printed.
+#[derive(Debug)]
+pub struct Ran {
+    /// The exit code; `None` after a signal.
+    pub code: Option<i32>,
+    /// Standard output.
+    pub stdout: String,
+    /// Standard error.
+    pub stderr: String,
+}
+
+impl Nodes {
+    /// Starts `count` combined nodes with fixed voters, and waits until they serve.
+    pub fn started(count: i32, properties: &str) -> Self {
+        let mut nodes = Self::new(count, Voters::Fixed);
+        nodes.set_all(properties);
+        nodes.start_all();
+        nodes
+    }
+
+    /// Configures `count` combined nodes with a PLAINTEXT listener. Internal topics get three partitions, and all topics get
+    /// up to three replicas. No node runs yet.
+    pub fn new(count: i32, voters: Voters) -> Self {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let controllers: BTreeMap<i32, u16> = (1..=count).map(|id| (id, free_port())).collect();
+        let quorum = match voters {
+            Voters::Fixed => format!("voters={}", list(&controllers, |id, port| format!("{id}@127.0.0.1:{port}"))),
+            Voters::Changeable => {
+                format!("bootstrap.servers={}", list(&controllers, |_, port| format!("127.0.0.1:{port}")))
+            }
+        };
+
+        let (replicas, in_sync) = (count.min(3), if count < 3 { 1 } else { 2 });
+        let mut nodes = Self { dir, voters, controllers, shared: BTreeMap::new(), nodes: BTreeMap::new() };
+        nodes.set_all(&format!(
+            "controller.quorum.{quorum}
+             controller.listener.names=CONTROLLER
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+             group.initial.rebalance.delay.ms=0
+             default.replication.factor={replicas}
+             min.insync.replicas={in_sync}
+             offsets.topic.num.partitions=3
+             offsets.topic.replication.factor={replicas}
+             transaction.state.log.num.partitions=3
+             transaction.state.log.replication.factor={replicas}
+             transaction.state.log.min.isr={in_sync}"
+        ));
+
+        for _ in 0..count {
+            nodes.add_broker();
+        }
+        nodes
+    }
+
+    /// Configures one more node, without the controller role, and returns its id. It does not run yet.
+    pub fn add_broker(&mut self) -> i32 {
+        let (id, port) = (self.nodes.len() as i32 + 1, free_port());
+        self.nodes.insert(id, Node { port, properties: self.shared.clone(), process: None, starts: 0 });
+
+        let (roles, controller) = match self.controllers.get(&id) {
+            Some(port) => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{port}")),
+            None => ("broker", String::new()),
+        };
+        let properties = format!(
+            "node.id={id}\nprocess.roles={roles}\nlisteners=PLAINTEXT://127.0.0.1:{port}{controller}\nlog.dirs={}",
+            self.log_dir(id).display()
+        );
+        self.set(id, &properties);
+        id
+    }
+
+    /// Sets properties of one node, such as `broker.rack`, for its next start.
+    pub fn set(&mut self, id: i32, properties: &str) {
+        self.node(id).properties.extend(parsed(properties));
+    }
+
+    /// Sets properties of all nodes, including those that are added later.
+    pub fn set_all(&mut self, properties: &str) {
+        self.shared.extend(parsed(properties));
+        for node in self.nodes.values_mut() {
+            node.properties.extend(parsed(properties));
+        }
+    }
+
+    /// Gives a node another listener for its next start, and returns the address.
+    pub fn add_listener(&mut self, id: i32, name: &str, security_protocol: &str) -> String {
+        let address = format!("127.0.0.1:{}", free_port());
+        let node = self.node(id);
+        let mut append = |key: &str, entry: String| {
+            let list = node.properties.get_mut(key).expect("every node has this key");
+            *list = format!("{list},{entry}");
+        };
+        append("listeners", format!("{name}://{address}"));
+        append("listener.security.protocol.map", format!("{name}:{security_protocol}"));
+        address
+    }
+
+    /// Starts the nodes that do not run, and waits until they serve.
+    pub fn start_all(&mut self) {
+        let stopped: Vec<i32> = self.ids().into_iter().filter(|id| self.nodes[id].process.is_none()).collect();
+        for id in &stopped {
+            self.launch(*id);
+        }
+        for id in stopped {
+            self.until_started(id);
+        }
+    }
+
+    /// Starts one node, for the first time or again, and waits until it serves.
+    pub fn start(&mut self, id: i32) {
+        self.launch(id);
+        self.until_started(id);
+    }
+
+    /// Starts one node without waiting.
+    pub fn launch(&mut self, id: i32) {
+        assert!(self.node(id).process.is_none(), "node {id} runs already");
+        let file = self.write_properties(id);
+        if self.voters == Voters::Changeable && self.controllers.contains_key(&id) && !self.log_dir(id).exists() {
+            self.format(id);
+        }
+
+        self.node(id).starts = self.log(id).matches(STARTED).count();
+        let log = File::options().create(true).append(true).open(self.log_file(id)).expect("the log opens");
+        let mut command = milena();
+        command.arg(file).stderr(log.try_clone().expect("a second descriptor")).stdout(log);
+        self.node(id).process = Some(command.spawn().expect("MILENA_BIN starts"));
+    }
+
+    /// Waits until a launched node serves.
+    pub fn until_started(&mut self, id: i32) {
+        until(&format!("node {id} serves"), || {
+            let ended = self.process(id).try_wait().expect("the process is a child");
+            assert!(ended.is_none(), "node {id} has ended: {ended:?}");
+            (self.log(id).matches(STARTED).count() > self.nodes[&id].starts).then_some(())
+        });
+    }
+
+    /// Ends a node with SIGKILL.
+    pub fn kill(&mut self, id: i32) {
+        self.process(id).kill().expect("the process is a child");
+        self.until_ended(id);
+    }
+
+    /// Ends a node with SIGTERM, and waits for its end.
+    pub fn stop(&mut self, id: i32) {
+        self.signal(id, "TERM");
+        self.until_ended(id);
+    }
+
+    /// Stops a node and starts it again.
+    pub fn restart(&mut self, id: i32) {
+        self.stop(id);
+        self.start(id);
+    }
+
+    /// Sends a signal such as `STOP` or `CONT` to a node.
+    pub fn signal(&mut self, id: i32, name: &str) {
+        signal(self.process(id), name);
+    }
+
+    /// Waits until a node's process ends, and returns its exit code.
+    pub fn until_ended(&mut self, id: i32) -> Option<i32> {
+        let status = until(&format!("node {id} ends"), || self.process(id).try_wait().expect("the process is a child"));
+        self.node(id).process = None;
+        status.code()
+    }
+
+    /// The process id of a running node.
+    pub fn pid(&self, id: i32) -> u32 {
+        self.nodes[&id].process.as_ref().expect("the node runs").id()
+    }
+
+    /// The ids of all nodes, running or not.
+    pub fn ids(&self) -> Vec<i32> {
+        self.nodes.keys().copied().collect()
+    }
+
+    /// `host:port` of a node's PLAINTEXT listener.
+    pub fn address(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", self.nodes[&id].port)
+    }
+
+    /// `host:port` of a node's CONTROLLER listener.
+    pub fn controller_address(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", self.controllers[&id])
+    }
+
+    /// The addresses of all nodes, for `--bootstrap-server`.
+    pub fn bootstrap(&self) -> String {
+        self.ids().into_iter().map(|id| self.address(id)).collect::<Vec<_>>().join(",")
+    }
+
+    /// A directory for the test's own files. It is removed with the nodes.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// A node's `log.dirs`.
+    pub fn log_dir(&self, id: i32) -> PathBuf {
+        self.dir().join(format!("node-{id}"))
+    }
+
+    /// All that a node has printed, over all its starts.
+    pub fn log(&self, id: i32) -> String {
+        String::from_utf8_lossy(&fs::read(self.log_file(id)).unwrap_or_default()).into_owned()
+    }
+
+    /// `milena SUBCOMMAND --bootstrap-server … OPTIONS`. The words are split at white space.
+    pub fn command(&self, words: &str) -> Command {
+        let mut command = milena();
+        let mut words = words.split_whitespace();
+        // Some tools take the servers only before their action.
+        command.args(words.next()).arg("--bootstrap-server").arg(self.bootstrap()).args(words);
+        command
+    }
+
+    /// Runs [`command`](Self::command) to its end.
+    pub fn try_run(&self, words: &str) -> Ran {
+        run(&mut self.command(words))
+    }
+
+    /// Runs [`command`](Self::command), which must succeed, and returns its standard output.
+    #[track_caller]
+    pub fn run(&self, words: &str) -> String {
+        let ran = self.try_run(words);
+        assert_eq!(ran.code, Some(0), "milena {words}:\n{}{}", ran.stdout, ran.stderr);
+        ran.stdout
+    }
+
+    fn node(&mut self, id: i32) -> &mut Node {
+        self.nodes.get_mut(&id).expect("the node is configured")
+    }
+
+    fn process(&mut self, id: i32) -> &mut Child {
+        self.node(id).process.as_mut().expect("the node runs")
+    }
+
+    fn log_file(&self, id: i32) -> PathBuf {
+        self.log_dir(id).with_extension("log")
+    }
+
+    fn write_properties(&self, id: i32) -> PathBuf {
+        let file = self.log_dir(id).with_extension("properties");
+        let lines: Vec<_> = self.nodes[&id].properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        fs::write(&file, lines.concat()).expect("the properties are written");
+        file
+    }
+
+    fn format(&self, id: i32) {
+        // A directory id is 16 bytes in base64.
+        let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
+        let mut command = milena();
+        command.args(["storage", "format", "-t", CLUSTER_ID, "--initial-controllers", &initial, "-c"]);
+        let ran = run(command.arg(self.write_properties(id)));
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+    }
+}
+
+impl Drop for Nodes {
+    #[expect(clippy::print_stderr, reason = "the test harness shows this with the failure")]
+    fn drop(&mut self) {
+        for id in self.ids() {
+            if thread::panicking() {
+                let log = self.log(id);
+                let lines: Vec<&str> = log.lines().collect();
+                eprintln!("---- node {id}\n{}", lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n"));
+            }
+            if let Some(mut process) = self.node(id).process.take() {
+                // The process may have ended by itself.
+                let _ = process.kill();
+                let _ = process.wait();
+            }
+        }
+    }
+}
+
+/// The binary in `MILENA_BIN`, without input and without the variables that would configure it.
+pub fn milena() -> Command {
+    let mut command = Command::new(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"));
+    command.env_clear().stdin(Stdio::null());
+    command
+}
+
+/// Runs a command to its end.
+pub fn run(command: &mut Command) -> Ran {
+    let output = command.output().expect("the command starts");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    Ran { code: output.status.code(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
+}
+
+/// Sends a signal such as `INT` to a child process.
+pub fn signal(process: &Child, name: &str) {
+    let ran = run(Command::new("sh").arg("-c").arg(format!("kill -s {name} {}", process.id())));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}
+
+/// Calls `look` until it returns a value. Panics with `event` after [`PATIENCE`].
+#[track_caller]
+pub fn until<T>(event: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        if let Some(value) = look() {
+            return value;
+        }
+        assert!(Instant::now() < give_up, "waited in vain until {event}");
+        thread::sleep(Duration::from_millis(25));
+    }
+}
+
+fn parsed(properties: &str) -> impl Iterator<Item = (String, String)> {
+    properties.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| {
+        let (key, value) = line.split_once('=').expect("a property is key=value");
+        (key.to_owned(), value.to_owned())
+    })
+}
+
+fn list(controllers: &BTreeMap<i32, u16>, entry: impl Fn(i32, u16) -> String) -> String {
+    controllers.iter().map(|(id, port)| entry(*id, *port)).collect::<Vec<_>>().join(",")
+}

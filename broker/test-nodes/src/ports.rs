@@ -1,0 +1,35 @@
+//! Ports for nodes that run beside other tests.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    net::TcpListener,
+    ops::Range,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    sync::Mutex,
+};
+
+/// Below the ports that Linux gives to outgoing connections.
+const PORTS: Range<u16> = 30_000..32_700;
+
+/// A free port that no other test on this machine gets while this process runs.
+///
+/// A port is unused until its node starts, and between a kill and a restart. Each port is therefore claimed as the name of
+/// an abstract socket, as `compat-tests` does. The kernel frees the name when this process ends.
+pub fn free_port() -> u16 {
+    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+
+    let random = RandomState::new();
+    let mut ports = (0..1000).map(|attempt| PORTS.start + (random.hash_one(attempt) % PORTS.len() as u64) as u16);
+    let claimed = ports.find_map(|port| {
+        let name = SocketAddr::from_abstract_name(format!("milena-test-port-{port}")).ok()?;
+        let claim = UnixDatagram::bind_addr(&name).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok().map(|_| (port, claim))
+    });
+
+    let (port, claim) = claimed.expect("a port is free");
+    CLAIMS.lock().expect("no thread panics with this lock").push(claim);
+    port
+}
