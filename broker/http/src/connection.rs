@@ -1,0 +1,171 @@
+//! One connection: TLS, then one request after the other, each within the limits.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{HeaderMap, StatusCode};
+use milena_tls::Tls;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::message::{Content, Request, Response};
+use crate::socket::{Socket, Stream, Timer};
+
+/// What peers may cost.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Open connections. One more closes the oldest that waits for a request, or is refused if there is none.
+    pub connections: usize,
+    /// Size of the request line and the headers.
+    pub header_bytes: usize,
+    /// Size of a request's body.
+    pub body_bytes: usize,
+    /// Time for each of: the TLS handshake, the headers with the idle time before them, and the body.
+    pub read_time: Duration,
+    /// Time for which a peer may read nothing of a response.
+    pub write_time: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        let (read_time, write_time) = (Duration::from_secs(20), Duration::from_secs(30));
+        Self { connections: 64, header_bytes: 32 * 1024, body_bytes: 0, read_time, write_time }
+    }
+}
+
+pub(crate) type Handler = dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response>>>;
+
+pub(crate) struct Connection {
+    pub(crate) peer: SocketAddr,
+    pub(crate) limits: Limits,
+    pub(crate) handler: Rc<Handler>,
+    /// Cloned from the end of a request to the end of its response.
+    answering: Rc<()>,
+}
+
+impl Connection {
+    pub(crate) fn new(peer: SocketAddr, limits: Limits, handler: Rc<Handler>) -> Self {
+        Self { peer, limits, handler, answering: Rc::default() }
+    }
+
+    pub(crate) fn waits_for_request(&self) -> bool {
+        Rc::strong_count(&self.answering) == 1
+    }
+
+    pub(crate) async fn run(self: Rc<Self>, stream: TcpStream, tls: Option<Arc<Tls>>) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let stream: Box<dyn Stream> = match tls {
+            None => Box::new(stream),
+            Some(tls) => {
+                let acceptor = TlsAcceptor::from(Arc::clone(&tls.configs().map_err(io::Error::other)?.server));
+                Box::new(timeout(self.limits.read_time, acceptor.accept(stream)).await??)
+            }
+        };
+
+        let limits = self.limits;
+        let service = service_fn(move |request| Rc::clone(&self).answer(request));
+        let connection = http1::Builder::new()
+            .timer(Timer)
+            .header_read_timeout(limits.read_time)
+            .max_header_size(limits.header_bytes)
+            .max_buf_size(limits.header_bytes.max(64 * 1024))
+            .serve_connection(Socket::new(stream, limits.write_time), service);
+        connection.await.map_err(io::Error::other)
+    }
+
+    async fn answer(self: Rc<Self>, request: hyper::Request<Incoming>) -> Result<hyper::Response<Outgoing>, Infallible> {
+        let (head, body) = request.into_parts();
+        let body = timeout(self.limits.read_time, read_body(body, self.limits.body_bytes)).await;
+        let answering = Rc::clone(&self.answering);
+
+        let response = match body.unwrap_or_else(|_| Err(Response::text(408, "The request took too long.\n"))) {
+            Err(refusal) => refusal.with_header("connection", "close"),
+            Ok(body) => {
+                let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+                let request = Request {
+                    method: head.method.as_str().to_owned(),
+                    path: head.uri.path().to_owned(),
+                    query: head.uri.query().unwrap_or_default().to_owned(),
+                    headers: head.headers.iter().map(|(name, value)| (name.as_str().to_owned(), text(value))).collect(),
+                    body,
+                    peer: self.peer,
+                };
+                (self.handler)(request).await
+            }
+        };
+        Ok(encode(response, answering))
+    }
+}
+
+async fn read_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, Response> {
+    let too_large = || Response::text(413, format!("The request is larger than {bytes_max} bytes.\n"));
+    if body.size_hint().lower() > bytes_max as u64 {
+        return Err(too_large());
+    }
+
+    let mut whole = Vec::new();
+    while let Some(frame) = poll_fn(|task| Pin::new(&mut body).poll_frame(task)).await {
+        let frame = frame.map_err(|_| Response::text(400, "The body of the request is malformed.\n"))?;
+        let Some(data) = frame.data_ref() else { continue };
+        if whole.len() + data.len() > bytes_max {
+            return Err(too_large());
+        }
+        whole.extend_from_slice(data);
+    }
+    Ok(whole.into())
+}
+
+fn encode(response: Response, answering: Rc<()>) -> hyper::Response<Outgoing> {
+    let header = |(name, value): &(&str, String)| {
+        Some((HeaderName::from_bytes(name.as_bytes()).ok()?, HeaderValue::from_str(value).ok()?))
+    };
+    let headers: Option<HeaderMap> = response.headers.iter().map(header).collect();
+    let (status, headers, content) = match (StatusCode::from_u16(response.status), headers) {
+        (Ok(status), Some(headers)) => (status, headers, response.content),
+        _ => (StatusCode::INTERNAL_SERVER_ERROR, HeaderMap::new(), Content::Whole(Bytes::new())),
+    };
+
+    let mut encoded = hyper::Response::new(Outgoing { content, _answering: answering });
+    (*encoded.status_mut(), *encoded.headers_mut()) = (status, headers);
+    encoded
+}
+
+/// The body of a response.
+struct Outgoing {
+    content: Content,
+    _answering: Rc<()>,
+}
+
+impl Body for Outgoing {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match &mut self.content {
+            Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
+            // hyper copies each frame, and asks for the next one only when it has room.
+            Content::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(bytes.split_to(bytes.len().min(64 * 1024)))))),
+            Content::Streamed(chunks) => chunks.poll_recv(task).map_ok(Frame::data),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.content {
+            Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Content::Streamed(_) => SizeHint::default(),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Binds a port, and accepts connections on a thread of its own.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::rc::Rc;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+use milena_tls::Tls;
+use socket2::{Domain, Socket, Type};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
+
+use crate::connection::{Connection, Handler, Limits};
+use crate::message::{Request, Response};
+
+const BACKLOG: i32 = 128;
+/// Pause after a failed `accept`, for example when no descriptor is left.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Where to listen: `http://HOST:PORT` or `https://HOST:PORT`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Address {
+    /// Whether the scheme is `https`.
+    pub secure: bool,
+    /// A name or an IP address without brackets. Empty for every interface.
+    pub host: String,
+    /// 0 takes a free port.
+    pub port: u16,
+}
+
+impl FromStr for Address {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parse = || {
+            let (scheme, rest) = text.trim().split_once("://")?;
+            let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
+            let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+            let secure = scheme.eq_ignore_ascii_case("https");
+            let address = Self { secure, host: host.to_owned(), port: port.parse().ok()? };
+            (secure || scheme.eq_ignore_ascii_case("http")).then_some(address)
+        };
+        parse().ok_or_else(|| "expected http://HOST:PORT or https://HOST:PORT".to_owned())
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.secure { "https" } else { "http" };
+        let (open, close) = if self.host.contains(':') { ("[", "]") } else { ("", "") };
+        write!(formatter, "{scheme}://{open}{}{close}:{}", self.host, self.port)
+    }
+}
+
+/// A port that is taken and does not answer yet.
+#[derive(Debug)]
+pub struct Bound {
+    listener: std::net::TcpListener,
+    address: SocketAddr,
+    tls: Option<Arc<Tls>>,
+}
+
+impl Bound {
+    /// Listens on one address of `host`, IPv4 if it has one. `""` means every interface. Needs no runtime.
+    ///
+    /// # Errors
+    /// The host has no address, the port is taken, or the stores of `tls` cannot be used.
+    pub fn new(host: &str, port: u16, tls: Option<Arc<Tls>>) -> io::Result<Self> {
+        if let Some(tls) = &tls {
+            tls.configs().map_err(io::Error::other)?;
+        }
+
+        let listener = if host.is_empty() {
+            listen((Ipv6Addr::UNSPECIFIED, port).into()).or_else(|error| match error.kind() {
+                io::ErrorKind::AddrInUse => Err(error),
+                _ => listen((Ipv4Addr::UNSPECIFIED, port).into()),
+            })
+        } else {
+            listen((host, port).to_socket_addrs()?.min().ok_or(io::ErrorKind::AddrNotAvailable)?)
+        }?;
+        Ok(Self { address: listener.local_addr()?, listener, tls })
+    }
+
+    /// The bound address, with the port that the kernel chose for 0.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Answers requests on a new thread with this name, which calls `make_handler` once.
+    ///
+    /// All requests share the thread. A handler may use `Rc`, `spawn_local` and `spawn_blocking`. Its future is dropped
+    /// when the peer leaves.
+    ///
+    /// # Errors
+    /// The thread or its runtime cannot be started.
+    pub fn serve<H, F>(
+        self,
+        name: &str,
+        limits: Limits,
+        make_handler: impl FnOnce() -> H + Send + 'static,
+    ) -> io::Result<Server>
+    where
+        H: Fn(Request) -> F + 'static,
+        F: Future<Output = Response> + 'static,
+    {
+        let Self { listener, address, tls } = self;
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (report, started) = std::sync::mpsc::sync_channel(1);
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().thread_name(name);
+
+        // The runtime lives on the thread alone: dropping one inside the caller's runtime would panic.
+        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+            let runtime = match builder.build() {
+                Ok(runtime) => runtime,
+                Err(error) => return _ = report.send(Err(error)),
+            };
+            LocalSet::new().block_on(&runtime, async {
+                let listener = match TcpListener::from_std(listener) {
+                    Ok(listener) => listener,
+                    Err(error) => return _ = report.send(Err(error)),
+                };
+                _ = report.send(Ok(()));
+                let handler = make_handler();
+                let handler: Rc<Handler> = Rc::new(move |request| Box::pin(handler(request)));
+                tokio::select! {
+                    () = accept(listener, tls, limits, handler) => {}
+                    _ = stopped => {}
+                }
+            });
+            runtime.shutdown_background();
+        })?;
+
+        started.recv().map_err(io::Error::other)??;
+        Ok(Server { address, running: Some((stop, thread)) })
+    }
+}
+
+/// A running server. Dropping it closes the port and all connections.
+#[derive(Debug)]
+pub struct Server {
+    address: SocketAddr,
+    running: Option<(oneshot::Sender<()>, thread::JoinHandle<()>)>,
+}
+
+impl Server {
+    /// The bound address.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            _ = thread.join();
+        }
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, handler: Rc<Handler>) {
+    // Oldest first.
+    let mut open: Vec<(Rc<Connection>, JoinHandle<io::Result<()>>)> = Vec::new();
+    loop {
+        let Ok((stream, peer)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
+            continue;
+        };
+
+        open.retain(|(_, task)| !task.is_finished());
+        if open.len() >= limits.connections {
+            let Some(idle) = open.iter().position(|(connection, _)| connection.waits_for_request()) else { continue };
+            open.remove(idle).1.abort();
+        }
+
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let connection = Rc::new(Connection::new(peer, limits, Rc::clone(&handler)));
+        open.push((Rc::clone(&connection), spawn_local(connection.run(stream, tls.clone()))));
+        // The new connection reads its request before further ones can displace it.
+        yield_now().await;
+    }
+}
