@@ -86,7 +86,10 @@ impl Connection {
         connection.await.map_err(io::Error::other)
     }
 
-    async fn answer(self: Rc<Self>, request: hyper::Request<Incoming>) -> Result<hyper::Response<Outgoing>, Infallible> {
+    async fn answer(
+        self: Rc<Self>,
+        request: hyper::Request<Incoming>,
+    ) -> Result<hyper::Response<Outgoing>, Infallible> {
         let (head, body) = request.into_parts();
         let body = timeout(self.limits.read_time, read_body(body, self.limits.body_bytes)).await;
         let answering = Rc::clone(&self.answering);

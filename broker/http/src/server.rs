@@ -116,12 +116,12 @@ impl Bound {
         let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
             let runtime = match builder.build() {
                 Ok(runtime) => runtime,
-                Err(error) => return _ = report.send(Err(error)),
+                Err(error) => return drop(report.send(Err(error))),
             };
             LocalSet::new().block_on(&runtime, async {
                 let listener = match TcpListener::from_std(listener) {
                     Ok(listener) => listener,
-                    Err(error) => return _ = report.send(Err(error)),
+                    Err(error) => return drop(report.send(Err(error))),
                 };
                 _ = report.send(Ok(()));
                 let handler = make_handler();
