@@ -79,11 +79,11 @@ impl LiveConfig {
 }
 
 impl ServerConfig {
-    /// Applies the node's saved dynamic configs for TLS and SASL. A start calls it before the node has the metadata.
+    /// Applies the node's saved dynamic configs for TLS and SASL. It runs at startup, before the node has metadata.
     pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) {
         let own: ConfigMap = own.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(&own));
-        // The node must start, or nobody can correct its dynamic configs.
+        // Errors only warn: dynamic configs can be corrected only while the node runs.
         match sasl::validate(self, &set) {
             Ok(()) => self.dynamic_sasl = sasl::at_next_start(&set),
             Err(error) => tracing::warn!("All listeners begin with the SASL mechanisms of the file: {error}"),
@@ -376,7 +376,7 @@ fn check_type(name: &str, value: &str) -> Result<(), InvalidAlteration> {
     let definition = replication_rate(name).or_else(|| broker_key(name).map(|key| key.definition));
     let Some(definition) = definition else { return Ok(()) };
     parse(&definition, value).map_err(|error| invalid_request(&error))?;
-    // Kafka loads the class; here only the one that is named by default exists, and those for SASL.
+    // Kafka loads the class; Milena has only the default class and the classes for SASL.
     let exists = Some(value.trim()) == definition.default
         || name.starts_with("sasl.") && milena_sasl::BUILT_IN_CLASSES.contains(&value.trim());
     if definition.kind == ConfigType::Class && !exists {

@@ -4,12 +4,12 @@ use milena_jvm::JvmOptions;
 
 use super::ConfigError;
 
-/// With it Java listens on IPv4 only, and a firewall may have no rules for IPv6.
+/// With this option Java listens on IPv4 only, and a firewall may have no rules for IPv6.
 pub(crate) const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
 
 const SECURITY_MANAGER: &str = "java.security.manager";
 
-/// The beginnings of properties without effect that an operator may rely on. Those for the JVM's internals get no warning.
+/// Prefixes of the properties that get a warning because they have no effect. Options for JVM internals get none.
 const WITHOUT_EFFECT: [&str; 9] = [
     "com.sun.management.jmxremote.port",
     "http.proxyHost",
@@ -22,7 +22,7 @@ const WITHOUT_EFFECT: [&str; 9] = [
     "socksProxyHost",
 ];
 
-/// Refuses what must not start, and returns the warning about options without effect.
+/// Fails on an option that is unsafe to ignore. Otherwise returns the warning about options without effect.
 pub(super) fn check(jvm: &JvmOptions) -> Result<Option<String>, ConfigError> {
     if jvm.get(SECURITY_MANAGER).is_some_and(|value| !["allow", "disallow"].contains(&value)) {
         return Err(ConfigError::Invalid(format!(

@@ -39,7 +39,7 @@ struct Provider {
     allowed_variables: Option<String>,
 }
 
-/// What a reference names.
+/// The target of a reference.
 enum Place<'a> {
     /// `${name:VARIABLE}`
     Variable(&'a str),
@@ -68,7 +68,7 @@ impl Providers {
     pub(super) fn resolve_dynamic(&self, set: &Keys, static_config: &Keys) -> Result<Keys, ConfigError> {
         let mut set = set.clone();
         for (key, value) in &mut set {
-            // Without providers only a whole reference is a mistake: a password may contain anything.
+            // Without providers, only a value that is one whole reference fails: a password may contain `${`.
             let may_refer = !self.0.is_empty() || value.starts_with("${") && value.ends_with('}');
             if !may_refer || !is_about_tls(key) || static_config.get(key) == Some(value) {
                 continue;
@@ -85,7 +85,7 @@ impl Providers {
         Ok(set)
     }
 
-    /// Replaces each `${name:place}` that passes `check`. What was put in is not searched again.
+    /// Replaces each `${name:place}` that passes `check`. Inserted values are not searched for references.
     fn replace(
         &self,
         key: &str,
@@ -138,7 +138,7 @@ impl Provider {
         }
     }
 
-    /// Checks a place that a request has named. A device or a pipe would never end.
+    /// Checks a place that a request has named. It refuses devices and pipes, because reading them may never end.
     fn check_allows(&self, place: &Place<'_>) -> Result<(), String> {
         let path = match (place, &self.allowed_variables) {
             (Place::Variable(_), None) => return Ok(()),
@@ -150,10 +150,10 @@ impl Provider {
         };
         let is_below = |allowed: &String| matches!((fs::canonicalize(path), fs::canonicalize(allowed)), (Ok(path), Ok(allowed)) if path.starts_with(&allowed));
         if !self.allowed_paths.is_empty() && !self.allowed_paths.iter().any(is_below) {
-            return Err("it is no file within allowed.paths".to_owned());
+            return Err("it is not a file within allowed.paths".to_owned());
         }
         if !fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() <= FILE_BYTES_MAX) {
-            return Err(format!("it is no regular file of at most {FILE_BYTES_MAX} bytes"));
+            return Err(format!("it is not a regular file of at most {FILE_BYTES_MAX} bytes"));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Place<'_> {
             Self::Variable(name) => (std::env::var(name).ok(), name),
             Self::Key(path, key) => {
                 let bytes = fs::read(path).map_err(|error| error.to_string())?;
-                (properties::parse(&bytes).map_err(|_| "it is no properties file")?.remove(*key), key)
+                (properties::parse(&bytes).map_err(|_| "it is not a properties file")?.remove(*key), key)
             }
             Self::File(path) => return fs::read_to_string(path).map_err(|error| error.to_string()),
         };

@@ -1,4 +1,4 @@
-//! The SASL of each listener, as the keys and the JAAS file describe it. Nothing here asks an identity provider.
+//! Reads the SASL settings of each listener from the keys and the JAAS file. It never contacts an identity provider.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ pub(crate) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.pro
 /// The key that names the mechanism towards controllers.
 pub(crate) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
-/// The dynamic configs that count from the broker's next start. As in Kafka, all others about SASL are only stored.
+/// The dynamic configs that take effect at the broker's next start. As in Kafka, other SASL configs are only stored.
 pub(crate) const AT_NEXT_START: [&str; 2] = ["sasl.enabled.mechanisms", INTER_BROKER_MECHANISM];
 
-/// How a listener checks its peers.
+/// The settings with which a listener authenticates its peers.
 pub(crate) fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
     let server = || Server::configure(listener, &keys(config, listener), jaas_file(config)?.as_ref(), &config.jvm);
     server().map_err(|error| about(listener, &error))
@@ -53,12 +53,12 @@ pub(super) fn at_next_start(set: &BTreeMap<String, String>) -> BTreeMap<String, 
     AT_NEXT_START.into_iter().filter_map(|key| Some((key.to_owned(), set.get(key)?.clone()))).collect()
 }
 
-/// An error with the name of its listener.
+/// Adds the listener's name to an error.
 pub(crate) fn about(listener: &str, error: &dyn std::fmt::Display) -> ConfigError {
     ConfigError(format!("listener {listener}: {error}"))
 }
 
-/// As in Kafka, the listeners of controllers know only the file.
+/// As in Kafka, controller listeners ignore dynamic configs.
 fn keys(config: &ServerConfig, listener: &str) -> BTreeMap<String, String> {
     let mut set = (*config.static_config).clone();
     if config.listeners.iter().any(|it| it.name == listener) {

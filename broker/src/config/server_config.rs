@@ -69,7 +69,7 @@ pub struct ServerConfig {
     pub process_roles: ProcessRoles,
     /// `CLUSTER_ID` of the environment: a data directory of another cluster is refused, a new one is formatted with it.
     pub cluster_id: Option<String>,
-    /// The options that the environment has for Kafka's JVM.
+    /// The JVM options in the environment.
     pub jvm: JvmOptions,
     /// The listeners that serve clients and brokers, in their order; the controller's are not among them.
     pub listeners: Vec<Listener>,
@@ -97,7 +97,7 @@ pub struct ServerConfig {
     pub static_config: Arc<BTreeMap<String, String>>,
     /// `config.providers`, to which dynamic configs may refer.
     pub(super) providers: Providers,
-    /// The values for SASL that take the place of the file's since this start.
+    /// The dynamic SASL configs that were loaded at this start. They override the file.
     pub(crate) dynamic_sasl: BTreeMap<String, String>,
 }
 

@@ -116,8 +116,8 @@ impl TlsListeners {
         checked.map_err(|error| refused(listener, &format!("brokers could not connect to each other: {error}").into()))
     }
 
-    /// Begins with the keys that were in force before this start. A listener keeps those of the file if only they work:
-    /// the node must reach the quorum, or nobody can correct its dynamic configs.
+    /// Applies the keys that were in force before this start. If they fail, a listener keeps the keys of the file:
+    /// dynamic configs can be corrected only after the node has reached the quorum.
     pub(super) fn begin_with(&self, set: &Keys) {
         for (name, listener) in &self.0 {
             let trusts_itself = |settings: &Settings| Configs::load(settings).and_then(|it| it.check_trusts(&it));
@@ -172,7 +172,7 @@ impl TlsListener {
     }
 }
 
-/// Whether it is an `ssl.*` key, of all listeners or of one.
+/// Whether it is an `ssl.*` key, with or without a listener prefix.
 pub(crate) fn is_about_tls(key: &str) -> bool {
     base_name(key).starts_with("ssl.")
 }

@@ -1,6 +1,6 @@
 //! Comma-separated values as Kafka's tools write and read them, with the Java library Jackson.
 //!
-//! Unlike those tools, the reader takes a line break between quotes, because they write it there.
+//! Kafka's tools write line breaks within quotes but cannot read them. This reader accepts them.
 
 /// Jackson quotes longer texts without looking at them.
 const UNQUOTED_CHARS_MAX: usize = 24;
@@ -37,7 +37,7 @@ pub(crate) fn rows(text: &str) -> Result<Vec<(usize, Vec<String>)>, usize> {
     Ok(rows)
 }
 
-/// Takes the text up to the next comma or line end outside quotes. Blanks around the field do not count.
+/// Takes the text up to the next comma or line end outside quotes. Blanks around the field are dropped.
 fn take_field(rest: &mut &str) -> Option<String> {
     let unquoted = |text| str::split_at(text, text.find([',', '\r', '\n']).unwrap_or(text.len()));
     let mut field = None::<String>;

@@ -58,7 +58,7 @@ impl JsonFile {
         Ok(list.iter().zip(1_usize..).map(entry).collect())
     }
 
-    /// The entries of the list `partitions`, with the partition that each is about.
+    /// The entries of the list `partitions`, each with its partition.
     pub(crate) fn partitions(&self) -> Result<Vec<(TopicPartition, Entry<'_>)>, End> {
         let entries = self.entries("partitions")?.into_iter();
         entries

@@ -1,7 +1,7 @@
 //! Kafka's command line tools: the options, the output and the exit codes of Apache Kafka's scripts, without a JVM.
 //!
 //! `milena-client` asks brokers and controllers, and `options` reads the command line. A file in `tools` for each tool
-//! decides what to ask, and prints what Kafka prints; what it prints is made by functions without IO.
+//! decides what to ask, and prints what Kafka prints; functions without IO build the text.
 //! The table in `tools/mod.rs` names all tools.
 //!
 //! Output differs from Kafka's in two things: there are no stack traces, and `--help` has descriptions of its own. Where

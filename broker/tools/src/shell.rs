@@ -16,12 +16,12 @@ use crate::{
 
 type Keys = BTreeMap<String, String>;
 
-/// The broker's rules for properties, which hold for clients, too.
+/// The broker's functions for reading properties, which the tools share.
 #[derive(Debug, Clone, Copy)]
 pub struct PropertyRules {
     /// Reads a file's keys and values.
     pub parse: fn(&[u8]) -> Result<Keys, String>,
-    /// Replaces references such as `${file:path:key}` by what the `config.providers` find.
+    /// Replaces references such as `${file:path:key}` with the values from `config.providers`.
     pub resolve: fn(&mut Keys) -> Result<(), String>,
 }
 

@@ -1,4 +1,4 @@
-//! The signals at which a producer or consumer finishes its work and ends.
+//! The signals that make a producer or consumer finish its work and exit.
 
 use std::{fs, io, time::Duration};
 
@@ -7,7 +7,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::shell::End;
 
-/// Catches SIGINT, SIGTERM and SIGHUP from now on. The future ends with the next one, and gives the exit code of a JVM.
+/// Catches SIGINT, SIGTERM and SIGHUP from now on. The future resolves at the next one, to the JVM's exit code.
 pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
     let failed = |error: io::Error| End::failed(error.to_string());
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
@@ -23,8 +23,8 @@ pub(crate) fn interruption() -> Result<impl Future<Output = End>, End> {
     })
 }
 
-/// Ends with a further signal while a tool finishes its work. The first second does not count: `timeout` sends its
-/// signal twice, to the process and to its group.
+/// Resolves at a second signal while a tool finishes its work. It ignores the first second, because `timeout` sends
+/// its signal twice, to the process and to its group.
 pub(crate) async fn impatience() -> Result<End, End> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     Ok(interruption()?.await)

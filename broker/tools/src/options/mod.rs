@@ -338,7 +338,7 @@ mod tests {
         assert_eq!(parse("--state stable").unwrap().values("state"), ["stable"]);
     }
 
-    /// `--topic=$UNSET` took the next option as its value.
+    /// `--topic=$UNSET` must not take the next option as its value.
     #[test]
     fn nothing_behind_an_equal_sign_is_an_empty_value() {
         let options = parse("--topic= --list --state= a").unwrap();

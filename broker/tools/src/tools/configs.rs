@@ -157,7 +157,7 @@ fn added_configs(list: &str) -> Result<BTreeMap<String, String>, End> {
     pairs.into_iter().zip(1..).map(pair).collect()
 }
 
-/// Splits at each separator, unless the next bracket behind it is a closing one.
+/// Splits at each separator, unless the next bracket after it is a closing one.
 fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
     let mut is_inside = false;
     let parts = text.rsplit(|char| {

@@ -33,7 +33,7 @@ pub(super) fn export(plan: &Plan, is_of_one_group: bool) -> String {
     rows.collect()
 }
 
-/// A warning for each exported name of a group that other programs misread. Any client can choose such a name.
+/// A warning for each exported group name that other programs misread. Any client can choose such a name.
 pub(super) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     plan.iter().filter(|(_, offsets)| !offsets.is_empty()).filter_map(|(group, _)| {
         let risk = if csv::is_formula(group) {
