@@ -205,8 +205,8 @@ impl Running {
             loop {
                 match reply {
                     Reply::Later(later) => reply = later.await,
-                    Reply::Answer(bytes) => return Some(bytes.to_vec()),
-                    Reply::Chunks(chunks) => return Some(join(chunks)),
+                    Reply::Answer(bytes, _) => return Some(bytes.to_vec()),
+                    Reply::Chunks(chunks, _) => return Some(join(chunks)),
                     Reply::Nothing | Reply::Close(_) => return None,
                 }
             }

@@ -10,6 +10,7 @@ use milena_controller::{Endpoint, Endpoints, NodeId, VoterChange, VoterRequest};
 use milena_protocol::messages::add_raft_voter::{decode_request, encode_response};
 
 use super::context::Context;
+use super::outcome::HasOutcome as _;
 use super::permission::OnCluster;
 use super::timeouts::timeout;
 use super::{Reply, encode_with, undecodable, voters};
@@ -32,5 +33,5 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnClust
     };
     let (error_code, message) = voters::change(context, request, patience, alter).await;
     let response = AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(message);
-    encode_with(context.head(), 0, |frame| encode_response(frame, &response))
+    encode_with(context.head(), 0, response.outcome(), |frame| encode_response(frame, &response))
 }

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::Encodable;
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
 
 use super::context::Context;
+use super::outcome::HasOutcome as _;
 use super::served_on::served_on;
 use super::wire::text;
 use super::{APIS, Reply, answer, decode, finish};
@@ -62,7 +63,7 @@ pub(super) fn unsupported_version(correlation_id: i32) -> Reply {
     frame.put_u32(0);
     frame.put_i32(correlation_id);
     response.encode(&mut frame, 0).expect("version 0 has no field that could be refused");
-    Reply::Answer(finish(frame))
+    Reply::Answer(finish(frame), response.outcome())
 }
 
 fn finalized(name: &str, level: i16) -> FinalizedFeatureKey {
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn an_unsupported_version_is_answered_in_sixteen_bytes() {
-        let Reply::Answer(bytes) = unsupported_version(7) else { panic!("an answer") };
+        let Reply::Answer(bytes, _) = unsupported_version(7) else { panic!("an answer") };
         assert_eq!(&bytes[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
     }
 }

@@ -33,7 +33,8 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster)
         Err(error) => return Reply::Close(error.to_string()),
     };
     let reply = |error_code, log_dirs: Vec<LogDir>| {
-        encode_with(context.head(), 256, |frame| {
+        let outcome = log_dirs.iter().map(|dir| dir.result.error_code).chain([error_code]).collect();
+        encode_with(context.head(), 256, outcome, |frame| {
             describe_log_dirs::encode_response(frame, 0, error_code, log_dirs, context.version)
         })
     };

@@ -29,6 +29,7 @@ use uuid::Uuid;
 use super::context::Context;
 use super::endpoints::{current_leader, endpoint};
 use super::errors::code_of;
+use super::outcome::HasOutcome as _;
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::ConsumerQuotas;
 use super::{Reply, decode};
@@ -401,5 +402,5 @@ fn empty_response() -> FetchResponse {
 }
 
 fn respond(context: &Context<'_>, response: FetchResponse) -> Reply {
-    Reply::Chunks(response.encode_frame(context.version, context.correlation_id))
+    Reply::Chunks(response.encode_frame(context.version, context.correlation_id), response.outcome())
 }

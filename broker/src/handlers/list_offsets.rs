@@ -22,6 +22,7 @@ use milena_storage::LogReader;
 
 use super::context::Context;
 use super::errors::code_of;
+use super::outcome::HasOutcome as _;
 use super::partitions::partition_by_name;
 use super::permission::OnTopic;
 use super::{Reply, encode_with};
@@ -84,7 +85,9 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows));
     }
     let response = ListOffsetsResponse::default().with_topics(topics);
-    encode_with(context.head(), 64, |frame| list_offsets::encode_response(frame, &response, context.version))
+    encode_with(context.head(), 64, response.outcome(), |frame| {
+        list_offsets::encode_response(frame, &response, context.version)
+    })
 }
 
 /// By topic: a name is looked up once, however many partitions it has.

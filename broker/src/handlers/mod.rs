@@ -65,6 +65,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod outcome;
 mod partitions;
 mod permission;
 mod produce;
@@ -104,6 +105,8 @@ use milena_protocol::{FrameError, RequestHead, api, guard, legacy};
 use crate::coordinators::Answer;
 use crate::node::Node;
 use context::{ConnectionInfo, Context, Head};
+use outcome::HasOutcome;
+pub use outcome::Outcome;
 use served_on::served_on;
 
 /// Room for the client ids that exist.
@@ -114,9 +117,9 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// What a request comes to.
 pub enum Reply {
     /// One piece of memory, the frame's length included.
-    Answer(Bytes),
+    Answer(Bytes, Outcome),
     /// Memory and file ranges.
-    Chunks(Vec<Chunk>),
+    Chunks(Vec<Chunk>, Outcome),
     /// The state has changed; the answer waits for replicas or a disk.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
     /// `acks=0`: the client does not listen.
@@ -344,12 +347,12 @@ fn undecodable(context: &Context<'_>, error: &dyn std::fmt::Display) -> Reply {
     Reply::Close(format!("cannot decode {} v{}: {error}", context.api_name(), context.version))
 }
 
-fn answer<T: Encodable>(context: &Context<'_>, message: &T) -> Reply {
+fn answer<T: Encodable + HasOutcome>(context: &Context<'_>, message: &T) -> Reply {
     encode(context.head(), message)
 }
 
 /// A coordinator's answer may wait for others; the connection goes on meanwhile.
-fn answer_later<T: Encodable + Send + 'static>(context: &Context<'_>, answer: Answer<T>) -> Reply {
+fn answer_later<T: Encodable + HasOutcome + Send + 'static>(context: &Context<'_>, answer: Answer<T>) -> Reply {
     let head = context.head();
     match answer {
         Answer::Now(message) => encode(head, &message),
@@ -357,11 +360,12 @@ fn answer_later<T: Encodable + Send + 'static>(context: &Context<'_>, answer: An
     }
 }
 
-fn encode<T: Encodable>(head: Head, message: &T) -> Reply {
+fn encode<T: Encodable + HasOutcome>(head: Head, message: &T) -> Reply {
     let old = legacy::floor(head.key).filter(|floor| head.version < *floor);
     let size = message.compute_size(old.unwrap_or(head.version)).unwrap_or(0);
-    let Some(floor) = old else { return encode_with(head, size, |frame| message.encode(frame, head.version)) };
-    encode_with(head, size, |frame| {
+    let outcome = message.outcome();
+    let Some(floor) = old else { return encode_with(head, size, outcome, |frame| message.encode(frame, head.version)) };
+    encode_with(head, size, outcome, |frame| {
         let mut at_floor = BytesMut::with_capacity(size);
         message.encode(&mut at_floor, floor).map_err(|error| error.to_string())?;
         legacy::lower_response(head.key, head.version, &at_floor, frame).map_err(|error| error.to_string())
@@ -372,6 +376,7 @@ fn encode<T: Encodable>(head: Head, message: &T) -> Reply {
 fn encode_with<E: std::fmt::Display>(
     head: Head,
     size: usize,
+    outcome: Outcome,
     write: impl FnOnce(&mut BytesMut) -> Result<(), E>,
 ) -> Reply {
     let mut frame = BytesMut::with_capacity(size + 16);
@@ -380,7 +385,7 @@ fn encode_with<E: std::fmt::Display>(
         tracing::error!(target: "kafka.server.KafkaApis", "cannot encode {} v{}: {error}", head.api_name(), head.version);
         return Reply::Close("an answer that cannot be encoded".to_owned());
     }
-    Reply::Answer(finish(frame))
+    Reply::Answer(finish(frame), outcome)
 }
 
 /// Fills in the length that [`Head::put`] left open.

@@ -13,6 +13,7 @@ use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::messages::write_txn_markers::{TxnMarker, decode_request, encode_response};
 
 use super::context::Context;
+use super::outcome::HasOutcome as _;
 use super::permission::OnCluster;
 use super::{Reply, at_floor, encode, encode_with};
 use crate::coordinators::Marker;
@@ -56,7 +57,7 @@ pub(super) async fn handle(
     if head.version < 1 {
         return encode(head, &response);
     }
-    encode_with(head, 0, |frame| encode_response(frame, &response, head.version))
+    encode_with(head, 0, response.outcome(), |frame| encode_response(frame, &response, head.version))
 }
 
 fn by_partition(

@@ -98,7 +98,7 @@ impl Authentication<'_> {
     }
 
     async fn api_versions(&mut self, frame: Frame) -> Result<(), End> {
-        let Reply::Answer(answer) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
+        let Reply::Answer(answer, _) = handlers::dispatch(self.node, self.info, frame.bytes).await else {
             return Err(End::Unauthenticated("its ApiVersions request is malformed".to_owned()));
         };
         self.write(answer).await

@@ -56,8 +56,8 @@ struct Ready {
 impl Ready {
     fn new(seat: &Arc<Seat>, reply: Reply) -> Self {
         let bytes = match &reply {
-            Reply::Answer(bytes) => bytes.len(),
-            Reply::Chunks(chunks) => chunks.iter().map(in_memory).sum(),
+            Reply::Answer(bytes, _) => bytes.len(),
+            Reply::Chunks(chunks, _) => chunks.iter().map(in_memory).sum(),
             Reply::Later(_) | Reply::Nothing | Reply::Close(_) => 0,
         };
         Self { reply, bytes, _counted: seat.answering(bytes) }
@@ -341,8 +341,8 @@ async fn settled(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Rep
 async fn write(sender: &mut Sender, ready: Ready) -> Result<(), End> {
     let Ready { reply, _counted, .. } = ready;
     match reply {
-        Reply::Answer(bytes) => sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| End::Quiet),
-        Reply::Chunks(chunks) => sender.send(chunks).await.map_err(|_| End::Quiet),
+        Reply::Answer(bytes, _) => sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| End::Quiet),
+        Reply::Chunks(chunks, _) => sender.send(chunks).await.map_err(|_| End::Quiet),
         Reply::Later(_) => unreachable!("a later answer is settled before it is ready"),
         Reply::Nothing => Ok(()),
         Reply::Close(reason) => Err(End::Said(reason)),
@@ -372,7 +372,7 @@ mod tests {
         let mut peer = std::net::TcpStream::connect(listener.address()).unwrap();
         let Accepted { sender, seat, .. } = listener.accept().await.unwrap().open(&Memory::new(Room::UNLIMITED));
 
-        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]));
+        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), handlers::Outcome::default());
         let waiting: VecDeque<Waiting> = [Waiting::Later(Box::pin(std::future::ready(large)))].into();
         let append_lock = Arc::new(Mutex::new(()));
         let held = Arc::clone(&append_lock).lock_owned().await;

@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
+use super::super::outcome::{HasOutcome as _, Outcome};
 use super::{Reply, empty_response, respond};
 use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
 use crate::fetch::read::checked;
@@ -108,7 +109,8 @@ pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Repl
     Reply::Later(Box::pin(async move {
         let responses = by_topic(gather(&node, &session, epoch, rows, request.max_bytes, deadline).await);
         let response = FetchResponse { session_id: session.id, responses, ..empty_response() };
-        Reply::Chunks(response.encode_frame(version, correlation_id))
+        let outcome = Outcome { is_replication: true, ..response.outcome() };
+        Reply::Chunks(response.encode_frame(version, correlation_id), outcome)
     }))
 }
 

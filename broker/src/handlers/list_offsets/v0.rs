@@ -47,7 +47,8 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
             partitions: topic.partitions.iter().map(|asked| row(topic, asked)).collect(),
         })
         .collect();
-    encode_with(context.head(), 64, |frame| {
+    let outcome = topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code).collect();
+    encode_with(context.head(), 64, outcome, |frame| {
         list_offsets::encode_response(frame, &topics);
         Ok::<(), Infallible>(())
     })
