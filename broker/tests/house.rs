@@ -72,16 +72,6 @@ fn the_layers_below_do_not_know_those_above() {
 }
 
 #[test]
-fn only_the_simulator_plants_bugs_in_a_partition() {
-    for folder in ["src", "storage/src", "net/src", "../controller/src"] {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-        let wrong: Vec<PathBuf> =
-            sources(&root).into_iter().filter(|path| code(path).contains("Planted::with")).collect();
-        assert!(wrong.is_empty(), "{wrong:?}");
-    }
-}
-
-#[test]
 fn sockets_have_one_home_and_raft_another() {
     for folder in ["src", "storage/src", "../controller/src", "../controller/metadata/src", "../protocol/src"] {
         for what in ["TcpListener", "TcpStream", "UdpSocket"] {

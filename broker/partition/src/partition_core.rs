@@ -74,6 +74,7 @@ impl PartitionCore {
     }
 
     /// The same partition with a bug; for the simulator.
+    #[cfg(feature = "planted-bugs")]
     #[must_use]
     pub fn with_planted(self, planted: Planted) -> PartitionCore {
         PartitionCore { planted, ..self }
@@ -81,6 +82,7 @@ impl PartitionCore {
 
     /// The copy for readers and waiting requests.
     pub fn published(&self) -> Published {
+        self.assert_order();
         let standing = match &self.role {
             Role::Led(_) if self.has_resigned || self.epoch_ahead().is_some() => Standing::Followed { leader: -1 },
             Role::Led(_) => Standing::Led,
@@ -100,6 +102,13 @@ impl PartitionCore {
             cleaned_everywhere: self.cleaned_everywhere,
             has_enough_in_sync: leader.is_some_and(|leader| leader.has_enough_in_sync(&self.settings)),
         }
+    }
+
+    /// What must hold after every event. The caller publishes after each, so every test checks it.
+    fn assert_order(&self) {
+        let LogPosition { log_start_offset, log_end_offset, flushed, .. } = self.log;
+        debug_assert!((log_start_offset..=log_end_offset).contains(&self.high_watermark), "{self:?}");
+        debug_assert!(flushed <= log_end_offset && self.cleaned_everywhere <= log_end_offset, "{self:?}");
     }
 
     /// The newest leader epoch of the log, if this broker is to lead in an older one: the log comes from another cluster, or the
@@ -456,6 +465,12 @@ impl PartitionCore {
     pub fn lags(&self) -> bool {
         let Role::Followed(follower) = &self.role else { return false };
         !(0..=self.log.log_end_offset).contains(&follower.leader_high_watermark)
+    }
+
+    /// How many committed records this follower lacks, as of the leader's last answer.
+    pub fn lag(&self) -> i64 {
+        let Role::Followed(follower) = &self.role else { return 0 };
+        (follower.leader_high_watermark - self.log.log_end_offset).max(0)
     }
 
     /// The leader says that every replica has compacted everything below `offset`.

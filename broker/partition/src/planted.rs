@@ -1,7 +1,7 @@
 //! Bugs that the simulator plants, to prove that it would find them.
 //!
-//! [`Planted::none`] is what the broker uses. Only `broker/sim` may name [`Planted::with`]; the house test of the broker
-//! checks that. Bugs that the owner of a partition can have by itself need no place here: the simulator has them.
+//! Without the feature `planted-bugs`, [`Planted`] is empty and no bug is ever there. Only `broker/sim` enables the feature.
+//! Bugs that the owner of a partition can have by itself need no place here: the simulator has them.
 
 /// A bug in the replication protocol that somebody has shipped, or that this broker once had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,20 +20,34 @@ pub enum Bug {
 
 /// The bug of this partition, if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Planted(Option<Bug>);
+pub struct Planted {
+    #[cfg(feature = "planted-bugs")]
+    bug: Option<Bug>,
+}
 
 impl Planted {
     /// No bug.
     pub const fn none() -> Planted {
-        Planted(None)
+        Planted {
+            #[cfg(feature = "planted-bugs")]
+            bug: None,
+        }
     }
 
-    /// For the simulator only.
+    /// This bug.
+    #[cfg(feature = "planted-bugs")]
     pub const fn with(bug: Bug) -> Planted {
-        Planted(Some(bug))
+        Planted { bug: Some(bug) }
     }
 
+    #[cfg(feature = "planted-bugs")]
     pub(crate) fn is(self, bug: Bug) -> bool {
-        self.0 == Some(bug)
+        self.bug == Some(bug)
+    }
+
+    #[cfg(not(feature = "planted-bugs"))]
+    #[expect(clippy::unused_self, reason = "callers are the same with and without the feature")]
+    pub(crate) fn is(self, _: Bug) -> bool {
+        false
     }
 }

@@ -143,6 +143,17 @@ impl Partition {
         Found::Local(LocalRange { range, check, just_written, cuts })
     }
 
+    /// `bound`, unless a test has planted a bug.
+    fn with_planted_bugs(&self, bound: Offset, fetched: &Fetched) -> Offset {
+        if planted::is(Bug::ServeAboveHighWatermark) {
+            self.reader.log_end_offset()
+        } else if planted::is(Bug::ServeOpenTransactions) {
+            fetched.high_watermark
+        } else {
+            bound
+        }
+    }
+
     /// Plans a read of what is committed, as far as this replica knows.
     pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let (mut fetched, cuts) = (self.nothing_fetched(published), self.reader.cuts());
@@ -153,13 +164,7 @@ impl Partition {
             return Ok(fetched);
         }
 
-        let mut upper_bound = fetched.bound(spec.isolation);
-        if planted::is(Bug::ServeAboveHighWatermark) {
-            upper_bound = self.reader.log_end_offset();
-        } else if planted::is(Bug::ServeOpenTransactions) {
-            upper_bound = fetched.high_watermark;
-        }
-
+        let upper_bound = self.with_planted_bugs(fetched.bound(spec.isolation), &fetched);
         let max_bytes = spec.max_bytes.max(0) as usize;
         let (start, min_one_batch) = (spec.fetch_offset, spec.min_one_batch);
         // The answer is full. Only the offset is checked: a search in each further partition would cost more than the records.
