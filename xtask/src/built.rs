@@ -13,7 +13,10 @@ use crate::shell::{Outcome, cargo, say, workspace};
 ///
 /// Cargo chooses the features of third-party crates by the packages that are selected. So every build here selects the whole
 /// workspace, and finds these crates as the others left them.
-pub(crate) const EVERYTHING: [&str; 6] = ["build", "--workspace", "--lib", "--bins", "--tests", "--examples"];
+pub(crate) const EVERYTHING: [&str; 7] =
+    ["build", "--workspace", PLANTED_BUGS, "--lib", "--bins", "--tests", "--examples"];
+/// The bugs of docs/planted-bugs.md. None acts unless a test names it, so one build serves all tests.
+pub(crate) const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
 /// The compatibility runner only.
 pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin", "compat"];
 

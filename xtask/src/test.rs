@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    built::{Built, COMPAT, EVERYTHING},
+    built::{Built, COMPAT, EVERYTHING, PLANTED_BUGS},
     gate::{Entry, Gate},
     package,
     shell::{Outcome, cargo, output_of, run, say, workspace},
@@ -33,20 +33,15 @@ const GATE_NODE_SEEDS: &str = "10";
 /// So many seeds may search for one planted bug. The first few usually find it.
 const GATE_NODE_SEEDS_PER_BUG: &str = "60";
 
-/// The broker that everything but unit tests runs on: the one that users install. And the simulator of its replication.
-const BUILD_BROKER: [&str; 6] = ["build", "--release", "--package", "milena", "--package", "milena-sim"];
-/// The broker with the bugs of docs/planted-bugs.md, and the simulator of nodes that have them. Most of both is what the
-/// tests are built from.
-const BUILD_BROKER_WITH_BUGS: [&str; 8] = [
-    "build",
-    "--workspace",
-    "--features",
-    "milena/planted-bugs,milena-sim-nodes/planted-bugs",
-    "--example",
-    "milena_with_planted_bugs",
-    "--example",
-    "simulate_nodes_with_planted_bugs",
-];
+/// The broker that everything but unit tests runs on: the one that users install.
+const BUILD_BROKER: [&str; 4] = ["build", "--release", "--package", "milena"];
+/// The simulator of replication. It is built apart, because its planted bugs would get into the broker. Naming the broker's package
+/// makes cargo use the crates of that build.
+const BUILD_SIMULATOR: [&str; 6] =
+    ["build", "--release", "--package=milena", "--package=milena-sim", "--bin", "simulate"];
+/// The broker with the bugs of docs/planted-bugs.md.
+const BUILD_BROKER_WITH_BUGS: [&str; 5] =
+    ["build", "--workspace", PLANTED_BUGS, "--example", "milena_with_planted_bugs"];
 
 const FORMAT: &str = "format (cargo fmt --all --check)";
 const LINTS: &str = "lints (cargo clippy -D warnings)";
@@ -94,7 +89,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("build of the broker", cargo(BUILD_BROKER)),
         job("tools", tools),
         job(TESTS, Built::command(&EVERYTHING)),
-        job("build of the broker with planted bugs", cargo(BUILD_BROKER_WITH_BUGS)),
+        job("build of the simulator", cargo(BUILD_SIMULATOR)),
     ];
     let mut built = Built::default();
     // Downloads wait for others, and cargo for the one crate that all others need.
@@ -261,7 +256,7 @@ pub(crate) fn planted(only: Option<&str>) -> Outcome<bool> {
 
 /// Simulates the replication of a partition.
 pub(crate) fn simulate(seeds: u64, seed: u64, planted: Option<&str>) -> Outcome<bool> {
-    run(&mut cargo(["build", "--release", "--package", "milena-sim"]))?;
+    run(&mut cargo(BUILD_SIMULATOR))?;
     Ok(run(&mut simulate_command(seeds, seed, planted)).is_ok())
 }
 
@@ -339,7 +334,10 @@ fn unit_tests(gate: &mut Gate, built: &Built, ignored: Ignored) -> Outcome {
             job(&program.name, command)
         })
         .collect();
-    jobs.push(job("examples in the documentation", cargo(["test", "--workspace", "--doc", "--no-fail-fast"])));
+    jobs.push(job(
+        "examples in the documentation",
+        cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]),
+    ));
     gate.tests_side_by_side(jobs, available_parallelism()?.get(), Entry::Program);
     Ok(())
 }
@@ -353,7 +351,8 @@ fn lints() -> Command {
 }
 
 fn documentation() -> Command {
-    let mut command = cargo(["doc", "--workspace", "--no-deps", "--keep-going"]);
+    // With the examples, third-party crates have the features under which clippy has checked them already.
+    let mut command = cargo(["doc", "--workspace", "--lib", "--bins", "--examples", "--no-deps", "--keep-going"]);
     command.env("RUSTDOCFLAGS", "-D warnings");
     command
 }
