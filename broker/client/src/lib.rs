@@ -5,6 +5,7 @@
 //!
 //! Absent: options, printing and exit codes. Warnings go to a function of the caller.
 
+pub mod activity;
 mod client;
 pub mod consumer;
 pub mod groups;

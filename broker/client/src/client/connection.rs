@@ -89,23 +89,35 @@ impl Connection {
 
     async fn exchange<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<Bytes, Error> {
         let correlation_id = self.send(request, version, time).await?;
-        self.receive_body::<R>(correlation_id, version, time).await
+        self.receive_body(correlation_id, api::response_header_version(R::KEY, version), time).await
     }
 
     /// Sends a request without waiting for its answer, and returns its correlation id.
     pub(super) async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, Error> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
+        let header = self.next_header(R::KEY, version);
         let mut frame = BytesMut::new();
         let encoded =
             header.encode(&mut frame, R::header_version(version)).and_then(|()| request.encode(&mut frame, version));
         encoded.map_err(|error| Error::local("UnsupportedVersionException", error.to_string()))?;
         within(time, self.stream.send(&frame)).await?;
         Ok(self.correlation_id)
+    }
+
+    /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
+    pub(super) async fn ask_without_body(&mut self, key: i16, time: Duration) -> Result<Bytes, Error> {
+        let mut frame = BytesMut::new();
+        self.next_header(key, 0).encode(&mut frame, 1).map_err(|error| Error::disconnected(error.to_string()))?;
+        within(time, self.stream.send(&frame)).await?;
+        self.receive_body(self.correlation_id, 0, time).await
+    }
+
+    fn next_header(&mut self, key: i16, version: i16) -> RequestHeader {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        RequestHeader::default()
+            .with_request_api_key(key)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some(self.client_id.clone()))
     }
 
     /// Reads the next answer, which must have this correlation id.
@@ -115,15 +127,15 @@ impl Connection {
         version: i16,
         time: Duration,
     ) -> Result<R::Response, Error> {
-        decode::<R>(self.receive_body::<R>(id, version, time).await?, version)
+        decode::<R>(self.receive_body(id, api::response_header_version(R::KEY, version), time).await?, version)
     }
 
-    async fn receive_body<R: Request>(&mut self, id: i32, version: i16, time: Duration) -> Result<Bytes, Error> {
+    async fn receive_body(&mut self, id: i32, header_version: i16, time: Duration) -> Result<Bytes, Error> {
         let frame =
             async { self.stream.receive(ANSWER_BYTES_MAX).await?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into()) };
         let mut answer = within(time, frame).await?;
-        let correlation_id = frame::parse_response_header(&mut answer, api::response_header_version(R::KEY, version))
-            .map_err(|error| unreadable(&error))?;
+        let correlation_id =
+            frame::parse_response_header(&mut answer, header_version).map_err(|error| unreadable(&error))?;
         if correlation_id != id {
             return Err(Error::disconnected("The node answered another request"));
         }

@@ -198,6 +198,14 @@ impl Client {
         answer
     }
 
+    /// Sends a request of Milena's own, and returns the body of its answer.
+    pub(crate) async fn ask_without_body(&mut self, to: To, key: i16) -> Result<bytes::Bytes, Error> {
+        let (address, mut connection) = self.connection(to).await?;
+        let answer = connection.ask_without_body(key, self.settings.request_timeout).await?;
+        self.connections.insert(address, connection);
+        Ok(answer)
+    }
+
     /// The versions and features that a node serves.
     ///
     /// # Errors

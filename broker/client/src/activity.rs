@@ -1,0 +1,182 @@
+//! DescribeActivity: rates, connections and recent refusals of one broker, which Kafka's protocol does not have.
+//!
+//! Only Milena serves this request, and ApiVersions does not list it. It needs DESCRIBE on the cluster. The request has header
+//! version 1 and no body. The answer has header version 0, an error code of two bytes, and an [`Activity`] as JSON.
+//! A reader ignores fields that it does not know, and takes the default for those that are missing.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Client, Error, To, check};
+
+/// The API key of DescribeActivity.
+pub const KEY: i16 = 0x4D41;
+
+/// What one broker does. Times are milliseconds since 1970, rates are per second.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Activity {
+    /// The broker's release.
+    pub version: String,
+    /// The broker's clock.
+    pub now_ms: i64,
+    /// When the broker started.
+    pub started_ms: i64,
+    /// One sample every five seconds, for the last quarter of an hour. The oldest comes first.
+    pub history: Vec<Sample>,
+    /// The topics with traffic on this broker that the client may describe.
+    pub topics: Vec<TopicRates>,
+    /// How many connections are open.
+    pub connection_count: usize,
+    /// At most 1,000 of them, the busiest first.
+    pub connections: Vec<Connection>,
+    /// The last 256 different refusals, the newest first.
+    pub refusals: Vec<Refusal>,
+    /// The certificate of each listener with TLS.
+    pub certificates: Vec<Certificate>,
+}
+
+/// A broker's traffic in five seconds. Replication does not count.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sample {
+    /// The end of these seconds.
+    pub time_ms: i64,
+    /// Records from producers.
+    pub messages_in: f64,
+    /// Bytes from producers.
+    pub bytes_in: f64,
+    /// Bytes to consumers.
+    pub bytes_out: f64,
+    /// Requests of clients.
+    pub requests: f64,
+    /// Median time from a Produce request to its answer; `None` without one.
+    pub produce_p50_ms: Option<f64>,
+    /// The 99th percentile of that time.
+    pub produce_p99_ms: Option<f64>,
+}
+
+/// A topic's traffic on one broker in the last sample.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicRates {
+    /// The topic's name.
+    pub topic: String,
+    /// Records from producers.
+    pub messages_in: f64,
+    /// Bytes from producers.
+    pub bytes_in: f64,
+    /// Bytes to consumers.
+    pub bytes_out: f64,
+}
+
+/// Identifies a client. Its id and software are the client's own text.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Peer {
+    /// Its IP address.
+    pub host: String,
+    /// The name of the listener that it reached.
+    pub listener: String,
+    /// Such as `User:ANONYMOUS`; empty before the authentication.
+    pub principal: String,
+    /// `client.id`; empty before the first request.
+    pub client_id: String,
+    /// Name and version of its library (KIP-511), with a blank between them; empty if it has named none.
+    pub software: String,
+}
+
+/// An open connection.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Connection {
+    /// The client.
+    pub peer: Peer,
+    /// The client's port.
+    pub port: u16,
+    /// When it was opened.
+    pub opened_ms: i64,
+    /// Requests in the last sample.
+    pub requests: f64,
+    /// Bytes of these requests.
+    pub bytes_in: f64,
+    /// Bytes of their answers.
+    pub bytes_out: f64,
+}
+
+/// What a broker has refused.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RefusalKind {
+    /// The TLS handshake or the SASL exchange failed.
+    Authentication,
+    /// The authorizer denied an operation.
+    Authorization,
+    /// A connection limit was reached.
+    Limit,
+    /// The broker closed the connection because of what it received.
+    Protocol,
+    /// A request was answered with an error that a retry does not cure.
+    #[default]
+    #[serde(other)]
+    Request,
+}
+
+/// A refusal, and how often the same client has met it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Refusal {
+    /// When it last happened.
+    pub time_ms: i64,
+    /// How often it has happened.
+    pub count: u64,
+    /// The client.
+    pub peer: Peer,
+    /// What was refused.
+    pub kind: RefusalKind,
+    /// The reason. It may contain the client's text.
+    pub reason: String,
+    /// For a denial, what an ACL would have to allow.
+    pub denied: Option<Denied>,
+}
+
+/// An operation that the authorizer has denied.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Denied {
+    /// Such as `READ`.
+    pub operation: String,
+    /// Such as `Topic`, `Group`, `Cluster` or `TransactionalId`.
+    pub resource_type: String,
+    /// The resource's name; empty if the asking client may not describe that resource.
+    pub name: String,
+}
+
+/// The certificate that a listener shows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The listener's name.
+    pub listener: String,
+    /// When the first certificate of its chain expires.
+    pub expires_ms: i64,
+}
+
+impl Client {
+    /// What a broker does; `None` if it is no Milena.
+    ///
+    /// # Errors
+    /// The broker does not answer, or the client lacks DESCRIBE on the cluster.
+    pub async fn activity(&mut self, broker: i32) -> Result<Option<Activity>, Error> {
+        let features = self.api_versions(To::Node(broker)).await?.supported_features;
+        if !features.iter().any(|feature| feature.name.starts_with("milena.")) {
+            return Ok(None);
+        }
+
+        let answer = self.ask_without_body(To::Node(broker), KEY).await?;
+        let unreadable =
+            |why: String| Error::local("InvalidRequestException", format!("The answer cannot be read: {why}"));
+        let (code, json) = answer.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
+        check(i16::from_be_bytes(*code), None)?;
+        serde_json::from_slice(json).map(Some).map_err(|error| unreadable(error.to_string()))
+    }
+}
