@@ -38,6 +38,7 @@ use crate::{
         reversed,
     },
     raft::{OpenError, RaftNode, answers::Answers, leaderless, snapshots::SnapshotLimits, succession},
+    statistics::Statistics,
     submit::{Request, SubmitError, Submitted},
 };
 
@@ -290,6 +291,21 @@ impl Controller {
     /// State of the quorum as this node knows it.
     pub fn quorum(&self) -> QuorumStatus {
         self.inner.node.quorum(self.inner.env.clock.now())
+    }
+
+    /// The node that this one has voted for, or follows, in the present epoch.
+    pub fn vote(&self) -> Option<i32> {
+        self.inner.node.vote()
+    }
+
+    /// What this node has counted.
+    pub fn statistics(&self) -> &Statistics {
+        &self.inner.peers.statistics
+    }
+
+    /// The runtime of the controller's thread, for a check that it makes progress.
+    pub fn runtime(&self) -> &Handle {
+        &self.inner.runtime
     }
 
     /// The level of `kraft.version`: 1 if the metadata log names the voters, 0 if only `controller.quorum.voters` does.

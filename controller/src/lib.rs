@@ -28,6 +28,7 @@ mod past;
 mod peers;
 mod raft;
 mod recovery;
+mod statistics;
 mod submit;
 mod timers;
 
@@ -42,4 +43,5 @@ pub use membership::voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterR
 pub use milena_metadata::{MetadataDelta, MetadataImage, Operation, Response};
 pub use node::NodeId;
 pub use recovery::{Recovery, RecoveryError, set_metadata_aside};
+pub use statistics::Statistics;
 pub use submit::{SubmitError, Submitted};

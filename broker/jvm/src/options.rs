@@ -44,13 +44,15 @@ pub struct OptionsError {
 #[derive(Clone)]
 pub struct JvmOptions {
     system: Properties,
+    /// What follows each `-javaagent:`.
+    agents: Vec<String>,
     /// An error is reported only when TLS or SASL reads these properties.
     security: Result<Properties, OptionsError>,
 }
 
 impl Default for JvmOptions {
     fn default() -> Self {
-        Self { system: Properties::new(), security: Ok(Properties::new()) }
+        Self { system: Properties::new(), agents: Vec::new(), security: Ok(Properties::new()) }
     }
 }
 
@@ -117,6 +119,11 @@ impl JvmOptions {
         self.system.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// The jar of each `-javaagent` option, and the arguments for that agent.
+    pub fn agents(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.agents.iter().map(|agent| agent.split_once('=').unwrap_or((agent, "")))
+    }
+
     /// The properties in the file of `java.security.properties`, each with its items.
     pub fn security_properties(&self) -> Result<BTreeMap<&str, Vec<&str>>, OptionsError> {
         let properties = self.security.as_ref().map_err(Clone::clone)?;
@@ -130,6 +137,8 @@ impl JvmOptions {
             if let Some(property) = word.strip_prefix("-D") {
                 let (name, value) = property.split_once('=').unwrap_or((property, ""));
                 self.system.insert(name.to_owned(), value.to_owned());
+            } else if let Some(agent) = word.strip_prefix("-javaagent:") {
+                self.agents.push(agent.to_owned());
             } else if let Some((path, syntax)) = argument_file.or(options_file) {
                 let failed = |reason: String| OptionsError { option: word.clone(), reason };
                 if files_deep == FILES_DEEP_MAX {

@@ -286,6 +286,11 @@ impl Budget {
         keeps
     }
 
+    pub(crate) fn used(&self) -> usize {
+        let requests = [&self.usual, &self.large].map(|lane| lane.pool_used + lane.reserve_used);
+        requests.iter().sum::<usize>() + self.answers_used
+    }
+
     pub(crate) fn answers_are_full(&self) -> bool {
         self.answers_used >= self.room.answers
     }

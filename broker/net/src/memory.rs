@@ -76,6 +76,11 @@ impl Memory {
         (Arc::new(Seat { id, memory: Arc::clone(self) }), ended)
     }
 
+    /// The bytes that large requests and unsent answers hold now.
+    pub fn used(&self) -> usize {
+        self.shared.lock().budget.used()
+    }
+
     /// Ends a connection by its [`Seat::id`].
     pub fn end(&self, id: u64, why: Ended) {
         let end = self.shared.lock().ends.remove(&id);

@@ -96,6 +96,12 @@ impl Configs {
         Ok(())
     }
 
+    /// When the first certificate of the keystore expires, in seconds since 1970.
+    pub fn expiry(&self) -> Option<i64> {
+        let certificates = self.identity.chains().flat_map(|(own, issuers)| issuers.iter().chain([own]));
+        certificates.filter_map(|it| Some(names::parse(it).ok()?.validity().not_after.timestamp())).min()
+    }
+
     /// Checks that a node with these stores accepts the certificate of a node with the `other` ones, whatever its host.
     ///
     /// # Errors

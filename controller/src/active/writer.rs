@@ -382,10 +382,11 @@ impl Writer {
     }
 
     async fn propose(&self, term: u64, records: Bytes) -> Result<(), ProposeError> {
-        let bytes = records.len();
+        let (bytes, started) = (records.len(), Instant::now());
         let result = self.node.propose(term, records).await;
-        if let Err(error) = &result {
-            tracing::warn!("A batch with {bytes} bytes of metadata records was discarded: {error}");
+        match &result {
+            Ok(()) => self.peers.statistics.committed(started.elapsed()),
+            Err(error) => tracing::warn!("A batch with {bytes} bytes of metadata records was discarded: {error}"),
         }
         result
     }

@@ -162,7 +162,7 @@ async fn converse(
     let _connected = peers.connected(&hello);
     match answer_requests(stream, caller, peers, &hello, answering).await {
         Ok(Some(stream)) => {
-            peers.reversed.add(Link::reversed(stream, &hello));
+            peers.reversed.add(Link::reversed(stream, &hello, peers));
             Ok(())
         }
         ended => {

@@ -16,6 +16,7 @@ use crate::{
     config::VoterAddress,
     node::NodeId,
     past::{history::LogEnd, older_copy::Start},
+    statistics::Statistics,
 };
 
 /// No message is larger: a snapshot of the metadata travels as one.
@@ -40,6 +41,7 @@ pub(crate) enum LinkError {
 #[derive(Debug)]
 pub(crate) struct Link {
     stream: PeerStream,
+    statistics: Arc<Statistics>,
     /// Who answers, and what it said of itself.
     pub(crate) welcome: Welcome,
     /// With what id the broker registers that opened this connection to answer on it.
@@ -105,7 +107,7 @@ impl Link {
         heard.map_err(|older| not_sent(format!("the node at {host}:{port} is refused: {older}")))?;
         peers.profiles.note(welcome.node.id, &welcome.profile);
         peers.refusals.withdraw(&format!("{host}:{port}"));
-        Ok(Self { stream, welcome, incarnation_id: None, log_end: None })
+        Ok(Self { stream, statistics: Arc::clone(&peers.statistics), welcome, incarnation_id: None, log_end: None })
     }
 
     /// Whether another controller than this one answers at an address, be it of another cluster.
@@ -168,9 +170,10 @@ impl Link {
     }
 
     /// The other end of a connection: the node that said `hello` answers on it.
-    pub(super) fn reversed(stream: PeerStream, hello: &Hello) -> Self {
+    pub(super) fn reversed(stream: PeerStream, hello: &Hello, peers: &Peers) -> Self {
         Self {
             stream,
+            statistics: Arc::clone(&peers.statistics),
             welcome: hello.as_welcome(),
             incarnation_id: hello.incarnation_id,
             log_end: hello.log_end.clone(),
@@ -196,7 +199,10 @@ impl Link {
     /// Sends a request and waits for its answer, unless nothing moves for `silence`. After an error, or when this is
     /// dropped before its end, the connection is of no use.
     pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Answer, LinkError> {
-        let answer = self.stream.call(&request.encode(), MESSAGE_BYTES_MAX, silence).await;
+        let request = request.encode();
+        self.statistics.sent(request.len());
+        let answer = self.stream.call(&request, MESSAGE_BYTES_MAX, silence).await;
+        let answer = answer.inspect(|answer| self.statistics.received(answer.len()));
         let answer = answer.and_then(|answer| Answer::decode(answer).ok_or_else(|| io::ErrorKind::InvalidData.into()));
         answer.map_err(LinkError::Broken)
     }

@@ -47,6 +47,7 @@ use crate::{
         reversed::Reversed,
         turned_away::TurnedAway,
     },
+    statistics::Statistics,
     timers::Timers,
 };
 
@@ -98,6 +99,7 @@ pub(crate) struct Peers {
     pub(crate) departures: Departures,
     /// Controllers that do not talk to this node.
     pub(crate) refusals: Refusals,
+    pub(crate) statistics: Arc<Statistics>,
     incarnations: Incarnations,
     turned_away: TurnedAway,
     published: Arc<Published>,
@@ -129,6 +131,7 @@ impl Peers {
             last_part: None.into(),
             departures: Departures::default(),
             refusals: Refusals::new(config.registration_timeout),
+            statistics: Arc::default(),
             incarnations: Incarnations::default(),
             turned_away: TurnedAway::default(),
             published,

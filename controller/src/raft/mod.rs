@@ -301,6 +301,12 @@ impl RaftNode {
         quorum_status(&metrics, self.member, &self.peers, &self.published, now)
     }
 
+    /// The node that this one has voted for, or follows, in the present term.
+    pub(crate) fn vote(&self) -> Option<i32> {
+        let vote = self.raft.metrics().borrow_watched().vote;
+        (vote.leader_id.term > 0).then_some(vote.leader_id.voted_for.id)
+    }
+
     /// Why Raft stopped by itself; never returns while it runs or after an orderly stop.
     pub(crate) async fn failed(&self) -> String {
         let mut metrics = self.raft.metrics();

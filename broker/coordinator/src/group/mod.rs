@@ -16,6 +16,7 @@ mod readers;
 pub mod record;
 pub mod request;
 pub mod settings;
+pub mod summary;
 #[cfg(test)]
 pub(crate) mod test_support;
 #[cfg(test)]

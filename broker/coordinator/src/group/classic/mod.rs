@@ -165,6 +165,10 @@ impl ClassicGroup {
         self.state == State::Empty
     }
 
+    pub(super) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
     /// The state's name, as in `ClassicGroupState`.
     pub(super) fn state_name(&self) -> &'static str {
         match self.state {

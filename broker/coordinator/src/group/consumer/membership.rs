@@ -99,6 +99,10 @@ impl ConsumerGroup {
         records.push(GroupRecord::ConsumerGroupMetadata { group: group(), value: None });
     }
 
+    pub(in super::super) fn member_count(&self) -> usize {
+        self.members().len()
+    }
+
     /// The group's state: members may still have to come to the target assignment, or that to the group's epoch.
     pub(in super::super) fn state_name(&self) -> &'static str {
         if self.is_empty() {

@@ -142,6 +142,12 @@ impl Offsets {
         without_offsets
     }
 
+    /// Topic, partition and offset of each commit of a group.
+    pub(super) fn committed_by(&self, group: &str) -> Vec<(Arc<str>, i32, Offset)> {
+        let all = self.groups.find(group).into_iter().flat_map(|group| self.committed.range(Key::all_of(group)));
+        all.map(|(key, it)| (Arc::clone(self.topics.name(key.topic)), key.partition, it.value.offset)).collect()
+    }
+
     pub(super) fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.unreplicated.on_high_watermark(high_watermark);
     }
