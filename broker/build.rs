@@ -1,42 +1,35 @@
-//! Makes the binary smaller where the linker and the C library allow it.
+//! Gives a release build the name of its commit, for `--version`.
+//!
+//! Other builds have none: every commit would compile the broker and its tests again.
 
-use std::{
-    env,
-    io::Write,
-    process::{Command, Stdio},
-};
+#![expect(clippy::print_stdout, reason = "cargo reads a build script's output")]
 
-const FIRST_GLIBC_MINOR: u32 = 36;
-/// Keeps one of several functions with the same code, such as the sort in every `collect` into a `BTreeMap`. GNU ld cannot.
-const FOLD_FUNCTIONS: &str = "-Wl,--icf=all";
+use std::{env, path::Path, process::Command};
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
-    if env::var("HOST") != env::var("TARGET") {
-        return;
-    }
-    // A compressed relocation table saves half a megabyte.
-    if glibc_minor() >= Some(FIRST_GLIBC_MINOR) {
-        println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
-    }
-    if env::var("PROFILE").is_ok_and(|profile| profile == "release") && links_with(FOLD_FUNCTIONS) == Some(true) {
-        println!("cargo::rustc-link-arg-bins={FOLD_FUNCTIONS}");
-    }
+    println!("cargo::rerun-if-env-changed=MILENA_COMMIT");
+    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let commit = env::var("MILENA_COMMIT").ok().or_else(|| is_release.then(commit_of_checkout).flatten());
+    println!(
+        "cargo::rustc-env=MILENA_BUILD={}",
+        commit.map_or("no commit".to_owned(), |commit| format!("commit {commit}"))
+    );
 }
 
-/// Whether an empty program can be linked with this argument.
-fn links_with(argument: &str) -> Option<bool> {
-    let mut rustc = Command::new(env::var_os("RUSTC")?);
-    rustc.args(["-", "--out-dir"]).arg(env::var_os("OUT_DIR")?).arg(format!("-Clink-arg={argument}"));
-    rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS").ok()?.split('\x1f').filter(|flag| !flag.is_empty()));
+fn commit_of_checkout() -> Option<String> {
+    // Unpacked sources may lie inside another project's repository.
+    git(&["ls-files", "--error-unmatch", "build.rs"])?;
 
-    let mut running = rustc.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
-    running.stdin.take()?.write_all(b"fn main() {}").ok()?;
-    Some(running.wait().ok()?.success())
+    let branch = git(&["symbolic-ref", "HEAD"]);
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "--short=7", "HEAD"])
 }
 
-fn glibc_minor() -> Option<u32> {
-    let version = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout;
-    String::from_utf8(version).ok()?.trim().strip_prefix("glibc 2.")?.parse().ok()
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }

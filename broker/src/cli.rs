@@ -34,7 +34,7 @@ use crate::config::Sources;
 #[derive(Debug, Parser)]
 #[command(
     name = "milena",
-    version = concat!(env!("CARGO_PKG_VERSION"), " (serves what Apache Kafka 4.3.1 serves)"),
+    version = concat!(env!("CARGO_PKG_VERSION"), " (serves what Apache Kafka 4.3.1 serves), ", env!("MILENA_BUILD")),
     infer_long_args = true,
     args_conflicts_with_subcommands = true,
     after_help = format!("{}\nEnvironment:\n  \

@@ -92,7 +92,7 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr]) {
     }
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka version: {KAFKA_VERSION}");
-    info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Milena version: {}", env!("CARGO_PKG_VERSION"));
+    info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Milena version: {}, {}", env!("CARGO_PKG_VERSION"), env!("MILENA_BUILD"));
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka startTimeMs: {}", since_epoch.as_millis());
     info!(target: "kafka.server.KafkaRaftServer", "[KafkaRaftServer nodeId={node_id}] Kafka Server started");
     info!(target: "kafka.server.KafkaServer", "[KafkaServer id={node_id}] started");
