@@ -1,0 +1,85 @@
+//! Reads the exporter's file, in YAML or JSON.
+
+use std::collections::HashMap;
+
+use fancy_regex::Regex;
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::{ObjectPattern, Rule, Rules};
+
+impl Rules {
+    /// Parses a file of the JMX exporter.
+    ///
+    /// # Errors
+    /// The file is malformed, or asks for a login or TLS. The port must then stay closed.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let documents =
+            YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
+        let file = documents.first().unwrap_or(&Yaml::Null);
+        if file.as_hash().is_none() && !file.is_null() {
+            return Err("expected keys with values".to_owned());
+        }
+        if let Some(key) = ["authentication", "ssl"].iter().find(|key| !file["httpServer"][**key].is_badvalue()) {
+            return Err(format!("httpServer.{key} cannot be honoured"));
+        }
+
+        let listed = if file["rules"].is_badvalue() { &[Yaml::Null] } else { list(file, &["rules"])? };
+        let rules = (1..).zip(listed).map(|(number, it)| rule(it).map_err(|error| format!("rule {number}: {error}")));
+        Ok(Self {
+            list: rules.collect::<Result<_, _>>()?,
+            has_lowercase_names: is_true(&file["lowercaseOutputName"]),
+            has_lowercase_labels: is_true(&file["lowercaseOutputLabelNames"]),
+            included: objects(file, &["includeObjectNames", "whitelistObjectNames"])?,
+            excluded: objects(file, &["excludeObjectNames", "blacklistObjectNames"])?,
+            known: HashMap::new(),
+            scrapes: 0,
+            text: String::new(),
+        })
+    }
+}
+
+fn rule(rule: &Yaml) -> Result<Rule, String> {
+    let pattern = format!("^.*(?:{}).*$", text(&rule["pattern"]).unwrap_or_default());
+    let labels = rule["labels"].as_hash().into_iter().flatten();
+    let factor = text(&rule["valueFactor"]).and_then(|factor| factor.parse().ok());
+    let kind = match text(&rule["type"]).map(|kind| kind.to_uppercase()).as_deref() {
+        Some("GAUGE") => "gauge",
+        Some("COUNTER") => "counter",
+        None | Some("UNTYPED" | "UNKNOWN") => "untyped",
+        Some(other) => return Err(format!("the type {other} is not GAUGE, COUNTER or UNTYPED")),
+    };
+    Ok(Rule {
+        pattern: Regex::new(&pattern).map_err(|error| error.to_string())?,
+        name: text(&rule["name"]),
+        labels: labels.filter_map(|(key, value)| text(key).zip(text(value))).collect(),
+        value: text(&rule["value"]).filter(|value| !value.is_empty()),
+        factor: factor.unwrap_or(1.0),
+        kind,
+        help: text(&rule["help"]),
+        has_snake_case: is_true(&rule["attrNameSnakeCase"]),
+    })
+}
+
+fn objects(file: &Yaml, keys: &[&str]) -> Result<Vec<ObjectPattern>, String> {
+    list(file, keys)?.iter().map(|name| ObjectPattern::parse(&text(name).unwrap_or_default())).collect()
+}
+
+/// The list under the first of `keys` that the file has.
+fn list<'a>(file: &'a Yaml, keys: &[&str]) -> Result<&'a [Yaml], String> {
+    let Some(key) = keys.iter().find(|key| !matches!(file[**key], Yaml::BadValue | Yaml::Null)) else { return Ok(&[]) };
+    file[*key].as_vec().map(Vec::as_slice).ok_or_else(|| format!("{key} is not a list"))
+}
+
+fn text(value: &Yaml) -> Option<String> {
+    match value {
+        Yaml::String(text) | Yaml::Real(text) => Some(text.clone()),
+        Yaml::Integer(number) => Some(number.to_string()),
+        Yaml::Boolean(is_true) => Some(is_true.to_string()),
+        _ => None,
+    }
+}
+
+/// Java reads YAML 1.1, which has more words for it.
+fn is_true(value: &Yaml) -> bool {
+    text(value).is_some_and(|word| ["true", "yes", "on"].contains(&word.to_lowercase().as_str()))
+}

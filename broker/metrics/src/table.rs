@@ -1,0 +1,414 @@
+//! Every metric: its default name, its labels, Kafka's MBean for it, and its meaning.
+//!
+//! Default names are those that Strimzi's rules give the MBeans. Labels are the MBean's further keys, in Kafka's order.
+
+use std::fmt::Write as _;
+
+/// One metric.
+#[derive(Debug)]
+pub struct Metric {
+    /// The default name.
+    pub name: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) labels: &'static [&'static str],
+    /// The MBean without the labels; empty if Kafka has none.
+    pub(crate) bean: &'static str,
+    pub(crate) attribute: &'static str,
+    pub(crate) help: &'static str,
+}
+
+/// Prometheus' type of a metric.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Gauge,
+    Counter,
+    Histogram,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Gauge => "gauge",
+            Self::Counter => "counter",
+            Self::Histogram => "histogram",
+        }
+    }
+}
+
+impl Metric {
+    /// The domain and the keys of the MBean.
+    pub(crate) fn object_name<'a>(&self) -> (&'a str, Vec<(&'a str, &'a str)>) {
+        let (domain, keys) = self.bean.split_once(':').unwrap_or_default();
+        (domain, keys.split(',').filter_map(|key| key.split_once('=')).collect())
+    }
+
+    /// The name that Strimzi's Metrics Reporter gives the MBean.
+    pub(crate) fn reporter_name(&self) -> String {
+        let (domain, keys) = self.object_name();
+        let end = match self.attribute {
+            "MeanRate" => "total",
+            "Count" if self.kind == Kind::Counter => "total",
+            "Count" | "Value" => "",
+            "current-state" => "current-state-info",
+            other => other.trim_end_matches("-total"),
+        };
+        let words = [domain].into_iter().chain(keys.iter().map(|(_, value)| *value)).chain([end]);
+        words.collect::<Vec<_>>().join("_").trim_end_matches('_').replace(['.', '-'], "_").to_lowercase()
+    }
+}
+
+/// The table of `docs/metrics-reference.md`.
+pub fn reference() -> String {
+    let mut page = String::from("| name | type | labels | meaning | MBean and attribute |\n|---|---|---|---|---|\n");
+    for Metric { name, kind, labels, bean, attribute, help } in ALL {
+        let bean = if bean.is_empty() { String::new() } else { format!("`{bean}` {attribute}") };
+        // A String takes every write.
+        _ = writeln!(page, "| `{name}` | {} | {} | {help} | {bean} |", kind.name(), labels.join(", "));
+    }
+    page
+}
+
+/// The entries: `STATIC: Kind "name" [labels] ("MBean" "attribute") "help";`.
+macro_rules! metrics {
+    ($($static:ident: $kind:ident $name:literal [$($label:ident)*] $(($bean:literal $attribute:literal))? $help:literal;)*) => {
+        $(
+            #[doc = $help]
+            pub static $static: Metric = Metric {
+                name: $name,
+                kind: Kind::$kind,
+                labels: &[$(stringify!($label)),*],
+                bean: concat!($($bean)?),
+                attribute: concat!($($attribute)?),
+                help: $help,
+            };
+        )*
+
+        /// All metrics.
+        pub static ALL: &[&Metric] = &[$(&$static),*];
+    };
+}
+
+metrics! {
+    // Traffic. Each also has a series without a topic: the total of the broker.
+    MESSAGES_IN: Counter "kafka_server_brokertopicmetrics_messagesin_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=MessagesInPerSec" "Count")
+        "Records appended as the leader.";
+    BYTES_IN: Counter "kafka_server_brokertopicmetrics_bytesin_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec" "Count")
+        "Bytes appended as the leader.";
+    BYTES_OUT: Counter "kafka_server_brokertopicmetrics_bytesout_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec" "Count")
+        "Bytes of records sent to consumers.";
+    PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=TotalProduceRequestsPerSec" "Count")
+        "Partitions in Produce requests.";
+    FAILED_PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=FailedProduceRequestsPerSec" "Count")
+        "Partitions whose records were refused, other than for their leader.";
+    FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
+        "Partitions read for consumers.";
+    FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
+        "Partitions whose storage failed in a Fetch.";
+    REPLICATION_BYTES_IN: Counter "kafka_server_brokertopicmetrics_replicationbytesin_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesInPerSec" "Count")
+        "Bytes appended as a follower.";
+    REPLICATION_BYTES_OUT: Counter "kafka_server_brokertopicmetrics_replicationbytesout_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesOutPerSec" "Count")
+        "Bytes of records sent to followers.";
+
+    // Requests and connections.
+    REQUESTS: Counter "kafka_network_requestmetrics_requests_total" [request version]
+        ("kafka.network:type=RequestMetrics,name=RequestsPerSec" "Count")
+        "Answered requests.";
+    ERRORS: Counter "kafka_network_requestmetrics_errors_total" [request error]
+        ("kafka.network:type=RequestMetrics,name=ErrorsPerSec" "Count")
+        "Error codes in answers. NONE counts answers without one.";
+    REQUEST_TIME: Gauge "kafka_network_requestmetrics_totaltimems" [request]
+        ("kafka.network:type=RequestMetrics,name=TotalTimeMs" "Count")
+        "Milliseconds from a request to its sent answer, in the last minute.";
+    REQUEST_DURATION: Histogram "milena_request_duration_seconds" [request]
+        "Time from a request to its sent answer.";
+    REQUEST_MEMORY: Gauge "milena_request_memory_bytes" []
+        "Memory that large requests and unsent answers hold.";
+    CONNECTIONS: Gauge "kafka_server_socket_server_metrics_connection_count" [listener networkProcessor]
+        ("kafka.server:type=socket-server-metrics" "connection-count")
+        "Open connections.";
+    CLIENT_SOFTWARE: Gauge "milena_client_connections" [software]
+        "Open connections by client library; at most 100 libraries.";
+    REFUSALS: Counter "milena_refusals_total" [kind]
+        "Refused logins, operations, connections and requests.";
+    CERTIFICATE_EXPIRY: Gauge "milena_certificate_expiry_timestamp_seconds" [listener]
+        "When the certificate of a listener expires.";
+    NETWORK_IDLE: Gauge "kafka_network_socketserver_networkprocessoravgidle_percent" []
+        ("kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent" "Value")
+        "Idle share of the threads that serve connections, from 0 to 1.";
+    HANDLER_IDLE: Gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" []
+        ("kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent" "MeanRate")
+        "The same share: these threads also handle the requests.";
+
+    // The replicas of this broker.
+    PARTITION_COUNT: Gauge "kafka_server_replicamanager_partitioncount" []
+        ("kafka.server:type=ReplicaManager,name=PartitionCount" "Value")
+        "Replicas on this broker.";
+    LEADER_COUNT: Gauge "kafka_server_replicamanager_leadercount" []
+        ("kafka.server:type=ReplicaManager,name=LeaderCount" "Value")
+        "Partitions that it leads.";
+    UNDER_REPLICATED_COUNT: Gauge "kafka_server_replicamanager_underreplicatedpartitions" []
+        ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions" "Value")
+        "Led partitions with a replica that is not in sync.";
+    UNDER_MIN_ISR_COUNT: Gauge "kafka_server_replicamanager_underminisrpartitioncount" []
+        ("kafka.server:type=ReplicaManager,name=UnderMinIsrPartitionCount" "Value")
+        "Led partitions below min.insync.replicas.";
+    AT_MIN_ISR_COUNT: Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
+        ("kafka.server:type=ReplicaManager,name=AtMinIsrPartitionCount" "Value")
+        "Led partitions at min.insync.replicas.";
+    REASSIGNING_COUNT: Gauge "kafka_server_replicamanager_reassigningpartitions" []
+        ("kafka.server:type=ReplicaManager,name=ReassigningPartitions" "Value")
+        "Led partitions that are being reassigned.";
+    OFFLINE_REPLICA_COUNT: Gauge "kafka_server_replicamanager_offlinereplicacount" []
+        ("kafka.server:type=ReplicaManager,name=OfflineReplicaCount" "Value")
+        "Replicas on this broker that have failed.";
+    ISR_SHRINKS: Counter "kafka_server_replicamanager_isrshrinks_total" []
+        ("kafka.server:type=ReplicaManager,name=IsrShrinksPerSec" "Count")
+        "Times that a led partition lost an in-sync replica.";
+    ISR_EXPANDS: Counter "kafka_server_replicamanager_isrexpands_total" []
+        ("kafka.server:type=ReplicaManager,name=IsrExpandsPerSec" "Count")
+        "Times that a led partition gained one.";
+    FOLLOWER_LAG: Gauge "kafka_server_replicafetchermanager_maxlag" [clientId]
+        ("kafka.server:type=ReplicaFetcherManager,name=MaxLag" "Value")
+        "Most committed records that a follower here lacks.";
+
+    // Single replicas.
+    REPLICAS: Gauge "kafka_cluster_partition_replicascount" [topic partition]
+        ("kafka.cluster:type=Partition,name=ReplicasCount" "Value")
+        "Replicas of a partition; 0 on a follower.";
+    AT_MIN_ISR: Gauge "kafka_cluster_partition_atminisr" [topic partition]
+        ("kafka.cluster:type=Partition,name=AtMinIsr" "Value")
+        "1 on the leader if the partition is at min.insync.replicas.";
+    UNDER_MIN_ISR: Gauge "kafka_cluster_partition_underminisr" [topic partition]
+        ("kafka.cluster:type=Partition,name=UnderMinIsr" "Value")
+        "1 on the leader if the partition is below min.insync.replicas.";
+    UNDER_REPLICATED: Gauge "kafka_cluster_partition_underreplicated" [topic partition]
+        ("kafka.cluster:type=Partition,name=UnderReplicated" "Value")
+        "1 on the leader if a replica is not in sync.";
+    IN_SYNC_REPLICAS: Gauge "kafka_cluster_partition_insyncreplicascount" [topic partition]
+        ("kafka.cluster:type=Partition,name=InSyncReplicasCount" "Value")
+        "In-sync replicas of a partition; 0 on a follower.";
+    STABLE_OFFSET_LAG: Gauge "kafka_cluster_partition_laststableoffsetlag" [topic partition]
+        ("kafka.cluster:type=Partition,name=LastStableOffsetLag" "Value")
+        "Offsets that open transactions hold back.";
+    LOG_SIZE: Gauge "kafka_log_log_size" [topic partition]
+        ("kafka.log:type=Log,name=Size" "Value")
+        "Bytes of a replica.";
+    LOG_START: Gauge "kafka_log_log_logstartoffset" [topic partition]
+        ("kafka.log:type=Log,name=LogStartOffset" "Value")
+        "First offset of a replica.";
+    LOG_END: Gauge "kafka_log_log_logendoffset" [topic partition]
+        ("kafka.log:type=Log,name=LogEndOffset" "Value")
+        "Next offset of a replica.";
+    TOPIC_SIZE: Gauge "milena_topic_size_bytes" [topic]
+        "Bytes of a topic's replicas on this broker.";
+
+    // Log dirs and compaction.
+    OFFLINE_LOG_DIRS: Gauge "kafka_log_logmanager_offlinelogdirectorycount" []
+        ("kafka.log:type=LogManager,name=OfflineLogDirectoryCount" "Value")
+        "Log dirs that have failed.";
+    DISK_FREE: Gauge "milena_log_dir_free_bytes" [path]
+        "Free space on the disk of a log dir.";
+    DISK_SIZE: Gauge "milena_log_dir_capacity_bytes" [path]
+        "Size of that disk.";
+    SYNC_DURATION: Histogram "milena_log_dir_sync_duration_seconds" [path]
+        "Time of a sync of one log.";
+    CLEANER_BUFFER: Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
+        ("kafka.log:type=LogCleaner,name=max-buffer-utilization-percent" "Value")
+        "How full the last compaction made its table of keys.";
+    CLEANER_RECOPY: Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
+        ("kafka.log:type=LogCleaner,name=cleaner-recopy-percent" "Value")
+        "Share of the bytes that the last compaction kept.";
+    CLEANER_TIME: Gauge "kafka_log_logcleaner_max_clean_time_secs" []
+        ("kafka.log:type=LogCleaner,name=max-clean-time-secs" "Value")
+        "Seconds of the last compaction.";
+    CLEANER_DELAY: Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
+        ("kafka.log:type=LogCleaner,name=max-compaction-delay-secs" "Value")
+        "Seconds by which max.compaction.lag.ms is exceeded.";
+    CLEANER_DEAD_THREADS: Gauge "kafka_log_logcleaner_deadthreadcount" []
+        ("kafka.log:type=LogCleaner,name=DeadThreadCount" "Value")
+        "Threads of the cleaner that have died.";
+    CLEANER_DIRTY: Gauge "kafka_log_logcleanermanager_max_dirty_percent" []
+        ("kafka.log:type=LogCleanerManager,name=max-dirty-percent" "Value")
+        "Highest share of a log that is not compacted yet.";
+    CLEANER_PAUSE: Gauge "kafka_log_logcleanermanager_time_since_last_run_ms" []
+        ("kafka.log:type=LogCleanerManager,name=time-since-last-run-ms" "Value")
+        "Milliseconds since the cleaner last looked for a log.";
+    UNCLEANABLE: Gauge "kafka_log_logcleanermanager_uncleanable_partitions_count" [logDirectory]
+        ("kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count" "Value")
+        "Partitions whose compaction has failed.";
+    CLEANER_READ: Counter "milena_cleaner_read_bytes_total" []
+        "Bytes that compaction has read.";
+    CLEANER_WRITTEN: Counter "milena_cleaner_written_bytes_total" []
+        "Bytes that compaction has written.";
+
+    // Nodes with the controller role.
+    ACTIVE_CONTROLLER: Gauge "kafka_controller_kafkacontroller_activecontrollercount" []
+        ("kafka.controller:type=KafkaController,name=ActiveControllerCount" "Value")
+        "1 on the active controller.";
+    OFFLINE_PARTITIONS: Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" []
+        ("kafka.controller:type=KafkaController,name=OfflinePartitionsCount" "Value")
+        "Partitions without a leader.";
+    IMBALANCED_PARTITIONS: Gauge "kafka_controller_kafkacontroller_preferredreplicaimbalancecount" []
+        ("kafka.controller:type=KafkaController,name=PreferredReplicaImbalanceCount" "Value")
+        "Partitions that their preferred replica does not lead.";
+    GLOBAL_TOPICS: Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
+        ("kafka.controller:type=KafkaController,name=GlobalTopicCount" "Value")
+        "Topics of the cluster.";
+    GLOBAL_PARTITIONS: Gauge "kafka_controller_kafkacontroller_globalpartitioncount" []
+        ("kafka.controller:type=KafkaController,name=GlobalPartitionCount" "Value")
+        "Partitions of the cluster.";
+    ACTIVE_BROKERS: Gauge "kafka_controller_kafkacontroller_activebrokercount" []
+        ("kafka.controller:type=KafkaController,name=ActiveBrokerCount" "Value")
+        "Brokers that are not fenced.";
+    FENCED_BROKERS: Gauge "kafka_controller_kafkacontroller_fencedbrokercount" []
+        ("kafka.controller:type=KafkaController,name=FencedBrokerCount" "Value")
+        "Brokers that are fenced.";
+    UNCLEAN_ELECTIONS: Counter "kafka_controller_controllerstats_uncleanleaderelections_total" []
+        ("kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec" "Count")
+        "Elections of a replica that was neither in sync nor eligible.";
+
+    // The metadata quorum.
+    RAFT_STATE: Gauge "kafka_server_raftmetrics_current_state" []
+        ("kafka.server:type=raft-metrics" "current-state")
+        "Role of this node: leader, follower, observer or unattached.";
+    RAFT_LEADER: Gauge "kafka_server_raftmetrics_current_leader" []
+        ("kafka.server:type=raft-metrics" "current-leader")
+        "Id of the leader, or -1.";
+    RAFT_VOTE: Gauge "kafka_server_raftmetrics_current_vote" []
+        ("kafka.server:type=raft-metrics" "current-vote")
+        "Id of the node that this one has voted for or follows, or -1.";
+    RAFT_EPOCH: Gauge "kafka_server_raftmetrics_current_epoch" []
+        ("kafka.server:type=raft-metrics" "current-epoch")
+        "Epoch of the quorum.";
+    RAFT_HIGH_WATERMARK: Gauge "kafka_server_raftmetrics_high_watermark" []
+        ("kafka.server:type=raft-metrics" "high-watermark")
+        "End of the metadata that this node has applied.";
+    RAFT_LOG_END: Gauge "kafka_server_raftmetrics_log_end_offset" []
+        ("kafka.server:type=raft-metrics" "log-end-offset")
+        "End of its metadata log.";
+    RAFT_APPEND_RATE: Gauge "kafka_server_raftmetrics_append_records_rate" []
+        ("kafka.server:type=raft-metrics" "append-records-rate")
+        "Metadata records written in a second as the leader.";
+    RAFT_FETCH_RATE: Gauge "kafka_server_raftmetrics_fetch_records_rate" []
+        ("kafka.server:type=raft-metrics" "fetch-records-rate")
+        "Metadata records received in a second from the leader.";
+    RAFT_COMMIT_LATENCY: Gauge "kafka_server_raftmetrics_commit_latency_avg" []
+        ("kafka.server:type=raft-metrics" "commit-latency-avg")
+        "Milliseconds that a commit took in the last minute.";
+    RAFT_REQUESTS: Counter "kafka_server_raftchannelmetrics_request_total" []
+        ("kafka.server:type=raft-channel-metrics" "request-total")
+        "Requests to other nodes of the quorum.";
+    RAFT_BYTES_OUT: Counter "kafka_server_raftchannelmetrics_outgoing_byte_total" []
+        ("kafka.server:type=raft-channel-metrics" "outgoing-byte-total")
+        "Bytes of these requests.";
+    RAFT_RESPONSES: Counter "kafka_server_raftchannelmetrics_response_total" []
+        ("kafka.server:type=raft-channel-metrics" "response-total")
+        "Answers to these requests.";
+    RAFT_BYTES_IN: Counter "kafka_server_raftchannelmetrics_incoming_byte_total" []
+        ("kafka.server:type=raft-channel-metrics" "incoming-byte-total")
+        "Bytes of these answers.";
+
+    // Groups.
+    GROUP_COUNT: Gauge "kafka_server_group_coordinator_metrics_group_count" [protocol]
+        ("kafka.server:type=group-coordinator-metrics" "group-count")
+        "Groups that this broker coordinates.";
+    GROUP_STATES: Gauge "milena_groups" [state]
+        "The same groups by state.";
+
+    // What kafka_exporter reports. Exactly one node has each series.
+    BROKERS: Gauge "kafka_brokers" []
+        "Brokers that are not fenced.";
+    BROKER_INFO: Gauge "kafka_broker_info" [id address]
+        "1 for each of them.";
+    TOPIC_PARTITIONS: Gauge "kafka_topic_partitions" [topic]
+        "Partitions of a topic.";
+    PARTITION_CURRENT_OFFSET: Gauge "kafka_topic_partition_current_offset" [topic partition]
+        "High watermark of a partition.";
+    PARTITION_OLDEST_OFFSET: Gauge "kafka_topic_partition_oldest_offset" [topic partition]
+        "Its log start offset.";
+    PARTITION_REPLICAS: Gauge "kafka_topic_partition_replicas" [topic partition]
+        "Its replicas.";
+    PARTITION_IN_SYNC: Gauge "kafka_topic_partition_in_sync_replica" [topic partition]
+        "Its in-sync replicas.";
+    PARTITION_PREFERRED: Gauge "kafka_topic_partition_leader_is_preferred" [topic partition]
+        "1 if its preferred replica leads it.";
+    PARTITION_UNDER_REPLICATED: Gauge "kafka_topic_partition_under_replicated_partition" [topic partition]
+        "1 if a replica is not in sync.";
+    PARTITION_LEADER: Gauge "kafka_topic_partition_leader" [topic partition]
+        "Id of its leader, or -1.";
+    GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup]
+        "Members of a group.";
+    GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup topic partition]
+        "A committed offset.";
+    GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup topic partition]
+        "Offsets from there to the high watermark; absent if unknown.";
+    GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup topic]
+        "Lag of a group in a topic; absent if a part is unknown.";
+    DROPPED_SERIES: Gauge "milena_dropped_series" []
+        "Series that this scrape has left out because of a limit.";
+
+    // The process.
+    BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate" []
+        ("kafka.server:type=KafkaServer,name=BrokerState" "Value")
+        "1 starting, 3 running, 6 stopping.";
+    DISK_READ: Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" []
+        ("kafka.server:type=KafkaServer,name=linux-disk-read-bytes" "Value")
+        "Bytes that the process has read from disks.";
+    DISK_WRITTEN: Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
+        ("kafka.server:type=KafkaServer,name=linux-disk-write-bytes" "Value")
+        "Bytes that it has written to disks.";
+    BUILD: Gauge "milena_build_info" [version]
+        "1, with the release as a label.";
+    CPU: Counter "process_cpu_seconds_total" []
+        "CPU time in the process and in the kernel.";
+    RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" []
+        "Resident memory.";
+    VIRTUAL_MEMORY: Gauge "process_virtual_memory_bytes" []
+        "Virtual memory.";
+    THREADS: Gauge "process_threads" []
+        "Threads.";
+    OPEN_FILES: Gauge "process_open_fds" []
+        "Open file descriptors.";
+    OPEN_FILES_MAX: Gauge "process_max_fds" []
+        "Their limit.";
+    START_TIME: Gauge "process_start_time_seconds" []
+        "When the process started.";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The file has the names that Strimzi's dashboards query, with and without its Metrics Reporter.
+    #[test]
+    fn has_the_names_of_strimzis_dashboards() {
+        for line in include_str!("../tests/strimzi-names.txt").lines().filter(|line| !line.starts_with('#')) {
+            let (series, reporter) = line.split_once(' ').unwrap_or((line, ""));
+            let (name, labels) = series.trim_end_matches('}').split_once('{').unwrap();
+            let metric = ALL.iter().find(|metric| metric.name == name).unwrap_or_else(|| panic!("{name} is missing"));
+            assert!(metric.labels.join(",") == labels || labels == "current_state", "{line}");
+            assert!(reporter.is_empty() || metric.reporter_name() == reporter, "{line}");
+        }
+    }
+
+    #[test]
+    fn the_reference_has_this_table() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics-reference.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let expected = format!("{}{}", page.split("| name |").next().unwrap(), reference());
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, expected).unwrap();
+        } else {
+            assert!(page == expected, "run UPDATE_DOCS=1 cargo test -p milena-metrics --lib");
+        }
+    }
+}
