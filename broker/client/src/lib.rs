@@ -13,7 +13,9 @@ pub mod lag;
 pub mod pattern;
 pub mod producer;
 pub mod properties;
+pub mod quorum;
 pub mod records;
+pub mod transactions;
 
 pub use client::{
     Address, Client, Cluster, Coordinated, Error, Leader, ListedOffset, Node, Servers, Settings, To, Topic,

@@ -3,11 +3,10 @@
 mod controllers;
 
 use kafka_protocol::messages::{
-    DescribeQuorumRequest, DescribeQuorumResponse,
-    describe_quorum_request::{PartitionData as Partition, TopicData as Topic},
+    DescribeQuorumResponse,
     describe_quorum_response::{PartitionData, ReplicaState},
 };
-use milena_client::{Client, Error, Servers, To, check, topic_name};
+use milena_client::Client;
 use milena_protocol::kafka_uuid;
 
 use crate::{
@@ -55,7 +54,7 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
         }
         _ => {}
     }
-    let answer = client.operation("describeMetadataQuorum", async |client| quorum(client).await).await;
+    let answer = client.operation("describeMetadataQuorum", async |client| milena_client::quorum::describe(client).await).await;
     let answer = answer.map_err(End::of_class)?;
     let Some(quorum) = answer.topics.first().and_then(|topic| topic.partitions.first()) else {
         return refuse("the answer describes no quorum");
@@ -69,19 +68,6 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
     let id = id.map_err(End::of_class)?;
     shell.say(status(&id.unwrap_or_default(), quorum, &answer));
     Ok(())
-}
-
-async fn quorum(client: &mut Client) -> Result<DescribeQuorumResponse, Error> {
-    let topic = Topic::default()
-        .with_topic_name(topic_name("__cluster_metadata"))
-        .with_partitions(vec![Partition::default().with_partition_index(0)]);
-    let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
-    let answer = client.ask(to, |_| DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
-    for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-        check(partition.error_code, partition.error_message.as_ref())?;
-    }
-    Ok(answer)
 }
 
 fn leader(quorum: &PartitionData) -> Option<&ReplicaState> {

@@ -2,18 +2,15 @@
 
 mod hanging;
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+    InitProducerIdRequest,
     WriteTxnMarkersRequest,
-    describe_producers_request::TopicRequest,
     describe_producers_response::ProducerState,
     describe_transactions_response::TransactionState,
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
-use milena_client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name};
+use milena_client::{Client, Coordinated, Error, To, TopicPartition, check, text, topic_name, transactions::{Filter, describe, list, partitions, producers}};
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Library, Opt, Options, value},
@@ -40,9 +37,6 @@ const OPTIONS: [Opt; 14] = [
 
 const COMMANDS: [&str; 6] =
     ["list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction"];
-
-/// `TRANSACTIONAL_ID_NOT_FOUND`
-const ID_NOT_FOUND: i16 = 105;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = format!(
@@ -101,54 +95,6 @@ fn partition(options: &Options) -> Result<TopicPartition, End> {
     Ok(TopicPartition::new(topic, options.parsed("partition")?.unwrap_or_default()))
 }
 
-/// Which transactions ListTransactions shows.
-struct Filter<'a> {
-    duration_ms: i64,
-    pattern: Option<&'a str>,
-    producers: &'a [i64],
-}
-
-/// Transactional id, coordinator, producer id and state of all transactions, by transactional id.
-async fn list(client: &mut Client, filter: &Filter<'_>) -> Result<Vec<[String; 4]>, Error> {
-    let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
-    let mut rows = Vec::new();
-    for broker in brokers {
-        let request = |version| {
-            let producers = filter.producers.iter().map(|id| (*id).into()).collect();
-            let request = ListTransactionsRequest::default().with_producer_id_filters(producers);
-            let request = if version < 1 { request } else { request.with_duration_filter(filter.duration_ms) };
-            if version < 2 { request } else { request.with_transactional_id_pattern(filter.pattern.map(text)) }
-        };
-        let answer = client.ask(To::Node(broker), request).await?;
-        check(answer.error_code, None)?;
-        rows.extend(answer.transaction_states.iter().map(|state| {
-            let (id, state_name) = (state.transactional_id.to_string(), state.transaction_state.to_string());
-            [id, broker.to_string(), state.producer_id.0.to_string(), state_name]
-        }));
-    }
-    rows.sort();
-    Ok(rows)
-}
-
-/// The state of a transactional id, and its coordinator.
-async fn describe(client: &mut Client, id: &str) -> Result<(i32, TransactionState), Error> {
-    let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let mut answer = client.ask(To::Node(coordinator), |_| request).await?;
-    let state = answer.transaction_states.pop().filter(|state| state.error_code != ID_NOT_FOUND);
-    let state = state.ok_or_else(|| {
-        let why = "failed because the ID could not be found";
-        Error::new(ID_NOT_FOUND, Some(&format!("DescribeTransactions request for transactionalId `{id}` {why}")))
-    })?;
-    check(state.error_code, None)?;
-    Ok((coordinator, state))
-}
-
-fn partitions(state: &TransactionState) -> Vec<TopicPartition> {
-    let topics = state.topics.iter();
-    topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.topic, *it))).collect()
-}
-
 fn description(coordinator: i32, state: &TransactionState, now: i64) -> String {
     let started = Some(state.transaction_start_time_ms).filter(|time| *time >= 0);
     let or_none = |number: Option<i64>| number.map_or_else(|| "None".to_owned(), |number| number.to_string());
@@ -175,34 +121,6 @@ fn description(coordinator: i32, state: &TransactionState, now: i64) -> String {
         "TopicPartitions",
     ];
     tabbed(&headers, &[row])
-}
-
-type Producers = BTreeMap<TopicPartition, Vec<ProducerState>>;
-
-/// The producers that partitions know, asked of their leaders or of one replica.
-async fn producers(client: &mut Client, of: &[TopicPartition], broker: Option<i32>) -> Result<Producers, Error> {
-    let places = match broker {
-        Some(broker) => BTreeMap::from([(broker, of.iter().collect())]),
-        None => client.leaders(of).await?,
-    };
-    let mut found = Producers::new();
-    for (broker, partitions) in places {
-        let topics = by_topic(partitions.into_iter().map(|partition| (partition, ())));
-        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let indexes = partitions.into_iter().map(|(index, ())| index).collect();
-            TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(indexes)
-        };
-        let request = DescribeProducersRequest::default().with_topics(topics.into_iter().map(topic).collect());
-        for topic in client.ask(To::Node(broker), |_| request).await?.topics {
-            for row in topic.partitions {
-                check(row.error_code, row.error_message.as_ref())?;
-                let mut producers = row.active_producers;
-                producers.sort_by_key(|producer| producer.producer_id);
-                found.insert(TopicPartition::new(&topic.name, row.partition_index), producers);
-            }
-        }
-    }
-    Ok(found)
 }
 
 async fn producers_of(

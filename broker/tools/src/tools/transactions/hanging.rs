@@ -1,20 +1,16 @@
 //! `kafka-transactions.sh find-hanging`: open transactions in partitions that no coordinator knows any more.
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
-use milena_client::{Client, Error, TopicPartition, check};
+use milena_client::{Client, Error, TopicPartition, check, transactions::{PARTITIONS_AT_ONCE, hanging, old, producers}};
 
-use super::{Filter, ID_NOT_FOUND, Producers, describe, failed, list, partitions, producers};
+use super::failed;
 use crate::{
     options::Options,
     shell::{End, Shell},
     table::tabbed,
 };
 
-/// Partitions that are asked about at once.
-const PARTITIONS_AT_ONCE: usize = 500;
 const DEFAULT_TIMEOUT_MINUTES: i64 = 15;
 const MINUTE_MS: i64 = 60_000;
 
@@ -45,12 +41,8 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
             now - timeout,
         ));
     }
-    let known = client.operation("describeTransactions", async |client| known(client, &open).await).await;
-    let known = known.map_err(failed("describe transactions"))?;
-    let hanging = open.iter().filter(|(partition, producer)| {
-        !known.get(&producer.producer_id.0).is_some_and(|partitions| partitions.contains(partition))
-    });
-    shell.say(table(&hanging.collect::<Vec<_>>(), now));
+    let found = client.operation("describeTransactions", async |client| hanging(client, &open).await).await;
+    shell.say(table(&found.map_err(failed("describe transactions"))?, now));
     Ok(())
 }
 
@@ -67,38 +59,8 @@ async fn replicas(client: &mut Client, topic: Option<&str>, broker: Option<i32>)
     Ok(found)
 }
 
-/// Producers with a transaction that has not moved since then.
-fn old(producers: Producers, since: i64) -> impl Iterator<Item = (TopicPartition, ProducerState)> {
-    let all = producers
-        .into_iter()
-        .flat_map(|(partition, producers)| producers.into_iter().map(move |producer| (partition.clone(), producer)));
-    all.filter(move |(_, producer)| producer.current_txn_start_offset >= 0 && producer.last_timestamp < since)
-}
-
-/// The partitions that coordinators know of, by producer id.
-async fn known(
-    client: &mut Client,
-    open: &[(TopicPartition, ProducerState)],
-) -> Result<BTreeMap<i64, Vec<TopicPartition>>, Error> {
-    let mut known = BTreeMap::new();
-    let ids: Vec<i64> = open.iter().map(|(_, producer)| producer.producer_id.0).collect();
-    if ids.is_empty() {
-        return Ok(known);
-    }
-    for [transactional_id, _, producer, _] in
-        list(client, &Filter { duration_ms: -1, pattern: None, producers: &ids }).await?
-    {
-        match describe(client, &transactional_id).await {
-            Ok((_, state)) => known.insert(producer.parse().unwrap_or(-1), partitions(&state)),
-            Err(error) if error.is(ID_NOT_FOUND) => None,
-            Err(error) => return Err(error),
-        };
-    }
-    Ok(known)
-}
-
-fn table(hanging: &[&(TopicPartition, ProducerState)], now: i64) -> String {
-    let row = |(partition, producer): &&(TopicPartition, ProducerState)| {
+fn table(hanging: &[(TopicPartition, ProducerState)], now: i64) -> String {
+    let row = |(partition, producer): &(TopicPartition, ProducerState)| {
         vec![
             partition.topic.clone(),
             partition.partition.to_string(),
@@ -125,6 +87,8 @@ fn table(hanging: &[&(TopicPartition, ProducerState)], now: i64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use milena_client::transactions::Producers;
+
     use super::*;
 
     #[test]
@@ -136,6 +100,6 @@ mod tests {
         let producers = vec![producer(1, -1, 0), producer(2, 5, 100), producer(3, 5, 10)];
         let found: Vec<_> = old(Producers::from([(TopicPartition::new("t", 0), producers)]), 50).collect();
         assert_eq!(found.len(), 1);
-        assert!(table(&[&found[0]], 10 + 3 * MINUTE_MS).ends_with("\t3            \t"));
+        assert!(table(&found, 10 + 3 * MINUTE_MS).ends_with("\t3            \t"));
     }
 }
