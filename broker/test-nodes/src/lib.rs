@@ -46,7 +46,7 @@ pub struct Nodes {
     controllers: BTreeMap<i32, u16>,
     /// The properties that a new node gets.
     shared: BTreeMap<String, String>,
-    nodes: BTreeMap<i32, Node>,
+    by_id: BTreeMap<i32, Node>,
 }
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Nodes {
         };
 
         let (replicas, in_sync) = (count.min(3), if count < 3 { 1 } else { 2 });
-        let mut nodes = Self { dir, voters, controllers, shared: BTreeMap::new(), nodes: BTreeMap::new() };
+        let mut nodes = Self { dir, voters, controllers, shared: BTreeMap::new(), by_id: BTreeMap::new() };
         nodes.set_all(&format!(
             "controller.quorum.{quorum}
              controller.listener.names=CONTROLLER
@@ -114,8 +114,8 @@ impl Nodes {
 
     /// Configures one more node, without the controller role, and returns its id. It does not run yet.
     pub fn add_broker(&mut self) -> i32 {
-        let (id, port) = (self.nodes.len() as i32 + 1, free_port());
-        self.nodes.insert(id, Node { port, properties: self.shared.clone(), process: None, starts: 0 });
+        let (id, port) = (self.by_id.len() as i32 + 1, free_port());
+        self.by_id.insert(id, Node { port, properties: self.shared.clone(), process: None, starts: 0 });
 
         let (roles, controller) = match self.controllers.get(&id) {
             Some(port) => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{port}")),
@@ -137,7 +137,7 @@ impl Nodes {
     /// Sets properties of all nodes, including those that are added later.
     pub fn set_all(&mut self, properties: &str) {
         self.shared.extend(parsed(properties));
-        for node in self.nodes.values_mut() {
+        for node in self.by_id.values_mut() {
             node.properties.extend(parsed(properties));
         }
     }
@@ -157,7 +157,7 @@ impl Nodes {
 
     /// Starts the nodes that do not run, and waits until they serve.
     pub fn start_all(&mut self) {
-        let stopped: Vec<i32> = self.ids().into_iter().filter(|id| self.nodes[id].process.is_none()).collect();
+        let stopped: Vec<i32> = self.ids().into_iter().filter(|id| self.by_id[id].process.is_none()).collect();
         for id in &stopped {
             self.launch(*id);
         }
@@ -192,7 +192,7 @@ impl Nodes {
         until(&format!("node {id} serves"), || {
             let ended = self.process(id).try_wait().expect("the process is a child");
             assert!(ended.is_none(), "node {id} has ended: {ended:?}");
-            (self.log(id).matches(STARTED).count() > self.nodes[&id].starts).then_some(())
+            (self.log(id).matches(STARTED).count() > self.by_id[&id].starts).then_some(())
         });
     }
 
@@ -228,17 +228,17 @@ impl Nodes {
 
     /// The process id of a running node.
     pub fn pid(&self, id: i32) -> u32 {
-        self.nodes[&id].process.as_ref().expect("the node runs").id()
+        self.by_id[&id].process.as_ref().expect("the node runs").id()
     }
 
     /// The ids of all nodes, running or not.
     pub fn ids(&self) -> Vec<i32> {
-        self.nodes.keys().copied().collect()
+        self.by_id.keys().copied().collect()
     }
 
     /// `host:port` of a node's PLAINTEXT listener.
     pub fn address(&self, id: i32) -> String {
-        format!("127.0.0.1:{}", self.nodes[&id].port)
+        format!("127.0.0.1:{}", self.by_id[&id].port)
     }
 
     /// `host:port` of a node's CONTROLLER listener.
@@ -289,7 +289,7 @@ impl Nodes {
     }
 
     fn node(&mut self, id: i32) -> &mut Node {
-        self.nodes.get_mut(&id).expect("the node is configured")
+        self.by_id.get_mut(&id).expect("the node is configured")
     }
 
     fn process(&mut self, id: i32) -> &mut Child {
@@ -302,7 +302,7 @@ impl Nodes {
 
     fn write_properties(&self, id: i32) -> PathBuf {
         let file = self.log_dir(id).with_extension("properties");
-        let lines: Vec<_> = self.nodes[&id].properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        let lines: Vec<_> = self.by_id[&id].properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         fs::write(&file, lines.concat()).expect("the properties are written");
         file
     }
