@@ -6,6 +6,7 @@
 //! Absent: options, printing and exit codes. Warnings go to a function of the caller.
 
 pub mod activity;
+pub mod brokers;
 mod client;
 pub mod consumer;
 pub mod groups;
@@ -14,7 +15,9 @@ pub mod pattern;
 pub mod producer;
 pub mod properties;
 pub mod quorum;
+pub mod reassignments;
 pub mod records;
+pub mod throttles;
 pub mod transactions;
 
 pub use client::{

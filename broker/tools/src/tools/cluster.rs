@@ -1,7 +1,7 @@
 //! `kafka-cluster.sh` (`org.apache.kafka.tools.ClusterTool`).
 
-use kafka_protocol::messages::{UnregisterBrokerRequest, describe_cluster_response::DescribeClusterBroker};
-use milena_client::{Client, Servers, To, check};
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use milena_client::{Servers, brokers::unregister};
 
 use crate::{
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
@@ -33,7 +33,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         }
         "unregister" => {
             let id: i32 = options.parsed("id")?.ok_or_else(|| options.usage("argument --id/-i is required"))?;
-            unregister(&mut client, id).await?;
+            unregister(&mut client, id).await.map_err(End::of_class)?;
             shell.say(format_args!("Broker {id} is no longer registered."));
         }
         _ => {
@@ -48,15 +48,6 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         }
     }
     Ok(())
-}
-
-async fn unregister(client: &mut Client, id: i32) -> Result<(), End> {
-    let done = client.operation("unregisterBroker", async |client| {
-        let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
-        let answer = client.ask(To::Controller, |_| request).await?;
-        check(answer.error_code, answer.error_message.as_ref())
-    });
-    done.await.map_err(End::of_class)
 }
 
 fn endpoints(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {

@@ -1,9 +1,6 @@
 //! `kafka-leader-election.sh` (`org.apache.kafka.tools.LeaderElectionCommand`).
 
-use std::collections::BTreeMap;
-
-use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
-use milena_client::{Client, Error, To, TopicPartition, by_topic, check, topic_name};
+use milena_client::{Error, TopicPartition, error::code::ELECTION_NOT_NEEDED, reassignments::{Elections, elect_leaders}};
 
 use crate::{
     json_file::JsonFile,
@@ -28,10 +25,6 @@ const OPTIONS: [Opt; 8] = [
 ];
 
 const WHICH: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
-/// The answer for a partition that has the wanted leader.
-const ELECTION_NOT_NEEDED: i16 = 84;
-
-type Outcomes = BTreeMap<TopicPartition, Result<(), Error>>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported \
@@ -48,7 +41,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let partitions = partitions(&options)?;
     let mut client = shell.client(&options)?;
     let elected =
-        client.operation("electLeaders", async |client| elect(client, kind, partitions.as_deref()).await).await;
+        client.operation("electLeaders", async |client| elect_leaders(client, kind, partitions.as_deref()).await).await;
     let outcomes = elected.map_err(|error| {
         let is_timeout = error.class.ends_with("TimeoutException");
         End::failed(if is_timeout { "Timeout waiting for election results".to_owned() } else { error.with_class() })
@@ -98,34 +91,12 @@ fn partitions(options: &Options) -> Result<Option<Vec<TopicPartition>>, End> {
     Ok(Some(partitions))
 }
 
-async fn elect(client: &mut Client, kind: i8, partitions: Option<&[TopicPartition]>) -> Result<Outcomes, Error> {
-    let topics = partitions.map(|partitions| {
-        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let partitions = partitions.into_iter().map(|(index, ())| index).collect();
-            TopicPartitions::default().with_topic(topic_name(name)).with_partitions(partitions)
-        };
-        topics.into_iter().map(topic).collect()
-    });
-    let request =
-        ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(topics).with_timeout_ms(30_000);
-    let answer = client.ask(To::Controller, |_| request).await?;
-    check(answer.error_code, None)?;
-    let rows = answer.replica_election_results.iter().flat_map(|topic| {
-        topic.partition_result.iter().map(|row| {
-            let partition = TopicPartition::new(&topic.topic, row.partition_id);
-            (partition, check(row.error_code, row.error_message.as_ref()))
-        })
-    });
-    Ok(rows.collect())
-}
-
-fn failed(outcomes: &Outcomes) -> impl Iterator<Item = (&TopicPartition, &Error)> {
+fn failed(outcomes: &Elections) -> impl Iterator<Item = (&TopicPartition, &Error)> {
     let errors = outcomes.iter().filter_map(|(partition, outcome)| Some((partition, outcome.as_ref().err()?)));
     errors.filter(|(_, error)| !error.is(ELECTION_NOT_NEEDED))
 }
 
-fn lines(kind: &str, outcomes: &Outcomes) -> Vec<String> {
+fn lines(kind: &str, outcomes: &Elections) -> Vec<String> {
     let list = |wanted: fn(&Result<(), Error>) -> bool| {
         let partitions = outcomes.iter().filter(|(_, outcome)| wanted(outcome)).map(|(it, _)| it.to_string());
         Some(partitions.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
@@ -146,7 +117,7 @@ mod tests {
 
     #[test]
     fn partitions_are_listed_by_outcome() {
-        let outcomes = Outcomes::from([
+        let outcomes = Elections::from([
             (TopicPartition::new("a", 0), Ok(())),
             (TopicPartition::new("a", 1), Ok(())),
             (TopicPartition::new("b", 0), Err(Error::new(ELECTION_NOT_NEEDED, None))),

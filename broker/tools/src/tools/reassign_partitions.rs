@@ -4,7 +4,6 @@
 
 mod dirs;
 mod plan;
-mod requests;
 mod throttles;
 
 use std::{
@@ -13,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use milena_client::{Client, Error, error::code};
+use milena_client::{Client, Error, TopicPartition, brokers, error::code, reassignments::{self, Ongoing}, throttles::transfers};
 use rand::seq::SliceRandom;
 
 use crate::{
@@ -25,7 +24,6 @@ use crate::{
 };
 use dirs::{Locations, start_moves};
 use plan::{Plan, duplicates, joined, plural, replicas};
-use requests::Ongoing;
 
 const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,
@@ -117,7 +115,7 @@ async fn generate(client: &mut Client, options: &Options, shell: &mut Shell) -> 
     }
     let json = JsonFile::read(options.required("topics-to-move-json-file")?)?;
     let current = current_plan(client, &plan::topics_to_move(&json)?).await?;
-    let (nodes, uses_racks) = (requests::nodes(client).await?, !options.has("disable-rack-aware"));
+    let (nodes, uses_racks) = (brokers::alive(client).await.map_err(End::of_class)?, !options.has("disable-rack-aware"));
     let with_rack = |id: &i32| Some((*id, nodes.get(id)?.rack.as_deref().filter(|_| uses_racks)));
     let mut brokers: Vec<_> = ids.iter().filter_map(with_rack).collect();
     if brokers.windows(2).any(|pair| pair[0].1.is_some() != pair[1].1.is_some()) {
@@ -139,7 +137,7 @@ async fn execute(client: &mut Client, options: &Options, shell: &mut Shell) -> R
     let rate =
         |name| options.parsed::<i64>(name).map(|rate| rate.filter(|rate| *rate >= 0).map(|rate| rate.to_string()));
     let (transfer_rate, move_rate) = (rate("throttle")?, rate("replica-alter-log-dirs-throttle")?);
-    let ongoing = requests::ongoing(client).await?;
+    let ongoing = reassignments::ongoing(client).await.map_err(End::of_class)?;
     if !ongoing.is_empty() && !options.has("additional") {
         return Err(End::failed_aloud(
             "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create \
@@ -155,19 +153,19 @@ async fn execute(client: &mut Client, options: &Options, shell: &mut Shell) -> R
         shell.say("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
     }
     if let Some(rate) = transfer_rate {
-        let transfers = throttles::transfers(&ongoing, &current.assignment, &plan.assignment);
-        throttles::limit_transfers(client, &transfers, &rate).await?;
+        let transfers = transfers(&ongoing, &current.assignment, &plan.assignment);
+        throttles::limit_transfers(client, &transfers, &rate).await.map_err(End::of_class)?;
         shell.say(format_args!("The inter-broker throttle limit was set to {rate} B/s"));
     }
     if let Some(rate) = move_rate {
-        throttles::limit_moves(client, &plan, &rate).await?;
+        throttles::limit_moves(client, &plan, &rate).await.map_err(End::of_class)?;
         shell.say(format_args!("The replica-alter-dir throttle limit was set to {rate} B/s"));
     }
-    let request = requests::changes(plan.assignment.iter().map(|(partition, brokers)| (partition, Some(brokers))))
+    let request = reassignments::changes(plan.assignment.iter().map(|(partition, brokers)| (partition, Some(brokers))))
         .with_allow_replication_factor_change(!options.has("disallow-replication-factor-change"));
-    let errors = requests::alter(client, request).await?;
+    let errors = reassignments::alter(client, request).await.map_err(End::of_class)?;
     if !errors.is_empty() {
-        return Err(End::failed_aloud(format!("Error reassigning partition(s):\n{}", errors.join("\n"))));
+        return Err(End::failed_aloud(format!("Error reassigning partition(s):\n{}", lines(&errors))));
     }
     let (s, partitions) = (plural(plan.assignment.len()), joined(plan.assignment.keys(), ","));
     shell.say(format_args!("Successfully started partition reassignment{s} for {partitions}"));
@@ -176,7 +174,7 @@ async fn execute(client: &mut Client, options: &Options, shell: &mut Shell) -> R
 
 async fn verify(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let plan = read_plan(options)?;
-    let (ongoing, current) = (requests::ongoing(client).await?, requests::assignment(client, &plan.topics()).await?);
+    let (ongoing, current) = (reassignments::ongoing(client).await.map_err(End::of_class)?, reassignments::assignment(client, &plan.topics()).await.map_err(End::of_class)?);
     shell.say("Status of partition reassignment:");
     for (partition, wanted) in &plan.assignment {
         let (is, wanted) = (joined(current.get(partition).into_iter().flatten(), ","), joined(wanted, ","));
@@ -192,20 +190,20 @@ async fn verify(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     shell.say(joined(plan.dirs.iter().map(|(replica, dir)| locations.status(replica, dir)), "\n"));
     show_progress(client, &ongoing, shell).await;
     let is_done = ongoing.is_empty() && plan.dirs.keys().all(|replica| locations.is_at_rest(replica));
-    if is_done && !options.has("preserve-throttles") { throttles::clear(client, &plan, shell).await } else { Ok(()) }
+    if is_done && !options.has("preserve-throttles") { throttles::clear(client, &plan, shell).await.map_err(End::of_class) } else { Ok(()) }
 }
 
 async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let plan = read_plan(options)?;
-    let mut ongoing = requests::ongoing(client).await?;
+    let mut ongoing = reassignments::ongoing(client).await.map_err(End::of_class)?;
     ongoing.retain(|partition, _| plan.assignment.contains_key(partition));
     if ongoing.is_empty() {
         shell.say("None of the specified partition reassignments are active.");
     } else {
         let errors =
-            requests::alter(client, requests::changes(ongoing.keys().map(|partition| (partition, None)))).await?;
+            reassignments::alter(client, reassignments::changes(ongoing.keys().map(|partition| (partition, None)))).await.map_err(End::of_class)?;
         if !errors.is_empty() {
-            let (s, errors) = (plural(errors.len()), errors.join("\n"));
+            let (s, errors) = (plural(errors.len()), lines(&errors));
             return Err(End::failed_aloud(format!("Error cancelling partition reassignment{s} for:\n{errors}")));
         }
         let (s, partitions) = (plural(ongoing.len()), joined(ongoing.keys(), ","));
@@ -221,11 +219,11 @@ async fn cancel(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
         let _ = write!(shell.output(), "None of the specified partition moves are active.");
     }
     start_moves(client, back, move_timeout(options)?, shell).await?;
-    if options.has("preserve-throttles") { Ok(()) } else { throttles::clear(client, &plan, shell).await }
+    if options.has("preserve-throttles") { Ok(()) } else { throttles::clear(client, &plan, shell).await.map_err(End::of_class) }
 }
 
 async fn list(client: &mut Client, shell: &mut Shell) -> Result<(), End> {
-    let ongoing = requests::ongoing(client).await?;
+    let ongoing = reassignments::ongoing(client).await.map_err(End::of_class)?;
     shell.say(if ongoing.is_empty() {
         "No partition reassignments found."
     } else {
@@ -259,6 +257,10 @@ async fn show_progress(client: &mut Client, ongoing: &Ongoing, shell: &mut Shell
     shell.complain(progress::bar(done, total, "bytes copied"));
 }
 
+fn lines(errors: &[(TopicPartition, Error)]) -> String {
+    joined(errors.iter().map(|(partition, error)| format!("{partition}: {error}")), "\n")
+}
+
 fn read_plan(options: &Options) -> Result<Plan, End> {
     Plan::read(&JsonFile::read(options.required(PLAN_FILE)?)?)
 }
@@ -269,7 +271,7 @@ fn move_timeout(options: &Options) -> Result<Duration, End> {
 
 /// Where the partitions of a plan are now. All its brokers and partitions must exist.
 async fn rollback_plan(client: &mut Client, plan: &Plan) -> Result<Plan, End> {
-    let nodes = requests::nodes(client).await?;
+    let nodes = brokers::alive(client).await.map_err(End::of_class)?;
     if let Some(id) = plan.brokers().iter().find(|id| !nodes.contains_key(id)) {
         return Err(End::failed(format!("Unknown broker id {id}")));
     }
@@ -281,7 +283,7 @@ async fn rollback_plan(client: &mut Client, plan: &Plan) -> Result<Plan, End> {
 
 /// Where the partitions of these topics are now. The topics must exist.
 async fn current_plan(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Plan, End> {
-    let plan = Plan { assignment: requests::assignment(client, topics).await?, ..Plan::default() };
+    let plan = Plan { assignment: reassignments::assignment(client, topics).await.map_err(End::of_class)?, ..Plan::default() };
     if let Some(topic) = topics.difference(&plan.topics()).next() {
         return Err(unknown(&format!("Topic {topic} not found.")));
     }

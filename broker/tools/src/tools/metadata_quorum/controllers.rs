@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener};
-use milena_client::{Client, To, check, text};
+use kafka_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request::Listener};
+use milena_client::{brokers, Client, To, check, text};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
@@ -61,15 +61,7 @@ pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut S
     let directory_id: Uuid = kafka_uuid::decode(directory)
         .ok_or_else(|| End::failed(format!("Failed to parse --controller-directory-id: {directory}")))?;
     if !options.has("dry-run") {
-        let done = client.operation("removeRaftVoter", async |client| {
-            let request = RemoveRaftVoterRequest::default()
-                .with_cluster_id(None)
-                .with_voter_id(id)
-                .with_voter_directory_id(directory_id);
-            let answer = client.ask(To::Controller, |_| request).await?;
-            check(answer.error_code, answer.error_message.as_ref())
-        });
-        done.await.map_err(End::of_class)?;
+        brokers::remove_voter(client, id, directory_id).await.map_err(End::of_class)?;
     }
     // Kafka prints two blanks.
     let verb = if options.has("dry-run") { "DRY RUN of removing " } else { "Removed " };

@@ -3,16 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, DescribeLogDirsRequest,
+    AlterReplicaLogDirsRequest,
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
 };
-use milena_client::{Client, To, TopicPartition, check, text, topic_name};
+use milena_client::{Client, To, TopicPartition, brokers, check, text, topic_name};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    plan::{Replica, joined, plural},
-    requests,
-};
+use super::plan::{Replica, joined, plural};
 use crate::shell::{End, Shell};
 
 /// The broker has not created the replica yet.
@@ -31,13 +28,9 @@ pub(super) struct Locations {
 impl Locations {
     /// Asks those of these brokers that are alive.
     pub(super) async fn on(client: &mut Client, brokers: impl IntoIterator<Item = i32>) -> Result<Self, End> {
-        let (mut unasked, mut found) = (requests::nodes(client).await?, Self::default());
+        let (mut unasked, mut found) = (brokers::alive(client).await.map_err(End::of_class)?, Self::default());
         for broker in brokers.into_iter().filter(|broker| unasked.remove(broker).is_some()) {
-            let described = client.operation("describeReplicaLogDirs", async |client| {
-                let answer =
-                    client.ask(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
-                check(answer.error_code, None).map(|()| answer.results)
-            });
+            let described = client.operation("describeReplicaLogDirs", async |client| brokers::log_dirs(client, broker).await);
             for dir in described.await.map_err(End::of_class)? {
                 for (topic, row) in dir.topics.iter().flat_map(|it| it.partitions.iter().map(|row| (&it.name, row))) {
                     let replica = Replica { broker, partition: TopicPartition::new(topic, row.partition_index) };

@@ -5,7 +5,7 @@ use std::{
     fmt::{self, Display},
 };
 
-use milena_client::TopicPartition;
+use milena_client::{TopicPartition, reassignments::Assignment};
 use serde_json::{Value, from_value};
 
 use crate::{
@@ -15,9 +15,6 @@ use crate::{
 
 /// In `log_dirs`: the broker chooses.
 const ANY_DIR: &str = "any";
-
-/// The brokers of each partition, the preferred leader first.
-pub(super) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// A partition on one broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

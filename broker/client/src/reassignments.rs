@@ -1,39 +1,46 @@
-//! What the tool asks the controller about the brokers of partitions.
+//! The replicas and leaders of partitions, and how they change (KIP-455, KIP-460).
+//!
+//! All functions but [`elect_leaders`] repeat their request as [`Client::operation`] does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    elect_leaders_request::TopicPartitions,
 };
-use milena_client::{Client, Node, To, TopicPartition, by_topic, check, error::code, topic_name};
 
-use super::plan::Assignment;
-use crate::shell::End;
+use crate::client::{Client, Error, To, TopicPartition, by_topic, check, error::code, topic_name};
+
+/// The replicas of partitions, the preferred leader first.
+pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+
+/// The reassignments under way.
+pub type Ongoing = BTreeMap<TopicPartition, Reassignment>;
+
+/// The result of an election for each partition.
+pub type Elections = BTreeMap<TopicPartition, Result<(), Error>>;
 
 /// A reassignment under way.
 #[derive(Debug)]
-pub(super) struct Reassignment {
+pub struct Reassignment {
     /// Old and new ones.
-    pub(super) replicas: Vec<i32>,
-    pub(super) adding: Vec<i32>,
-    pub(super) removing: Vec<i32>,
+    pub replicas: Vec<i32>,
+    /// The new ones.
+    pub adding: Vec<i32>,
+    /// Those that go when the new ones are in sync.
+    pub removing: Vec<i32>,
 }
 
-pub(super) type Ongoing = BTreeMap<TopicPartition, Reassignment>;
-
-pub(super) async fn nodes(client: &mut Client) -> Result<BTreeMap<i32, Node>, End> {
-    client.operation("listNodes", async |client| Ok(client.cluster().await?.nodes.clone())).await.map_err(End::of_class)
-}
-
-pub(super) async fn ongoing(client: &mut Client) -> Result<Ongoing, End> {
+/// Lists the reassignments under way.
+pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
     let listed = client.operation("listPartitionReassignments", async |client| {
         let answer =
             client.ask(To::Controller, |_| ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.topics)
     });
     let mut ongoing = Ongoing::new();
-    for topic in listed.await.map_err(End::of_class)? {
+    for topic in listed.await? {
         for row in topic.partitions {
             let [replicas, adding, removing] = [row.replicas, row.adding_replicas, row.removing_replicas].map(ids);
             ongoing.insert(
@@ -46,7 +53,7 @@ pub(super) async fn ongoing(client: &mut Client) -> Result<Ongoing, End> {
 }
 
 /// The replicas of those of these topics that exist.
-pub(super) async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, End> {
+pub async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
     let names: Vec<&str> = topics.iter().copied().collect();
     let described = client.operation("describeTopics", async |client| {
         let mut assignment = Assignment::new();
@@ -60,11 +67,11 @@ pub(super) async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> 
         }
         Ok(assignment)
     });
-    described.await.map_err(End::of_class)
+    described.await
 }
 
 /// A request that gives partitions new replicas, or cancels their reassignment with `None`.
-pub(super) fn changes<'a>(
+pub fn changes<'a>(
     targets: impl Iterator<Item = (&'a TopicPartition, Option<&'a Vec<i32>>)>,
 ) -> AlterPartitionReassignmentsRequest {
     let topics = by_topic(targets).into_iter().map(|(name, rows)| {
@@ -77,23 +84,50 @@ pub(super) fn changes<'a>(
     AlterPartitionReassignmentsRequest::default().with_topics(topics.collect())
 }
 
-/// Sends such a request, and returns a line for each partition that was refused.
-pub(super) async fn alter(
+/// Sends such a request, and returns the partitions that were refused.
+pub async fn alter(
     client: &mut Client,
     request: AlterPartitionReassignmentsRequest,
-) -> Result<Vec<String>, End> {
+) -> Result<Vec<(TopicPartition, Error)>, Error> {
     let altered = client.operation("alterPartitionReassignments", async |client| {
         let answer = client.ask(To::Controller, |_| request.clone()).await?;
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.responses)
     });
-    let topics = altered.await.map_err(End::of_class)?;
+    let topics = altered.await?;
     let errors = topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(|row| {
             let error = check(row.error_code, row.error_message.as_ref()).err()?;
-            Some(format!("{}-{}: {error}", *topic.name, row.partition_index))
+            Some((TopicPartition::new(&topic.name, row.partition_index), error))
         })
     });
     Ok(errors.collect())
+}
+
+/// Elects preferred (`kind` 0) or unclean (1) leaders for these partitions, or for all that need it.
+pub async fn elect_leaders(
+    client: &mut Client,
+    kind: i8,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<Elections, Error> {
+    let topics = partitions.map(|partitions| {
+        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
+        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
+            let partitions = partitions.into_iter().map(|(index, ())| index).collect();
+            TopicPartitions::default().with_topic(topic_name(name)).with_partitions(partitions)
+        };
+        topics.into_iter().map(topic).collect()
+    });
+    let request =
+        ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(topics).with_timeout_ms(30_000);
+    let answer = client.ask(To::Controller, |_| request).await?;
+    check(answer.error_code, None)?;
+    let rows = answer.replica_election_results.iter().flat_map(|topic| {
+        topic.partition_result.iter().map(|row| {
+            let partition = TopicPartition::new(&topic.topic, row.partition_id);
+            (partition, check(row.error_code, row.error_message.as_ref()))
+        })
+    });
+    Ok(rows.collect())
 }
 
 fn ids(brokers: Vec<BrokerId>) -> Vec<i32> {

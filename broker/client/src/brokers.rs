@@ -1,0 +1,47 @@
+//! The nodes of a cluster, their log dirs, and their removal.
+//!
+//! All functions but [`log_dirs`] repeat their request as [`Client::operation`] does.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::{
+    DescribeLogDirsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    describe_log_dirs_response::DescribeLogDirsResult,
+};
+use uuid::Uuid;
+
+use crate::client::{Client, Error, Node, To, check};
+
+/// The nodes that run, by id.
+pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
+    client.operation("listNodes", async |client| Ok(client.cluster().await?.nodes.clone())).await
+}
+
+/// The log dirs of a broker, with all their partitions.
+pub async fn log_dirs(client: &mut Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, Error> {
+    let answer = client.ask(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+    check(answer.error_code, None).map(|()| answer.results)
+}
+
+/// Removes a broker from the metadata, even if it has the only replica of a partition.
+pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
+    let done = client.operation("unregisterBroker", async |client| {
+        let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
+        let answer = client.ask(To::Controller, |_| request).await?;
+        check(answer.error_code, answer.error_message.as_ref())
+    });
+    done.await
+}
+
+/// Removes a controller from the voters (KIP-853).
+pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> Result<(), Error> {
+    let done = client.operation("removeRaftVoter", async |client| {
+        let request = RemoveRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_voter_id(id)
+            .with_voter_directory_id(directory_id);
+        let answer = client.ask(To::Controller, |_| request).await?;
+        check(answer.error_code, answer.error_message.as_ref())
+    });
+    done.await
+}
