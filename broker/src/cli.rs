@@ -12,7 +12,6 @@ mod docker;
 mod health;
 mod provision;
 mod repair;
-mod replicate;
 mod serve;
 mod signals;
 mod stop;
@@ -27,6 +26,7 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use milena_rebalance::commands::{Decommission, Rebalance, Replicate};
 
 use crate::config::Sources;
 
@@ -90,7 +90,11 @@ enum Command {
     /// Start several brokers on this machine, to try a cluster
     Cluster(cluster::Arguments),
     /// Give the partitions of a cluster more replicas
-    Replicate(replicate::Arguments),
+    Replicate(Replicate),
+    /// Spread replicas and leaders evenly over the brokers, such as after new ones have started
+    Rebalance(Rebalance),
+    /// Move all replicas off a broker, and remove it from the cluster
+    Decommission(Decommission),
     /// Remove the damaged batches from a partition of a stopped broker
     Repair(repair::Arguments),
     /// Make links to this binary with the names of Kafka's scripts
@@ -154,7 +158,9 @@ pub fn run(
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
         Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
-        Some(Command::Replicate(arguments)) => replicate::run(&arguments),
+        Some(Command::Replicate(arguments)) => arguments.run(tools::client_properties),
+        Some(Command::Rebalance(arguments)) => arguments.run(tools::client_properties),
+        Some(Command::Decommission(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Repair(arguments)) => repair::run(&arguments),
         Some(Command::InstallScripts { dir }) => tools::install_scripts(&dir),
         Some(Command::Version) => {

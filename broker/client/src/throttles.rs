@@ -75,6 +75,18 @@ pub enum Resource<'a> {
 
 /// Sets keys, and deletes those without a value.
 pub async fn alter(client: &mut Client, resource: Resource<'_>, changes: &[(&str, Option<&str>)]) -> Result<(), Error> {
+    // Kafka's tool repeats only a request that got no answer.
+    let at_once = |error: Error| if error.code.is_some() { error.at_once() } else { error };
+    let attempt = async |client: &mut Client| try_to_alter(client, resource, changes).await.map_err(at_once);
+    client.operation("incrementalAlterConfigs", attempt).await
+}
+
+/// One attempt of [`alter`].
+pub async fn try_to_alter(
+    client: &mut Client,
+    resource: Resource<'_>,
+    changes: &[(&str, Option<&str>)],
+) -> Result<(), Error> {
     let (resource_type, name, to) = match resource {
         Resource::Topic(name) => (2, text(name), To::Any),
         Resource::Broker(id) => (4, text(&id.to_string()), To::Node(id)),
@@ -89,11 +101,8 @@ pub async fn alter(client: &mut Client, resource: Resource<'_>, changes: &[(&str
     let resource = AlterConfigsResource::default().with_resource_type(resource_type).with_resource_name(name);
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs.collect())]);
-    let altered = client.operation("incrementalAlterConfigs", async |client| {
-        let rows = client.ask(to, |_| request.clone()).await?.responses;
-        rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()).map_err(Error::at_once))
-    });
-    altered.await
+    let rows = client.ask(to, |_| request).await?.responses;
+    rows.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
 #[cfg(test)]

@@ -1,0 +1,187 @@
+//! The options and the dialogue of the three commands. A failure is one line on standard error, and exit code 1.
+
+mod replicate;
+mod terminal;
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::Args;
+use milena_client::{Address, Client, Error, Servers, Settings};
+
+pub use replicate::Replicate;
+
+use crate::{
+    KEEP_FREE_PERCENT, decommission, execute,
+    layout::State,
+    plan::{Plan, counted},
+    plan_rebalance, refusal,
+};
+use terminal::{Meter, say};
+
+/// Parses a client's properties file.
+pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
+
+/// The options of `milena rebalance`.
+#[derive(Debug, Args)]
+pub struct Rebalance {
+    /// Brokers of the cluster; the first one that answers is asked
+    #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
+    bootstrap_server: Vec<String>,
+    /// A client's properties file with security.protocol, ssl.* and sasl.*
+    #[arg(long, value_name = "file")]
+    command_config: Option<PathBuf>,
+    /// Limit the copying to this rate for each broker
+    #[arg(long, value_name = "bytes/s", value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
+    throttle: Option<u64>,
+    /// Leave this share of each disk free
+    #[arg(long, value_name = "percent", default_value_t = KEEP_FREE_PERCENT, value_parser = clap::value_parser!(u8).range(..=100))]
+    keep_free: u8,
+    /// Do not ask before the changes begin
+    #[arg(long)]
+    yes: bool,
+    /// Print the plan with every move, and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+}
+
+/// The options of `milena decommission`.
+#[derive(Debug, Args)]
+pub struct Decommission {
+    /// The node.id of the broker
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    id: i32,
+    #[command(flatten)]
+    options: Rebalance,
+}
+
+impl Rebalance {
+    /// Shows the plan, asks, and runs it.
+    pub fn run(&self, read: ReadProperties) -> ExitCode {
+        run(async {
+            let client = &mut self.connect("milena-rebalance", read).await?;
+            let plan = plan_rebalance(client, self.keep_free).await?;
+            self.show(&plan, &plan.summary());
+            if plan.is_empty() {
+                say("The cluster is balanced.");
+            } else if self.is_confirmed()? {
+                let moved = self.execute(client, &plan).await?;
+                say(format!("Done: {} changed.", counted(moved, "partition")));
+            }
+            Ok(())
+        })
+    }
+
+    async fn connect(&self, client_id: &str, read: ReadProperties) -> Result<Client, Error> {
+        connect(client_id, &self.bootstrap_server, self.command_config.as_deref(), read).await
+    }
+
+    fn show(&self, plan: &Plan, steps: &[String]) {
+        let moves = terminal::moves(plan, if self.dry_run { usize::MAX } else { terminal::MOVES_SHOWN });
+        for paragraph in [&terminal::brokers(plan)[..], &moves, steps].into_iter().filter(|lines| !lines.is_empty()) {
+            say(paragraph.join("\n") + "\n");
+        }
+    }
+
+    /// Whether to go on. A dry run ends without an error; a declined question is an error.
+    fn is_confirmed(&self) -> Result<bool, Error> {
+        if self.dry_run {
+            say("This was a dry run. Nothing was changed.");
+            return Ok(false);
+        }
+        if !self.yes && !terminal::ask("Go on?") {
+            return Err(refusal("Nothing was changed. --yes goes on without the question."));
+        }
+        say("If this command is interrupted, run it again: it continues, and removes the throttle.");
+        Ok(true)
+    }
+
+    /// Returns the number of moves made.
+    async fn execute(&self, client: &mut Client, plan: &Plan) -> Result<usize, Error> {
+        let mut meter = Meter::new();
+        let outcome = Box::pin(execute(client, plan, self.throttle, |progress| meter.show(progress))).await;
+        meter.end();
+
+        let outcome = outcome?;
+        outcome.notes.iter().for_each(say);
+        Ok(outcome.moved)
+    }
+}
+
+impl Decommission {
+    /// Shows the plan, asks, empties the broker and removes it.
+    pub fn run(&self, read: ReadProperties) -> ExitCode {
+        let Self { id, ref options } = *self;
+        run(async {
+            let client = &mut options.connect("milena-decommission", read).await?;
+            let mut removal = decommission::plan(client, id, options.keep_free).await?;
+            options.show(&removal.plan, &removal.summary());
+            if !options.is_confirmed()? {
+                return Ok(());
+            }
+
+            // New partitions may have reached the broker since the last plan, and voters may have failed.
+            loop {
+                removal.cordon(client).await?;
+                options.execute(client, &removal.plan).await?;
+                removal = decommission::plan_again(client, id, options.keep_free).await?;
+                if removal.is_drained() {
+                    break;
+                }
+            }
+
+            removal.remove(client).await?;
+            let advice = if removal.state == Some(State::Down) { "" } else { " Stop it now." };
+            say(format!("Done: node {id} is no longer part of the cluster.{advice}"));
+            Ok(())
+        })
+    }
+}
+
+fn run(command: impl Future<Output = Result<(), Error>>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(|error| refusal(error.to_string())).and_then(|runtime| runtime.block_on(command));
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    let _ = writeln!(io::stderr(), "{}", error.message.replace('\n', " "));
+    ExitCode::FAILURE
+}
+
+/// A client of the cluster. Fails at once if no server answers; later requests are repeated for a minute.
+async fn connect(
+    client_id: &str,
+    servers: &[String],
+    file: Option<&Path>,
+    read: ReadProperties,
+) -> Result<Client, Error> {
+    let failed = |reason: String| refusal(format!("{}: {reason}", file.unwrap_or(Path::new("")).display()));
+    let mut properties = match file {
+        Some(file) => {
+            fs::read(file).map_err(|error| error.to_string()).and_then(|bytes| read(&bytes)).map_err(failed)?
+        }
+        None => BTreeMap::new(),
+    };
+    properties.entry("client.id".to_owned()).or_insert_with(|| client_id.to_owned());
+    let settings = Settings::read(&properties).map_err(|error| failed(error.message))?;
+
+    let mut trouble = Vec::new();
+    for (index, server) in servers.iter().enumerate() {
+        let first = address(server).ok_or_else(|| refusal(format!("'{server}' is not of the form host:port")))?;
+        match settings.connector.open(&first.host, first.port).await {
+            Ok(_) => {
+                let addresses = servers[index..].iter().chain(&servers[..index]).filter_map(|it| address(it)).collect();
+                return Ok(Client::new(settings, addresses, Servers::Brokers, |_| ()));
+            }
+            Err(error) => trouble.push(format!("{server} does not answer: {error}")),
+        }
+    }
+    Err(refusal(trouble.join("; ")))
+}
+
+fn address(server: &str) -> Option<Address> {
+    milena_client::addresses(server).ok()?.pop()
+}

@@ -1,0 +1,222 @@
+//! Empties a broker and removes it from the cluster.
+//!
+//! UnregisterBroker accepts a broker that has the only replica of a partition. [`remove`] therefore follows only a plan that
+//! finds the broker empty.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::describe_quorum_response::ReplicaState;
+use milena_client::{
+    Client, Error, To, brokers, quorum,
+    throttles::{Resource, alter},
+};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use crate::{
+    layout::{Layout, State},
+    plan::{Plan, counted, size, some},
+    planner, refusal,
+    survey::{CORDONED_LOG_DIRS, survey},
+    throttle::throttled,
+};
+
+/// A voter counts as down if the leader has not heard from it for this time.
+const VOTER_SILENCE_MS: i64 = 10_000;
+const SETTLING: Duration = Duration::from_secs(10);
+const BROKER_ID_NOT_REGISTERED: i16 = 102;
+const VOTER_NOT_FOUND: i16 = 127;
+
+/// What it takes to remove a node.
+pub(crate) struct Decommission {
+    pub(crate) id: i32,
+    pub(crate) plan: Plan,
+    /// `None` for a node that is only a controller.
+    pub(crate) state: Option<State>,
+    /// The directory id of its vote in the quorum.
+    pub(crate) vote: Option<Uuid>,
+}
+
+/// Plans the removal of a node, or refuses it. Changes nothing.
+pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
+    let survey = survey(client, keep_free_percent).await?;
+    let (layout, state) = (&survey.layout, survey.layout.broker(id).map(|broker| broker.state));
+    if survey.has_hidden_topics {
+        return Err(refusal(format!(
+            "This user may not describe every topic, so replicas could remain on broker {id}."
+        )));
+    }
+
+    let described = client.operation("describeMetadataQuorum", async |client| {
+        Ok((quorum::describe(client).await?.topics, client.api_versions(To::Any).await?.finalized_features))
+    });
+    let (topics, features) = described.await?;
+    let voters: Vec<_> = topics.into_iter().flat_map(|it| it.partitions).flat_map(|it| it.current_voters).collect();
+    let vote = voters.iter().find(|voter| voter.replica_id.0 == id).map(|voter| voter.replica_directory_id);
+    if state.is_none() && vote.is_none() {
+        return Err(refusal(format!("The cluster has no broker or voter {id}.")));
+    }
+
+    let mut plan = moves(layout, id)?;
+    if vote.is_some() {
+        if !features.iter().any(|feature| &*feature.name == "kraft.version" && feature.max_version_level >= 1) {
+            return Err(refusal(format!(
+                "Node {id} votes in the quorum, and the voters are fixed. Make them changeable first: \
+                 milena features --bootstrap-server HOST:PORT upgrade --feature kraft.version=1"
+            )));
+        }
+        check_majority(layout, &voters, id)?;
+    }
+    plan.throttled_topics = throttled(client).await?.listed;
+    Ok(Decommission { id, plan, state, vote })
+}
+
+/// Plans again after moves. A refusal must last, because brokers learn of the last move a moment after the controller.
+pub(crate) async fn plan_again(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
+    let give_up = Instant::now() + SETTLING;
+    loop {
+        match plan(client, id, keep_free_percent).await {
+            Err(_) if Instant::now() < give_up => sleep(SETTLING / 20).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+impl Decommission {
+    /// The steps in their order.
+    pub(crate) fn summary(&self) -> Vec<String> {
+        let id = self.id;
+        let first = (self.state == Some(State::Open)).then(|| format!("Keep new partitions off broker {id}."));
+        let vote = self.vote.map(|_| format!("Remove node {id} from the voters of the quorum."));
+        let last = self.state.map(|_| format!("Unregister broker {id}."));
+        first.into_iter().chain(self.plan.summary()).chain(vote).chain(last).collect()
+    }
+
+    /// Whether no partition has or gets a replica on the broker.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.plan.moves.is_empty() && self.plan.running.is_empty()
+    }
+
+    /// Keeps new partitions off the broker.
+    pub(crate) async fn cordon(&self, client: &mut Client) -> Result<(), Error> {
+        if self.state == Some(State::Open) {
+            alter(client, Resource::Broker(self.id), &[(CORDONED_LOG_DIRS, Some("*"))]).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the vote and the registration. A repeated request may find that its first attempt has succeeded.
+    pub(crate) async fn remove(&self, client: &mut Client) -> Result<(), Error> {
+        assert!(self.is_drained(), "the broker has no replicas");
+        let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
+        if let Some(directory_id) = self.vote {
+            brokers::remove_voter(client, self.id, directory_id).await.or_else(unless(VOTER_NOT_FOUND))?;
+        }
+        if self.state.is_some() {
+            brokers::unregister(client, self.id).await.or_else(unless(BROKER_ID_NOT_REGISTERED))?;
+        }
+        Ok(())
+    }
+}
+
+/// The moves that empty a broker, or the reason why it cannot be emptied.
+fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
+    if layout.brokers.iter().all(|broker| broker.id == id || broker.state == State::Down) {
+        return Err(refusal(format!("Broker {id} is the last broker that runs.")));
+    }
+    let offline: Vec<_> = layout.on(id).filter(|it| it.leader.is_none()).map(|it| &it.name).collect();
+    if !offline.is_empty() {
+        let offline = some(&offline);
+        return Err(refusal(format!(
+            "No leader can send the records of {offline}. Start a broker that has them, or delete their topics."
+        )));
+    }
+
+    for partition in layout.on(id) {
+        if !layout.brokers.iter().any(|it| it.state == State::Open && !partition.replicas.contains(&it.id)) {
+            let (name, replicas) = (&partition.name, counted(partition.replicas.len(), "replica"));
+            return Err(refusal(format!(
+                "Too few brokers would remain: {name} has {replicas}, and no other broker can take the one on broker {id}. \
+                 Add a broker first."
+            )));
+        }
+    }
+
+    let target = planner::empty(layout, id).map_err(|name| {
+        let bytes = size(layout.on(id).map(|partition| partition.bytes).sum());
+        refusal(format!(
+            "Too little room would remain: broker {id} has {bytes}, and {name} fits on no other broker. \
+             Add a broker or a disk, or lower --keep-free."
+        ))
+    })?;
+    let mut plan = Plan::new(layout, &target);
+    plan.elections.clear();
+    let awaited =
+        layout.partitions.iter().filter(|it| it.is_moving && (it.replicas.contains(&id) || it.removing.contains(&id)));
+    plan.running = awaited.map(|partition| partition.name.clone()).collect();
+    Ok(plan)
+}
+
+/// Refuses if the other voters could not form a majority.
+fn check_majority(layout: &Layout, voters: &[ReplicaState], id: i32) -> Result<(), Error> {
+    let newest = voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
+    let is_down = |voter: &&ReplicaState| {
+        newest.saturating_sub(voter.last_fetch_timestamp) > VOTER_SILENCE_MS
+            || layout.broker(voter.replica_id.0).is_some_and(|broker| broker.state == State::Down)
+    };
+    let others: Vec<&ReplicaState> = voters.iter().filter(|voter| voter.replica_id.0 != id).collect();
+    let down: Vec<i32> = others.iter().copied().filter(is_down).map(|voter| voter.replica_id.0).collect();
+
+    if others.is_empty() {
+        Err(refusal(format!("Node {id} is the only voter of the quorum. Add another controller first.")))
+    } else if down.len() * 2 >= others.len() {
+        Err(refusal(format!(
+            "Without node {id} the quorum would have no majority. Start these voters first: {}.",
+            some(&down)
+        )))
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remaining_voters_need_a_majority() {
+        let check = |heard: &[i64], id| {
+            let voter = |(id, at): (i32, &i64)| {
+                ReplicaState::default().with_replica_id(id.into()).with_last_fetch_timestamp(*at)
+            };
+            check_majority(&Layout::default(), &(1..).zip(heard).map(voter).collect::<Vec<_>>(), id).is_ok()
+        };
+        assert!(check(&[50_000, 49_000, 50_000], 1));
+        assert!(check(&[50_000, 50_000, -1], 3));
+        assert!(!check(&[50_000, 50_000, 30_000], 1));
+        assert!(check(&[50_000, 50_000, 50_000, -1], 1));
+        assert!(!check(&[50_000], 1));
+    }
+
+    #[test]
+    fn only_reassignments_of_the_broker_are_awaited() {
+        let mut layout = Layout::of("---", &[&[1], &[2], &[3]]);
+        for partition in &mut layout.partitions {
+            partition.is_moving = true;
+        }
+        layout.partitions[1].removing = vec![1];
+        assert_eq!(some(&moves(&layout, 1).unwrap().running), "t-0, t-1");
+    }
+
+    #[test]
+    fn a_broker_that_is_down_or_cordoned_takes_no_replica() {
+        for state in [State::Down, State::Cordoned] {
+            let mut layout = Layout::of("---", &[&[1, 2]]);
+            assert_eq!(moves(&layout, 1).unwrap().moves[0].to, [3, 2]);
+            layout.brokers[2].state = state;
+            assert!(
+                moves(&layout, 1).unwrap_err().message.starts_with("Too few brokers would remain: t-0 has 2 replicas")
+            );
+        }
+    }
+}

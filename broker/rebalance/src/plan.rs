@@ -1,0 +1,204 @@
+//! What a command is going to do, and how it is shown. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::TopicPartition;
+
+use crate::{
+    layout::{Layout, State},
+    planner::Target,
+};
+
+/// The steps that [`execute`](crate::execute) takes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// Sorted by partition.
+    pub moves: Vec<Move>,
+    /// Sorted by id.
+    pub brokers: Vec<BrokerChange>,
+    /// Reassignments under way. They are awaited, not changed.
+    pub running: Vec<TopicPartition>,
+    /// Partitions that only need their preferred leader back.
+    pub elections: Vec<TopicPartition>,
+    /// Topics with throttled replicas. Their throttles are removed at the end.
+    pub throttled_topics: Vec<String>,
+    /// Sentences about what limits the plan.
+    pub notes: Vec<String>,
+}
+
+/// New replicas for a partition, or a new order of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Move {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Its present replicas, the preferred leader first.
+    pub from: Vec<i32>,
+    /// Its replicas afterwards.
+    pub to: Vec<i32>,
+    /// The bytes to copy, for all new replicas together.
+    pub bytes: u64,
+}
+
+/// What a plan means for a broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerChange {
+    /// `node.id`
+    pub id: i32,
+    /// `broker.rack`
+    pub rack: Option<String>,
+    /// Its load once the running reassignments have ended.
+    pub before: Load,
+    /// Its load after the plan.
+    pub after: Load,
+}
+
+/// What a broker holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Load {
+    /// The number of replicas.
+    pub replicas: usize,
+    /// The number of partitions that prefer it as their leader.
+    pub leaders: usize,
+    /// The size of the replicas.
+    pub bytes: u64,
+}
+
+impl Move {
+    /// The brokers that copy the partition.
+    pub(crate) fn added(&self) -> impl Iterator<Item = i32> {
+        self.to.iter().copied().filter(|id| !self.from.contains(id))
+    }
+}
+
+impl Plan {
+    /// The way from a layout to a target.
+    pub(crate) fn new(layout: &Layout, target: &Target) -> Self {
+        let mut plan = Self::default();
+        let is_up = |id: &i32| layout.broker(*id).is_some_and(|broker| broker.state != State::Down);
+        let racks = |ids: &[i32]| {
+            let rack = |id: &i32| layout.broker(*id).and_then(|broker| broker.rack.as_ref()).ok_or(*id);
+            ids.iter().map(rack).collect::<BTreeSet<_>>().len()
+        };
+
+        let mut narrowed = Vec::new();
+        for (partition, to) in layout.partitions.iter().zip(target) {
+            let (name, from) = (partition.name.clone(), &partition.replicas);
+            if partition.is_moving {
+                plan.running.push(name);
+            } else if to != from {
+                let mut change = Move { partition: name, from: from.clone(), to: to.clone(), bytes: 0 };
+                change.bytes = partition.bytes * change.added().count() as u64;
+                plan.moves.push(change);
+                narrowed.extend((racks(to) < racks(from)).then_some(&partition.name));
+            } else if to.first().zip(partition.leader).is_some_and(|(first, leader)| *first != leader && is_up(first)) {
+                plan.elections.push(name);
+            }
+        }
+        if !narrowed.is_empty() {
+            plan.notes.push(format!("Fewer racks will hold {}.", some(&narrowed)));
+        }
+
+        let before = loads(layout.partitions.iter().map(|partition| (&partition.replicas, partition.bytes)));
+        let after = loads(target.iter().zip(layout.partitions.iter().map(|partition| partition.bytes)));
+        for broker in &layout.brokers {
+            let [before, after] = [&before, &after].map(|loads| loads.get(&broker.id).copied().unwrap_or_default());
+            plan.brokers.push(BrokerChange { id: broker.id, rack: broker.rack.clone(), before, after });
+        }
+        plan
+    }
+
+    /// Whether there is nothing to do.
+    pub fn is_empty(&self) -> bool {
+        self.moves.is_empty()
+            && self.running.is_empty()
+            && self.elections.is_empty()
+            && self.throttled_topics.is_empty()
+    }
+
+    /// The bytes that the moves copy.
+    pub fn bytes(&self) -> u64 {
+        self.moves.iter().map(|change| change.bytes).sum()
+    }
+
+    /// A sentence for each kind of step, and then the notes.
+    pub fn summary(&self) -> Vec<String> {
+        let copies: usize = self.moves.iter().map(|change| change.added().count()).sum();
+        let reordered = self.moves.iter().filter(|change| change.added().next().is_none()).count();
+        let steps = [
+            (self.running.len(), "Wait for", "running reassignment", String::new()),
+            (copies, "Move", "replica", format!(", with {}", size(self.bytes()))),
+            (reordered + self.elections.len(), "Change the leader of", "partition", " without copying".to_owned()),
+            (self.throttled_topics.len(), "Remove the throttles of", "topic", " at the end".to_owned()),
+        ];
+
+        let steps = steps.into_iter().filter(|(count, ..)| *count > 0);
+        let steps = steps.map(|(count, verb, noun, rest)| format!("{verb} {}{rest}.", counted(count, noun)));
+        steps.chain(self.notes.iter().cloned()).collect()
+    }
+}
+
+fn loads<'a>(partitions: impl Iterator<Item = (&'a Vec<i32>, u64)>) -> BTreeMap<i32, Load> {
+    let mut loads = BTreeMap::<i32, Load>::new();
+    for (replicas, bytes) in partitions {
+        for (position, id) in replicas.iter().enumerate() {
+            let load = loads.entry(*id).or_default();
+            load.replicas += 1;
+            load.leaders += usize::from(position == 0);
+            load.bytes += bytes;
+        }
+    }
+    loads
+}
+
+/// `1 replica`, `2 replicas`.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The first three names of a list, and how many follow.
+pub(crate) fn some(names: &[impl ToString]) -> String {
+    let first = names.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if names.len() > 3 { format!("{first} and {} more", names.len() - 3) } else { first }
+}
+
+/// A number of bytes for people.
+pub(crate) fn size(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog10() / 3).min(4);
+    let unit = ["B", "kB", "MB", "GB", "TB"][power as usize];
+    format!("{:.*} {unit}", usize::from(power > 0), bytes as f64 / 1000_u64.pow(power) as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_names_each_kind_of_step() {
+        let mut layout = Layout::of("abbb", &[&[1, 2], &[1, 2], &[1, 2], &[1, 2], &[1, 2]]);
+        layout.partitions[0].bytes = 1_500_000;
+        layout.partitions[2].is_moving = true;
+        layout.partitions[3].leader = Some(2);
+        let plan = Plan::new(&layout, &vec![vec![3, 4], vec![2, 1], vec![1, 2], vec![1, 2], vec![1, 2]]);
+
+        assert_eq!(
+            plan.summary(),
+            [
+                "Wait for 1 running reassignment.",
+                "Move 2 replicas, with 3.0 MB.",
+                "Change the leader of 2 partitions without copying.",
+                "Fewer racks will hold t-0."
+            ]
+        );
+        let BrokerChange { before, after, .. } = plan.brokers[0];
+        assert_eq!(before, Load { replicas: 5, leaders: 5, bytes: 1_500_000 });
+        assert_eq!(after, Load { replicas: 4, leaders: 3, bytes: 0 });
+    }
+
+    #[test]
+    fn sizes_have_decimal_units() {
+        assert_eq!(
+            [0, 999, 1000, 2_340_000_000, u64::MAX].map(size),
+            ["0 B", "999 B", "1.0 kB", "2.3 GB", "18446744.1 TB"]
+        );
+    }
+}

@@ -1,0 +1,57 @@
+//! The plan of `milena rebalance`.
+
+use milena_client::{Client, Error};
+
+use crate::{
+    layout::{Layout, State},
+    plan::{Plan, counted, some},
+    planner, refusal,
+    survey::survey,
+    throttle::throttled,
+};
+
+/// Plans the moves that even out the brokers, and changes nothing.
+///
+/// No copy fills the last `keep_free_percent` of a disk. Refuses while a broker with replicas is down.
+pub async fn plan_rebalance(client: &mut Client, keep_free_percent: u8) -> Result<Plan, Error> {
+    let survey = survey(client, keep_free_percent).await?;
+    let mut plan = decide(&survey.layout)?;
+    plan.throttled_topics = throttled(client).await?.listed;
+    if survey.has_hidden_topics {
+        plan.notes.push("The plan leaves out the topics that this user may not describe.".to_owned());
+    }
+    Ok(plan)
+}
+
+fn decide(layout: &Layout) -> Result<Plan, Error> {
+    let mut notes = Vec::new();
+    for broker in &layout.brokers {
+        let id = broker.id;
+        match (broker.state, layout.on(id).count()) {
+            (State::Down, 0) => notes.push(format!("Broker {id} is down, and is left out.")),
+            // A plan without this broker would have to be undone when it returns.
+            (State::Down, count) => {
+                let replicas = counted(count, "replica");
+                return Err(refusal(format!(
+                    "Broker {id} is down, and has {replicas}. Start it, or run: milena decommission {id}"
+                )));
+            }
+            (State::Cordoned, _) => {
+                notes.push(format!("Broker {id} is left out: its log dirs are offline or in cordoned.log.dirs."));
+            }
+            (State::Open, _) if broker.room_bytes == 0 => {
+                notes.push(format!("Broker {id} has too little free disk for more replicas."));
+            }
+            (State::Open, _) => {}
+        }
+    }
+
+    let offline: Vec<_> = layout.partitions.iter().filter(|it| it.leader.is_none()).map(|it| &it.name).collect();
+    if !offline.is_empty() {
+        notes.push(format!("Partitions without a leader are left out: {}.", some(&offline)));
+    }
+
+    let mut plan = Plan::new(layout, &planner::rebalance(layout));
+    plan.notes.extend(notes);
+    Ok(plan)
+}

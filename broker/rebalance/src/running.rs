@@ -1,0 +1,56 @@
+//! Reassignments under way, and how far their copies have come.
+
+use std::collections::BTreeMap;
+
+use milena_client::{
+    Client, Error, TopicPartition, brokers,
+    reassignments::{self, Ongoing},
+};
+
+use crate::survey::{refresh_brokers, replica_sizes};
+
+/// A reassignment under way.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningMove {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Its old and new replicas.
+    pub replicas: Vec<i32>,
+    /// The new ones.
+    pub adding: Vec<i32>,
+    /// Those that go when the new ones are in sync.
+    pub removing: Vec<i32>,
+    /// The size of the new replicas.
+    pub bytes_copied: u64,
+    /// Their size when they are complete.
+    pub bytes: u64,
+}
+
+/// All reassignments under way, sorted by partition. The replicas of a broker that does not answer count as empty.
+pub async fn running_moves(client: &mut Client) -> Result<Vec<RunningMove>, Error> {
+    let ongoing = reassignments::ongoing(client).await?;
+    Ok(measure(client, &ongoing).await)
+}
+
+pub(crate) async fn measure(client: &mut Client, ongoing: &Ongoing) -> Vec<RunningMove> {
+    let mut sizes = BTreeMap::<i32, BTreeMap<TopicPartition, u64>>::new();
+    for id in refresh_brokers(client).await.unwrap_or_default() {
+        if ongoing.values().any(|reassignment| reassignment.replicas.contains(&id)) {
+            let dirs = brokers::log_dirs(client, id).await.unwrap_or_default();
+            sizes.insert(id, replica_sizes(&dirs).filter(|(name, _)| ongoing.contains_key(name)).collect());
+        }
+    }
+
+    let moves = ongoing.iter().map(|(partition, it)| {
+        let size = |id: &i32| sizes.get(id).and_then(|sizes| sizes.get(partition)).copied().unwrap_or_default();
+        RunningMove {
+            partition: partition.clone(),
+            replicas: it.replicas.clone(),
+            adding: it.adding.clone(),
+            removing: it.removing.clone(),
+            bytes_copied: it.adding.iter().map(size).sum(),
+            bytes: it.replicas.iter().map(size).max().unwrap_or_default() * it.adding.len() as u64,
+        }
+    });
+    moves.collect()
+}

@@ -1,0 +1,183 @@
+//! Reads the layout of a cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use kafka_protocol::messages::{
+    ApiKey, DescribeConfigsRequest, MetadataResponse, describe_configs_request::DescribeConfigsResource,
+    describe_log_dirs_response::DescribeLogDirsResult,
+};
+use milena_client::{Client, Error, To, TopicPartition, brokers, check, reassignments, text};
+
+use crate::layout::{Broker, Layout, Partition, State};
+
+pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+
+/// What the brokers say about the cluster.
+pub(crate) struct Survey {
+    pub(crate) layout: Layout,
+    /// Whether a log dir holds a topic that this user may not describe. The layout lacks such topics.
+    pub(crate) has_hidden_topics: bool,
+}
+
+/// Asks for all brokers and partitions, with sizes, free disk and running reassignments.
+pub(crate) async fn survey(client: &mut Client, keep_free_percent: u8) -> Result<Survey, Error> {
+    let ongoing = reassignments::ongoing(client).await?;
+    client.operation("describeLogDirs", async |client| attempt(client, &ongoing, keep_free_percent).await).await
+}
+
+async fn attempt(
+    client: &mut Client,
+    ongoing: &reassignments::Ongoing,
+    keep_free_percent: u8,
+) -> Result<Survey, Error> {
+    refresh_brokers(client).await?;
+    let mut layout = layout_of(&client.metadata(None).await?);
+
+    let mut sizes = BTreeMap::<TopicPartition, u64>::new();
+    for broker in &mut layout.brokers {
+        let dirs = brokers::log_dirs(client, broker.id).await?;
+        for (name, bytes) in replica_sizes(&dirs) {
+            let largest = sizes.entry(name).or_default();
+            *largest = bytes.max(*largest);
+        }
+        match room(&dirs, &cordoned(client, broker.id).await?, keep_free_percent) {
+            Some(bytes) => broker.room_bytes = bytes,
+            None => broker.state = State::Cordoned,
+        }
+    }
+    add_absent_brokers(client, &mut layout).await?;
+
+    for partition in &mut layout.partitions {
+        partition.bytes = sizes.remove(&partition.name).unwrap_or_default();
+        if let Some(reassignment) = ongoing.get(&partition.name) {
+            partition.is_moving = true;
+            partition.removing.clone_from(&reassignment.removing);
+            partition.replicas =
+                reassignment.replicas.iter().copied().filter(|id| !reassignment.removing.contains(id)).collect();
+            for broker in layout.brokers.iter_mut().filter(|broker| reassignment.adding.contains(&broker.id)) {
+                broker.room_bytes = broker.room_bytes.saturating_sub(partition.bytes);
+            }
+        }
+    }
+
+    // The remaining logs belong to topics that are new, deleted or hidden by ACLs.
+    let unlisted: BTreeSet<&str> = sizes.keys().map(|name| &*name.topic).collect();
+    let rows = client.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
+    Ok(Survey { layout, has_hidden_topics: rows.iter().any(|row| row.error_code == TOPIC_AUTHORIZATION_FAILED) })
+}
+
+/// Makes the client learn which brokers run now, and returns their ids.
+pub(crate) async fn refresh_brokers(client: &mut Client) -> Result<Vec<i32>, Error> {
+    client.topics(Some(&[]), false).await?;
+    Ok(client.cluster().await?.nodes.keys().copied().collect())
+}
+
+/// The running brokers with unlimited room, and the partitions without their sizes.
+pub(crate) fn layout_of(metadata: &MetadataResponse) -> Layout {
+    let mut layout = Layout::default();
+    for row in &metadata.brokers {
+        let rack = row.rack.as_ref().map(ToString::to_string);
+        layout.brokers.push(Broker { id: row.node_id.0, rack, state: State::Open, room_bytes: u64::MAX });
+    }
+    for topic in &metadata.topics {
+        let name = topic.name.clone().unwrap_or_default();
+        layout.partitions.extend(topic.partitions.iter().map(|row| Partition {
+            name: TopicPartition::new(&name, row.partition_index),
+            replicas: row.replica_nodes.iter().map(|id| id.0).collect(),
+            leader: Some(row.leader_id.0).filter(|id| *id >= 0),
+            bytes: 0,
+            is_moving: false,
+            removing: Vec::new(),
+        }));
+    }
+
+    layout.brokers.sort_by_key(|broker| broker.id);
+    layout.partitions.sort_by(|one, other| one.name.cmp(&other.name));
+    layout
+}
+
+/// Adds the brokers that do not run: fenced ones, and unregistered ones that partitions still name.
+async fn add_absent_brokers(client: &mut Client, layout: &mut Layout) -> Result<(), Error> {
+    // Kafka lists fenced brokers since 4.0.
+    let lists_fenced = serves(client, ApiKey::DescribeCluster, 2).await?;
+    let registered = if lists_fenced { client.describe_cluster(true).await?.brokers } else { Vec::new() };
+
+    let mut racks: BTreeMap<i32, Option<String>> =
+        layout.partitions.iter().flat_map(|partition| &partition.replicas).map(|id| (*id, None)).collect();
+    racks.extend(registered.iter().map(|row| (row.broker_id.0, row.rack.as_ref().map(ToString::to_string))));
+    for (id, rack) in racks {
+        if layout.broker(id).is_none() {
+            layout.brokers.push(Broker { id, rack, state: State::Down, room_bytes: 0 });
+        }
+    }
+    layout.brokers.sort_by_key(|broker| broker.id);
+    Ok(())
+}
+
+/// Whether the brokers serve this version of a request.
+pub(crate) async fn serves(client: &mut Client, key: ApiKey, version: i16) -> Result<bool, Error> {
+    let apis = client.api_versions(To::Any).await?.api_keys;
+    Ok(apis.iter().any(|api| api.api_key == key as i16 && api.max_version >= version))
+}
+
+/// The sizes of the replicas in the log dirs of one broker.
+pub(crate) fn replica_sizes(dirs: &[DescribeLogDirsResult]) -> impl Iterator<Item = (TopicPartition, u64)> {
+    dirs.iter().flat_map(|dir| &dir.topics).flat_map(|topic| {
+        let rows = topic.partitions.iter().filter(|row| !row.is_future_key);
+        rows.map(|row| (TopicPartition::new(&topic.name, row.partition_index), row.partition_size.max(0) as u64))
+    })
+}
+
+/// A broker's `cordoned.log.dirs`.
+async fn cordoned(client: &mut Client, id: i32) -> Result<String, Error> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(4)
+        .with_resource_name(text(&id.to_string()))
+        .with_configuration_keys(Some(vec![text(CORDONED_LOG_DIRS)]));
+    let answer = client.ask(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))?;
+
+    let entry = answer.results.iter().flat_map(|row| &row.configs).find(|entry| *entry.name == *CORDONED_LOG_DIRS);
+    Ok(entry.and_then(|entry| entry.value.as_ref()).map(ToString::to_string).unwrap_or_default())
+}
+
+/// How many bytes a broker may receive; `None` if none of its log dirs takes new replicas.
+fn room(dirs: &[DescribeLogDirsResult], cordoned: &str, keep_free_percent: u8) -> Option<u64> {
+    let is_cordoned = |dir: &DescribeLogDirsResult| {
+        cordoned.split(',').map(str::trim).any(|entry| entry == "*" || Path::new(entry) == Path::new(&*dir.log_dir))
+    };
+    let open = dirs.iter().filter(|dir| dir.error_code == 0 && !is_cordoned(dir));
+
+    // Log dirs with the same figures share a disk. A broker that reports no figures has -1.
+    let disks: BTreeSet<(i64, i64)> = open.map(|dir| (dir.total_bytes, dir.usable_bytes)).collect();
+    let spare = |&(total, usable): &(i64, i64)| match (u64::try_from(total), u64::try_from(usable)) {
+        (Ok(total), Ok(usable)) => usable.saturating_sub((total / 100).saturating_mul(keep_free_percent.into())),
+        _ => u64::MAX,
+    };
+
+    // The broker chooses the log dir of a new replica without regard to free space, so the fullest disk is the limit.
+    disks.iter().map(spare).min().map(|least| least.saturating_mul(disks.len() as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fullest_open_disk_limits_the_room_of_a_broker() {
+        let dir = |path: &str, usable| {
+            DescribeLogDirsResult::default().with_log_dir(text(path)).with_total_bytes(1000).with_usable_bytes(usable)
+        };
+        let dirs = [dir("/a", 300), dir("/b", 900), dir("/c", 900), dir("/failed", 0).with_error_code(56)];
+
+        assert_eq!(room(&dirs, "", 10), Some(400));
+        assert_eq!(room(&dirs, "/x, /a/", 10), Some(800));
+        assert_eq!(room(&dirs, "", 50), Some(0));
+        assert_eq!(room(&dirs, "*", 10), None);
+        assert_eq!(room(&[dir("/a", -1)], "", 10), Some(u64::MAX));
+    }
+}

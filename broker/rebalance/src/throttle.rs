@@ -1,0 +1,133 @@
+//! Sets the throttle of a plan, and removes it.
+//!
+//! The lists on topics are set before the rates on brokers and removed after them. The next run therefore finds a list
+//! whenever an interrupted run has left a rate. A list that is `*` is an operator's lasting choice, and stays with the rates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
+use milena_client::{
+    Client, Error, To,
+    error::code,
+    reassignments::{self, Assignment, Ongoing},
+    text,
+    throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Resource},
+};
+
+use crate::{
+    plan::{Move, some},
+    refusal,
+    survey::refresh_brokers,
+};
+
+/// The topics with throttled replicas.
+#[derive(Default)]
+pub(crate) struct Throttled {
+    /// Topics that list single replicas.
+    pub(crate) listed: Vec<String>,
+    /// Topics with `*`.
+    lasting: Vec<String>,
+}
+
+/// A rate for the moves of one plan.
+pub(crate) struct Throttle {
+    rate: String,
+    /// The brokers that have the rate.
+    limited: BTreeSet<i32>,
+}
+
+impl Throttle {
+    /// Refuses if the rate would replace that of a lasting throttle.
+    pub(crate) async fn new(client: &mut Client, bytes_per_second: u64) -> Result<Self, Error> {
+        let Throttled { lasting, .. } = throttled(client).await?;
+        if !lasting.is_empty() {
+            let topics = some(&lasting);
+            return Err(refusal(format!(
+                "All replicas of {topics} are throttled. Leave out the throttle, which would replace their rates."
+            )));
+        }
+        Ok(Self { rate: bytes_per_second.to_string(), limited: BTreeSet::new() })
+    }
+
+    /// Whether the brokers have the rate.
+    pub(crate) fn is_set(&self) -> bool {
+        !self.limited.is_empty()
+    }
+
+    /// Throttles moves that are about to begin. A list has only running moves, because a config value is limited to 32 KiB.
+    pub(crate) async fn apply(&mut self, client: &mut Client, moves: &[&Move], ongoing: &Ongoing) -> Result<(), Error> {
+        let current: Assignment = moves.iter().map(|it| (it.partition.clone(), it.from.clone())).collect();
+        let wanted: Assignment = moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect();
+        let mut by_topic = BTreeMap::<String, throttles::Transfers>::new();
+        for (partition, transfer) in throttles::transfers(ongoing, &current, &wanted) {
+            by_topic.entry(partition.topic.clone()).or_default().insert(partition, transfer);
+        }
+        for transfers in by_topic.values() {
+            unless_deleted(throttles::list_replicas(client, transfers).await)?;
+        }
+
+        if by_topic.is_empty() { Ok(()) } else { set_rates(client, Some(&self.rate), &mut self.limited).await }
+    }
+}
+
+/// Removes the throttles of topics without a running reassignment, and the rates if no other throttle needs them.
+pub(crate) async fn remove(client: &mut Client) -> Result<(), Error> {
+    let (Throttled { listed, lasting }, ongoing) = (throttled(client).await?, reassignments::ongoing(client).await?);
+    let moving: BTreeSet<&String> = ongoing.keys().map(|partition| &partition.topic).collect();
+    let (needed, unneeded): (Vec<_>, Vec<_>) = listed.iter().partition(|topic| moving.contains(topic));
+
+    if !unneeded.is_empty() && needed.is_empty() && lasting.is_empty() {
+        set_rates(client, None, &mut BTreeSet::new()).await?;
+    }
+    for topic in unneeded {
+        let lists = [(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)];
+        unless_deleted(throttles::alter(client, Resource::Topic(topic), &lists).await)?;
+    }
+    Ok(())
+}
+
+/// Sets or deletes the rates of the running brokers that are not `done` yet, and adds them there.
+async fn set_rates(client: &mut Client, rate: Option<&str>, done: &mut BTreeSet<i32>) -> Result<(), Error> {
+    // A broker that dies meanwhile is missing from the next attempt.
+    let attempt = async |client: &mut Client| {
+        for id in refresh_brokers(client).await? {
+            if !done.contains(&id) {
+                throttles::try_to_alter(client, Resource::Broker(id), &[(LEADER_RATE, rate), (FOLLOWER_RATE, rate)])
+                    .await?;
+                done.insert(id);
+            }
+        }
+        Ok(())
+    };
+    client.operation("incrementalAlterConfigs", attempt).await
+}
+
+pub(crate) async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
+    let described = client.operation("describeConfigs", async |client| {
+        let topics = client.topics(None, false).await?;
+        let resources = topics.keys().map(|name| {
+            DescribeConfigsResource::default()
+                .with_resource_type(2)
+                .with_resource_name(text(name))
+                .with_configuration_keys(Some(vec![text(LEADER_REPLICAS), text(FOLLOWER_REPLICAS)]))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        client.ask(To::Any, |_| request).await
+    });
+
+    // A topic that is deleted, or that this user may not see, has no entries.
+    let mut throttled = Throttled::default();
+    for row in described.await?.results {
+        let lists: Vec<&str> = row.configs.iter().filter_map(|entry| entry.value.as_deref()).map(str::trim).collect();
+        if lists.contains(&"*") {
+            throttled.lasting.push(row.resource_name.to_string());
+        } else if lists.iter().any(|list| !list.is_empty()) {
+            throttled.listed.push(row.resource_name.to_string());
+        }
+    }
+    Ok(throttled)
+}
+
+fn unless_deleted(result: Result<(), Error>) -> Result<(), Error> {
+    result.or_else(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { Ok(()) } else { Err(error) })
+}
