@@ -36,7 +36,7 @@ fn start(limits: Limits) -> (Server, mpsc::Receiver<()>) {
 
 fn send(server: &Server, request: &str) -> TcpStream {
     let mut stream = TcpStream::connect(server.address()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    stream.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     stream
 }
@@ -76,12 +76,12 @@ fn closes_connections_that_send_or_read_nothing() {
 
     let (server, ended) = start(Limits { write_time: SHORT, ..Limits::default() });
     let _unread = send(&server, "GET /endless HTTP/1.1\r\n\r\n");
-    ended.recv_timeout(Duration::from_secs(60)).unwrap();
+    ended.recv_timeout(Duration::from_mins(1)).unwrap();
 }
 
 #[test]
 fn a_new_connection_displaces_an_idle_one_but_no_busy_one() {
-    let (server, _) = start(Limits { connections: 1, read_time: Duration::from_secs(600), ..Limits::default() });
+    let (server, _) = start(Limits { connections: 1, read_time: Duration::from_mins(10), ..Limits::default() });
     let idle = send(&server, "");
     let mut busy = send(&server, "GET /endless HTTP/1.1\r\n\r\n");
     busy.read_exact(&mut [0; 1000]).unwrap();
@@ -93,7 +93,7 @@ fn a_new_connection_displaces_an_idle_one_but_no_busy_one() {
 
 #[test]
 fn a_taken_port_is_an_error_and_a_drop_closes_the_connections() {
-    let (server, _) = start(Limits { read_time: Duration::from_secs(600), ..Limits::default() });
+    let (server, _) = start(Limits { read_time: Duration::from_mins(10), ..Limits::default() });
     assert_eq!(Bound::new("127.0.0.1", server.address().port(), None).unwrap_err().kind(), ErrorKind::AddrInUse);
 
     let idle = send(&server, "");
