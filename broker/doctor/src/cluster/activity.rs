@@ -1,0 +1,107 @@
+//! The broker's own view: the clients that it has refused, and its certificates. Only Milena reports these.
+
+use jiff::Timestamp;
+use milena_client::{
+    Client,
+    activity::{Activity, Refusal},
+};
+
+use super::{ask_brokers, layout::Layout};
+use crate::{
+    CLIENT_ID, kinds,
+    report::{Finding, Observations, Report, list},
+};
+
+const HOUR_MS: i64 = 3_600_000;
+/// How long before its end a certificate is reported.
+const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
+
+pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
+    let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| client.activity(id).await).await;
+    if answers.iter().any(|(_, activity)| activity.is_none()) {
+        gaps.push("only Milena reports them".to_owned());
+    }
+
+    let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
+    report.add("certificates", judge_certificates(&brokers), gaps.clone());
+    report.add("refusals", judge_refusals(&brokers), gaps);
+}
+
+fn judge_certificates(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut seen = Observations::default();
+    for (id, activity) in brokers {
+        for certificate in &activity.certificates {
+            let kind = match certificate.expires_ms.saturating_sub(activity.now_ms) {
+                ..0 => &kinds::CERTIFICATE_EXPIRED,
+                0..EXPIRY_NOTICE_MS => &kinds::CERTIFICATE_EXPIRING,
+                _ => continue,
+            };
+            let end = Timestamp::from_millisecond(certificate.expires_ms).unwrap_or_default();
+            seen.add(kind, format!("listener {} of broker {id}: valid until {end:.0}", certificate.listener), []);
+        }
+    }
+    seen.findings()
+}
+
+/// The refusals of the last hour, the newest first. Their age is measured by their broker's clock.
+fn judge_refusals(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut recent: Vec<(i64, i32, &Refusal)> = Vec::new();
+    for (id, activity) in brokers {
+        // A doctor without permissions causes a dozen denials, which would hide the others.
+        let others = activity.refusals.iter().filter(|it| it.denied.is_none() || it.peer.client_id != CLIENT_ID);
+        let all = others.map(|it| (activity.now_ms.saturating_sub(it.time_ms), *id, it));
+        recent.extend(all.filter(|(age_ms, ..)| *age_ms < HOUR_MS));
+    }
+    recent.sort_by_key(|(age_ms, ..)| *age_ms);
+
+    let mut seen = Observations::default();
+    for (age_ms, id, refusal) in recent {
+        seen.add(&kinds::CLIENTS_REFUSED, evidence(id, refusal, age_ms), []);
+    }
+    seen.findings()
+}
+
+fn evidence(broker: i32, refusal: &Refusal, age_ms: i64) -> String {
+    let Refusal { peer, count, reason, denied, .. } = refusal;
+    let names = [&peer.host, &peer.principal, &peer.client_id, &peer.software];
+    let client = list(names.into_iter().filter(|name| !name.is_empty()));
+
+    let times = if *count == 1 { String::new() } else { format!(" {count} times, last") };
+    let seconds = age_ms.max(0) / 1_000;
+    let resource = denied.as_ref().filter(|denied| !denied.name.is_empty()).map(|denied| format!(" ({})", denied.name));
+    let resource = resource.unwrap_or_default();
+    format!("broker {broker} refused {client} on {}{times} {seconds} s ago: {reason}{resource}", peer.listener)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_client::activity::{Certificate, Peer};
+
+    use super::*;
+    use crate::report::ids;
+
+    #[test]
+    fn a_certificate_is_reported_thirty_days_before_its_end() {
+        let check = |left_ms: i64| {
+            let certificates = vec![Certificate { expires_ms: 5 + left_ms, ..Certificate::default() }];
+            ids(&judge_certificates(&[(1, Activity { now_ms: 5, certificates, ..Activity::default() })]))
+        };
+        assert_eq!(check(EXPIRY_NOTICE_MS), [""; 0]);
+        assert_eq!(check(EXPIRY_NOTICE_MS - 1), ["certificate-expiring"]);
+        assert_eq!(check(-1), ["certificate-expired"]);
+    }
+
+    #[test]
+    fn the_refusals_of_the_last_hour_are_listed_with_the_newest_first() {
+        let peer = Peer { host: "::1".to_owned(), listener: "OUT".to_owned(), ..Peer::default() };
+        let broker = |time_ms, count| {
+            let refusal = Refusal { time_ms, count, peer: peer.clone(), reason: "no".to_owned(), ..Refusal::default() };
+            Activity { now_ms: HOUR_MS, refusals: vec![refusal], ..Activity::default() }
+        };
+
+        let findings = judge_refusals(&[(1, broker(0, 1)), (2, broker(1_000, 7)), (3, broker(HOUR_MS, 1))]);
+        let expected =
+            ["broker 3 refused ::1 on OUT 0 s ago: no", "broker 2 refused ::1 on OUT 7 times, last 3599 s ago: no"];
+        assert_eq!(findings[0].evidence, expected);
+    }
+}

@@ -1,0 +1,195 @@
+//! The configs of brokers and topics: minimum in-sync replicas, throttles, and the factors of internal topics.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResult,
+};
+use milena_client::{
+    Client, Error, To, check, text,
+    throttles::{FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS},
+};
+
+use super::{
+    SHORT, ask_brokers,
+    layout::{Layout, Topic},
+    partitions::replicate,
+    within,
+};
+use crate::{
+    kinds,
+    report::{Kind, Observations, Report, list, tool, word},
+};
+
+/// Resource types of DescribeConfigs.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+/// The source of a value that is set for all brokers.
+const DYNAMIC_DEFAULT: i8 = 3;
+
+const MIN_ISR: &str = "min.insync.replicas";
+/// The internal topics that brokers create on demand, with the key of their factor.
+const ON_DEMAND: [(&str, &str, &Kind); 2] = [
+    ("__consumer_offsets", "offsets.topic.replication.factor", &kinds::GROUPS_IMPOSSIBLE),
+    ("__transaction_state", "transaction.state.log.replication.factor", &kinds::TRANSACTIONS_IMPOSSIBLE),
+];
+
+/// The values of one broker or topic, by key.
+type Configs = BTreeMap<String, Value>;
+
+#[derive(Debug)]
+struct Value {
+    /// `None` if the broker hides it.
+    text: Option<String>,
+    source: i8,
+}
+
+pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
+    let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
+        let keys = [LEADER_RATE, FOLLOWER_RATE, ON_DEMAND[0].1, ON_DEMAND[1].1];
+        let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
+        rows.first().map_or(Ok(Configs::new()), configs)
+    })
+    .await;
+
+    let mut seen = Observations::default();
+    for (id, configs) in &brokers {
+        judge_broker(&mut seen, layout, *id, configs);
+    }
+
+    let keys = [MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS];
+    let rows = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
+    for row in rows.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
+        match (configs(&row), layout.topics.get(&*row.resource_name)) {
+            (Ok(configs), Some(topic)) => judge_topic(&mut seen, layout, &row.resource_name, topic, &configs),
+            (Ok(_), None) => {}
+            (Err(error), _) => gaps.push(format!("topic {}: {error}", row.resource_name)),
+        }
+    }
+    report.add("configs", seen.findings(), gaps);
+}
+
+async fn describe(
+    client: &mut Client,
+    to: To,
+    resource_type: i8,
+    names: impl IntoIterator<Item = &String>,
+    keys: &[&str],
+) -> Result<Vec<DescribeConfigsResult>, Error> {
+    let resource = |name: &String| {
+        DescribeConfigsResource::default()
+            .with_resource_type(resource_type)
+            .with_resource_name(text(name))
+            .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
+    };
+    let request = DescribeConfigsRequest::default().with_resources(names.into_iter().map(resource).collect());
+    Ok(client.ask(to, |_| request).await?.results)
+}
+
+fn configs(row: &DescribeConfigsResult) -> Result<Configs, Error> {
+    check(row.error_code, None)?;
+    let values = row.configs.iter().map(|config| {
+        let value = Value { text: config.value.as_ref().map(ToString::to_string), source: config.config_source };
+        (config.name.to_string(), value)
+    });
+    Ok(values.collect())
+}
+
+fn number(configs: &Configs, key: &str) -> Option<usize> {
+    configs.get(key)?.text.as_ref()?.parse().ok()
+}
+
+fn judge_broker(seen: &mut Observations, layout: &Layout, id: i32, configs: &Configs) {
+    let brokers = layout.broker_count();
+    for (topic, key, kind) in ON_DEMAND.into_iter().filter(|(topic, ..)| !layout.topics.contains_key(*topic)) {
+        if let Some(factor) = number(configs, key).filter(|factor| *factor > brokers) {
+            seen.add(kind, format!("broker {id} has {key}={factor}; brokers for {topic}: {brokers}"), []);
+        }
+    }
+
+    for key in [LEADER_RATE, FOLLOWER_RATE].into_iter().filter(|_| layout.is_reassigning == Some(false)) {
+        // Sources above the dynamic ones are the file and the default.
+        let Some(rate) = configs.get(key).filter(|rate| rate.source <= DYNAMIC_DEFAULT) else { continue };
+        let entity =
+            if rate.source == DYNAMIC_DEFAULT { "--entity-default".to_owned() } else { format!("--entity-name {id}") };
+        let value = rate.text.as_ref().map(|rate| format!("={rate}")).unwrap_or_default();
+        let command = tool("configs", format_args!("--alter --entity-type brokers {entity} --delete-config {key}"));
+        seen.add(&kinds::THROTTLE_FORGOTTEN, format!("broker {id} has {key}{value}"), [command]);
+    }
+}
+
+fn judge_topic(seen: &mut Observations, layout: &Layout, name: &str, topic: &Topic, configs: &Configs) {
+    let is_set = |key: &&str| configs.get(*key).and_then(|it| it.text.as_ref()).is_some_and(|it| !it.is_empty());
+    let throttled: Vec<&str> = [LEADER_REPLICAS, FOLLOWER_REPLICAS].into_iter().filter(is_set).collect();
+    if !throttled.is_empty() && layout.is_reassigning == Some(false) {
+        let command = alter(name, &format!("--delete-config {}", throttled.join(",")));
+        seen.add(&kinds::THROTTLE_FORGOTTEN, format!("topic {name} has {}", list(&throttled)), [command]);
+    }
+
+    if let Some(min_isr) = number(configs, MIN_ISR) {
+        judge_min_isr(seen, name, topic, min_isr);
+    }
+}
+
+fn judge_min_isr(seen: &mut Observations, name: &str, topic: &Topic, min_isr: usize) {
+    for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
+        // Brokers never demand more replicas than a partition has.
+        if partition.in_sync_replicas.len() < min_isr.min(partition.replicas.len()) {
+            let in_sync = list(&partition.in_sync_replicas);
+            let evidence = format!("{} is in sync on {in_sync}, and has {MIN_ISR}={min_isr}", partition.name);
+            let command = tool("topics", "--describe --under-min-isr-partitions");
+            seen.add(&kinds::PARTITIONS_UNDER_MIN_ISR, evidence, [command]);
+        }
+    }
+
+    let factor = topic.replication_factor();
+    let evidence = format!("{name} has {factor} replicas, and {MIN_ISR}={min_isr}");
+    let set = |value: usize| alter(name, &format!("--add-config {MIN_ISR}={value}"));
+    match (factor, min_isr) {
+        (3.., 1) => seen.add(&kinds::MIN_ISR_ONE, evidence, [set(2)]),
+        (2, 2..) => seen.add(&kinds::MIN_ISR_ALL, evidence, [replicate(name, 3), set(2)]),
+        (3.., _) if min_isr >= factor => seen.add(&kinds::MIN_ISR_ALL, evidence, [set(factor - 1)]),
+        _ => {}
+    }
+}
+
+fn alter(topic: &str, change: &str) -> String {
+    tool("configs", format_args!("--alter --topic {} {change}", word(topic)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::ids;
+
+    #[track_caller]
+    fn check(layout: &Layout, key: &str, value: &str, expected: &[&str]) {
+        let configs = Configs::from([(key.to_owned(), Value { text: Some(value.to_owned()), source: 1 })]);
+        let mut seen = Observations::default();
+        judge_topic(&mut seen, layout, "t", &layout.topics["t"], &configs);
+        judge_broker(&mut seen, layout, 1, &configs);
+        assert_eq!(ids(&seen.findings()), expected);
+    }
+
+    #[test]
+    fn the_minimum_is_judged_by_the_number_of_replicas() {
+        let with = |replicas: &[i32]| Layout::of(&["", "", ""], replicas, replicas);
+        check(&with(&[1]), MIN_ISR, "2", &[]);
+        check(&with(&[1, 2]), MIN_ISR, "1", &[]);
+        check(&with(&[1, 2]), MIN_ISR, "3", &["min-isr-all"]);
+        check(&with(&[1, 2, 3]), MIN_ISR, "1", &["min-isr-one"]);
+        check(&with(&[1, 2, 3]), MIN_ISR, "2", &[]);
+        check(&with(&[1, 2, 3]), MIN_ISR, "3", &["min-isr-all"]);
+    }
+
+    #[test]
+    fn a_throttle_is_forgotten_only_if_no_reassignment_runs() {
+        for (key, value) in [(LEADER_REPLICAS, "0:1"), (FOLLOWER_RATE, "100")] {
+            let layout = |is_reassigning| Layout { is_reassigning, ..Layout::of(&[""], &[1], &[1]) };
+            check(&layout(Some(false)), key, value, &["throttle-forgotten"]);
+            check(&layout(Some(true)), key, value, &[]);
+            check(&layout(None), key, value, &[]);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Log dirs: failed ones, and the room on their disks.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use milena_client::{Client, brokers, check};
+
+use super::{ask_brokers, layout::Layout};
+use crate::{
+    kinds,
+    report::{Observations, Report, tool, word},
+};
+
+/// A disk is full if less than 1 % is free, and less than this: the default size of a segment.
+const FULL_BYTES: i64 = 1 << 30;
+
+pub(super) async fn examine(client: &mut Client, layout: &Layout, free_percent: u8, report: &mut Report) {
+    let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
+
+    let mut seen = Observations::default();
+    for (id, log_dirs) in &answers {
+        if log_dirs.iter().any(|log_dir| log_dir.error_code == 0 && log_dir.total_bytes <= 0) {
+            gaps.push(format!("broker {id} does not report the size of its disks"));
+        }
+        for log_dir in log_dirs {
+            judge(&mut seen, *id, log_dir, free_percent);
+        }
+    }
+    report.add("disks", seen.findings(), gaps);
+}
+
+fn judge(seen: &mut Observations, broker: i32, log_dir: &DescribeLogDirsResult, free_percent: u8) {
+    let place = format!("{} on broker {broker}", log_dir.log_dir);
+    if let Err(error) = check(log_dir.error_code, None) {
+        return seen.add(&kinds::LOG_DIR_OFFLINE, format!("{place}: {error}"), []);
+    }
+
+    let (free, total) = (log_dir.usable_bytes, log_dir.total_bytes);
+    let is_below = |percent: u8| total > 0 && i128::from(free) * 100 < i128::from(total) * i128::from(percent);
+    let kind = if is_below(1) && free < FULL_BYTES {
+        &kinds::DISK_FULL
+    } else if is_below(free_percent) {
+        &kinds::DISK_NEARLY_FULL
+    } else {
+        return;
+    };
+
+    let largest = largest_topic(log_dir);
+    let hint = largest.map(|(topic, bytes)| format!("; the largest topic is {topic} with {}", size(bytes)));
+    let command = largest.map(|(topic, _)| {
+        tool("configs", format_args!("--alter --topic {} --add-config retention.ms=MILLISECONDS", word(topic)))
+    });
+    seen.add(kind, format!("{place} has {} of {} free{}", size(free), size(total), hint.unwrap_or_default()), command);
+}
+
+/// Leaves out internal topics, whose retention must stay.
+fn largest_topic(log_dir: &DescribeLogDirsResult) -> Option<(&str, i64)> {
+    let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
+    for topic in log_dir.topics.iter().filter(|topic| !topic.name.starts_with("__")) {
+        let bytes = topics.entry(&topic.name).or_default();
+        *bytes = topic.partitions.iter().fold(*bytes, |sum, partition| sum.saturating_add(partition.partition_size));
+    }
+    topics.into_iter().min_by_key(|(_, bytes)| Reverse(*bytes))
+}
+
+fn size(bytes: i64) -> String {
+    let mebibytes = bytes as f64 / f64::from(1 << 20);
+    if mebibytes < 1024.0 { format!("{mebibytes:.1} MiB") } else { format!("{:.1} GiB", mebibytes / 1024.0) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::ids;
+
+    #[track_caller]
+    fn check(free: i64, total: i64, expected: &[&str]) {
+        let mut seen = Observations::default();
+        judge(&mut seen, 1, &DescribeLogDirsResult::default().with_usable_bytes(free).with_total_bytes(total), 10);
+        assert_eq!(ids(&seen.findings()), expected);
+    }
+
+    #[test]
+    fn a_disk_is_judged_by_its_free_share() {
+        check(100, 1_000, &[]);
+        check(99, 1_000, &["disk-nearly-full"]);
+        check(9, 1_000, &["disk-full"]);
+        check(FULL_BYTES, i64::MAX, &["disk-nearly-full"]);
+        check(-1, -1, &[]);
+    }
+}

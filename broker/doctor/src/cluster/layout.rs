@@ -1,0 +1,126 @@
+//! The brokers and partitions of a cluster: the facts that most checks need.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::{BrokerId, DescribeClusterResponse};
+use milena_client::{Client, Error, Node, TopicPartition, reassignments::Ongoing};
+
+/// What Metadata and a few other answers say.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    /// The brokers that are not fenced.
+    pub(super) nodes: BTreeMap<i32, Node>,
+    /// Those of them that do not answer this client.
+    pub(super) silent: BTreeSet<i32>,
+    /// The fenced brokers, with their racks.
+    pub(super) fenced: BTreeMap<i32, Option<String>>,
+    pub(super) topics: BTreeMap<String, Topic>,
+    /// Whether a reassignment runs; `None` if that is unknown.
+    pub(super) is_reassigning: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Topic {
+    pub(super) is_internal: bool,
+    pub(super) partitions: Vec<Partition>,
+}
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub(super) name: TopicPartition,
+    pub(super) leader: Option<i32>,
+    /// Without those that a reassignment is adding.
+    pub(super) replicas: Vec<i32>,
+    pub(super) in_sync_replicas: Vec<i32>,
+}
+
+impl Layout {
+    pub(super) async fn gather(client: &mut Client) -> Result<Self, Error> {
+        // This renews the nodes that the client remembers.
+        client.topics(Some(&[]), false).await?;
+        let nodes = client.cluster().await?.nodes.clone();
+
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let mut topics = BTreeMap::new();
+        for mut topic in client.metadata(None).await?.topics {
+            let name = topic.name.unwrap_or_default().to_string();
+            topic.partitions.sort_by_key(|row| row.partition_index);
+            let partitions = topic.partitions.iter().map(|row| Partition {
+                name: TopicPartition::new(&name, row.partition_index),
+                leader: Some(row.leader_id.0).filter(|id| *id >= 0),
+                replicas: ids(&row.replica_nodes),
+                in_sync_replicas: ids(&row.isr_nodes),
+            });
+            let topic = Topic { is_internal: topic.is_internal, partitions: partitions.collect() };
+            topics.insert(name, topic);
+        }
+        Ok(Self { nodes, topics, ..Self::default() })
+    }
+
+    pub(super) fn note_fenced(&mut self, answer: &DescribeClusterResponse) {
+        let fenced = answer.brokers.iter().filter(|broker| broker.is_fenced);
+        self.fenced = fenced.map(|it| (it.broker_id.0, it.rack.as_ref().map(ToString::to_string))).collect();
+    }
+
+    pub(super) fn note_reassignments(&mut self, ongoing: &Ongoing) {
+        self.is_reassigning = Some(!ongoing.is_empty());
+        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+            if let Some(reassignment) = ongoing.get(&partition.name) {
+                partition.replicas.retain(|id| !reassignment.adding.contains(id));
+            }
+        }
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.values().flat_map(|topic| &topic.partitions)
+    }
+
+    /// The partitions whose leader answers this client.
+    pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
+        let answers = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
+        self.partitions().filter(move |it| it.leader.is_some_and(answers)).map(|partition| &partition.name)
+    }
+
+    /// The rack of each registered broker, fenced or not.
+    pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
+        let fenced = self.fenced.iter().map(|(id, rack)| (*id, rack.as_deref()));
+        self.nodes.values().map(|node| (node.id, node.rack.as_deref())).chain(fenced).collect()
+    }
+
+    /// How many brokers are registered.
+    pub(super) fn broker_count(&self) -> usize {
+        self.racks().len()
+    }
+
+    /// Fails if a check cannot ask all brokers.
+    pub(super) fn require_all_brokers(&self) -> Result<(), Error> {
+        let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not answer")));
+        self.silent.first().map_or(Ok(()), silent)
+    }
+}
+
+impl Topic {
+    /// The fewest replicas of a partition.
+    pub(super) fn replication_factor(&self) -> usize {
+        self.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+impl Layout {
+    /// Brokers from 1 on in these racks, and a topic `t` with one partition, which the first in-sync replica leads.
+    pub(super) fn of(racks: &[&str], replicas: &[i32], in_sync_replicas: &[i32]) -> Self {
+        let node = |(id, rack): (i32, &&str)| {
+            let address = milena_client::Address { host: String::new(), port: 0 };
+            (id, Node { id, address, rack: (!rack.is_empty()).then(|| (*rack).to_owned()) })
+        };
+        let partition = Partition {
+            name: TopicPartition::new("t", 0),
+            leader: in_sync_replicas.first().copied(),
+            replicas: replicas.to_vec(),
+            in_sync_replicas: in_sync_replicas.to_vec(),
+        };
+        let topics = BTreeMap::from([("t".to_owned(), Topic { is_internal: false, partitions: vec![partition] })]);
+        Self { nodes: (1..).zip(racks).map(node).collect(), topics, ..Self::default() }
+    }
+}

@@ -1,0 +1,72 @@
+//! The command line of `milena doctor`.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write as _},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use crate::{
+    diagnosis::{Diagnosis, NO_CONNECTION, diagnose},
+    output,
+};
+
+/// Turns the bytes of a properties file into keys and values.
+pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
+
+/// Finds out why a client cannot connect, and what is wrong with a cluster
+#[derive(Debug, clap::Args)]
+#[command(after_help = "It changes nothing. Exit codes: 0 no error, 1 errors, 2 no connection.")]
+pub struct Arguments {
+    /// The addresses that the client uses
+    #[arg(long, default_value = "localhost:9092", value_name = "host:port,…")]
+    pub(crate) bootstrap_server: String,
+    /// The client's properties file with security.protocol, ssl.* and sasl.*
+    #[arg(long, value_name = "file")]
+    pub(crate) command_config: Option<PathBuf>,
+    /// Also check that the client may use this topic; may be given several times
+    #[arg(long)]
+    pub(crate) topic: Vec<String>,
+    /// Also check that the client may use this group; may be given several times
+    #[arg(long)]
+    pub(crate) group: Vec<String>,
+    /// Warn if less of a disk is free
+    #[arg(long, value_name = "percent", default_value_t = crate::cluster::FREE_DISK_PERCENT)]
+    #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
+    pub(crate) min_free_disk: u8,
+    /// Print the report as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs all checks and prints the report.
+pub fn run(arguments: &Arguments, read_properties: ReadProperties) -> ExitCode {
+    // A closed pipe does not change the exit code.
+    match examine(arguments, read_properties) {
+        Ok(diagnosis) => {
+            let report = if arguments.json { output::json(&diagnosis) } else { output::text(&diagnosis) };
+            let _ = writeln!(io::stdout(), "{report}");
+            diagnosis.exit_code().into()
+        }
+        Err(message) => {
+            let _ = writeln!(io::stderr(), "{message}");
+            NO_CONNECTION.into()
+        }
+    }
+}
+
+fn examine(arguments: &Arguments, read_properties: ReadProperties) -> Result<Diagnosis, String> {
+    let read = |file: &PathBuf| {
+        let properties = fs::read(file).map_err(|error| error.to_string()).and_then(|bytes| read_properties(&bytes));
+        properties.map_err(|reason| format!("{}: {reason}", file.display()))
+    };
+    let properties = arguments.command_config.as_ref().map(read).transpose()?.unwrap_or_default();
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|it| it.to_string())?;
+    let diagnosis = runtime.block_on(diagnose(arguments, properties));
+    // A look-up that has timed out may still run.
+    runtime.shutdown_background();
+    diagnosis.map_err(|error| error.message)
+}

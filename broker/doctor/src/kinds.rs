@@ -1,0 +1,303 @@
+//! Every kind of finding. An id never changes: scripts and alerts rely on it. `docs/doctor.md` has a row for each one.
+
+use crate::report::{
+    Kind,
+    Severity::{Error, Note, Warning},
+};
+
+/// Declares a constant for each kind, and lists them for the test of the page.
+macro_rules! kinds {
+    ($($name:ident $id:literal $severity:ident { $($field:ident: $text:literal,)* })*) => {
+        $(pub(crate) const $name: Kind = Kind { id: $id, severity: $severity, $($field: $text,)* };)*
+
+        #[cfg(test)]
+        const ALL: &[Kind] = &[$($name),*];
+    };
+}
+
+kinds! {
+    // The client's way
+    NAME_UNKNOWN "name-unknown" Error {
+        title: "The name of a bootstrap server does not resolve",
+        consequence: "Clients cannot use this server.",
+        cure: "Correct the name in bootstrap.servers, or add it to DNS. The name of a container resolves only \
+            inside its network.",
+    }
+    PORT_UNREACHABLE "port-unreachable" Error {
+        title: "A bootstrap server accepts no connection",
+        consequence: "Clients cannot use this server.",
+        cure: "If the connection is refused, start the broker, and check the host and port in its listeners. If \
+            it times out, check firewalls and routes.",
+    }
+    NOT_KAFKA "not-kafka" Error {
+        title: "The port does not answer as a broker",
+        consequence: "Clients time out or are disconnected.",
+        cure: "Use a port of the broker's listeners. If this is one, the broker may be starting, stuck, or at \
+            its limit of connections: read its log.",
+    }
+    CONTROLLER_PORT "controller-port" Error {
+        title: "The port belongs to a controller",
+        consequence: "A controller serves no producers and no consumers.",
+        cure: "Use the port of a listener that is not in controller.listener.names.",
+    }
+    TLS_REQUIRED "tls-required" Error {
+        title: "The port expects TLS, and the client sends plain text",
+        consequence: "The broker closes every connection.",
+        cure: "Set security.protocol=SSL or SASL_SSL in the client, with a truststore.",
+    }
+    TLS_NOT_OFFERED "tls-not-offered" Error {
+        title: "The client uses TLS, and the port does not",
+        consequence: "The handshake fails.",
+        cure: "Use the port of a listener with TLS, or set security.protocol=PLAINTEXT or SASL_PLAINTEXT in the \
+            client.",
+    }
+    TLS_UNTRUSTED "tls-untrusted" Error {
+        title: "The client does not trust the broker's certificate",
+        consequence: "The handshake fails.",
+        cure: "Put the certificate of the authority that has signed it into the client's \
+            ssl.truststore.location.",
+    }
+    TLS_WRONG_NAME "tls-wrong-name" Error {
+        title: "The broker's certificate does not name this host",
+        consequence: "The handshake fails.",
+        cure: "Use a name of the certificate in bootstrap.servers and advertised.listeners, or issue a \
+            certificate with this host in its subjectAltName.",
+    }
+    TLS_EXPIRED "tls-expired" Error {
+        title: "The broker's certificate is not valid now",
+        consequence: "The handshake fails.",
+        cure: "Renew the certificate in the broker's keystore. If its dates are right, correct the client's \
+            clock.",
+    }
+    TLS_REFUSED "tls-refused" Error {
+        title: "The TLS handshake fails",
+        consequence: "The client cannot connect.",
+        cure: "If the broker sends an alert about a certificate, give the client an ssl.keystore.location that \
+            the broker's truststore accepts. Otherwise compare the ssl.* keys of both sides.",
+    }
+    SASL_REQUIRED "sasl-required" Error {
+        title: "The port expects SASL, and the client does not authenticate",
+        consequence: "The broker closes every connection.",
+        cure: "Set security.protocol=SASL_SSL or SASL_PLAINTEXT in the client, with sasl.mechanism and \
+            sasl.jaas.config.",
+    }
+    SASL_NOT_OFFERED "sasl-not-offered" Error {
+        title: "The client uses SASL, and the port does not",
+        consequence: "The authentication fails.",
+        cure: "Use the port of a listener with SASL, or set security.protocol=SSL or PLAINTEXT in the client.",
+    }
+    SASL_WRONG_MECHANISM "sasl-wrong-mechanism" Error {
+        title: "The port does not offer the client's SASL mechanism",
+        consequence: "The authentication fails.",
+        cure: "Set sasl.mechanism in the client to one of the enabled mechanisms.",
+    }
+    SASL_REFUSED "sasl-refused" Error {
+        title: "The client's credentials are refused",
+        consequence: "The authentication fails.",
+        cure: "Correct sasl.jaas.config in the client. A SCRAM user needs a password for this very mechanism. \
+            The broker's log has the reason.",
+    }
+    ADVERTISED_NAME_UNKNOWN "advertised-name-unknown" Error {
+        title: "A broker advertises a name that does not resolve here",
+        consequence: "Clients connect at first, and then cannot produce or consume.",
+        cure: "Put a name that clients can resolve into advertised.listeners, and restart the broker. Clients \
+            inside and outside a container network need a listener each.",
+    }
+    ADVERTISED_UNREACHABLE "advertised-unreachable" Error {
+        title: "A broker advertises an address that accepts no connection",
+        consequence: "Clients connect at first, and then cannot produce or consume.",
+        cure: "Put the host and port that clients use into advertised.listeners, and restart the broker. For a \
+            container, that is the published port.",
+    }
+    ADVERTISED_LOCALHOST "advertised-localhost" Warning {
+        title: "A broker advertises a loopback address",
+        consequence: "Clients on other machines or in other containers connect to themselves instead of this broker.",
+        cure: "Put the name of the broker's machine into advertised.listeners, and restart the broker.",
+    }
+    ADVERTISED_TWICE "advertised-twice" Error {
+        title: "Several brokers advertise the same address",
+        consequence: "Requests reach the wrong broker, and fail with NOT_LEADER_OR_FOLLOWER.",
+        cure: "Give each broker its own host or port in advertised.listeners. A load balancer can serve only as \
+            a bootstrap server.",
+    }
+    TWO_CLUSTERS "two-clusters" Error {
+        title: "The addresses lead to different clusters",
+        consequence: "Clients see other topics and offsets from one connection to the next.",
+        cure: "Remove the foreign address from bootstrap.servers or advertised.listeners. If the nodes are \
+            meant to be one cluster, compare their controller.quorum.* keys.",
+    }
+
+    // The client's permissions
+    TOPIC_UNKNOWN "topic-unknown" Error {
+        title: "The topic does not exist",
+        consequence: "Consumers get no records. Producers fail, unless the broker creates the topic automatically.",
+        cure: "Correct the name, or create the topic.",
+    }
+    TOPIC_DENIED "topic-denied" Error {
+        title: "This client may neither read nor write the topic",
+        consequence: "Its requests fail with TOPIC_AUTHORIZATION_FAILED.",
+        cure: "As an administrator, allow what the client needs. A DENY wins over an ALLOW, so list the topic's \
+            ACLs, too.",
+    }
+    TOPIC_NOT_READABLE "topic-not-readable" Warning {
+        title: "This client may not read the topic",
+        consequence: "A consumer fails with TOPIC_AUTHORIZATION_FAILED.",
+        cure: "If the client consumes, allow Read as an administrator.",
+    }
+    TOPIC_NOT_WRITABLE "topic-not-writable" Warning {
+        title: "This client may not write the topic",
+        consequence: "A producer fails with TOPIC_AUTHORIZATION_FAILED.",
+        cure: "If the client produces, allow Write as an administrator.",
+    }
+    GROUP_DENIED "group-denied" Error {
+        title: "This client may not use the group",
+        consequence: "A consumer fails with GROUP_AUTHORIZATION_FAILED.",
+        cure: "As an administrator, allow Read on the group.",
+    }
+
+    // The cluster
+    QUORUM_LOST "quorum-lost" Error {
+        title: "The controllers have no working majority",
+        consequence: "No topic can be changed, and no partition gets a new leader.",
+        cure: "Start the controllers that are down. If a majority is lost for good, milena storage recover \
+            begins a new quorum.",
+    }
+    VOTER_DOWN "voter-down" Warning {
+        title: "A controller does not follow the quorum",
+        consequence: "The quorum survives one failure less.",
+        cure: "Start this controller. If it runs, read its log, and check the way to its controller port.",
+    }
+    TOO_FEW_VOTERS "too-few-voters" Warning {
+        title: "The cluster has fewer than three controllers",
+        consequence: "The loss of one controller stops all changes and elections.",
+        cure: "Run three controllers, and make them all voters.",
+    }
+    BROKER_DOWN "broker-down" Error {
+        title: "A broker is down or fenced",
+        consequence: "It leads no partition, and serves no client.",
+        cure: "Start the broker. If it runs, it may have a full disk, no way to the controllers, or no \
+            listener of this name. If it is gone for good, move its replicas and unregister it.",
+    }
+    PARTITIONS_OFFLINE "partitions-offline" Error {
+        title: "Partitions have no leader",
+        consequence: "They can be neither written nor read.",
+        cure: "Start a broker that has a replica. Only if none can return, run milena leader-election with \
+            --election-type unclean, which may lose records.",
+    }
+    PARTITIONS_UNDER_MIN_ISR "partitions-under-min-isr" Error {
+        title: "Partitions have too few replicas in sync",
+        consequence: "Producers with acks=all fail with NOT_ENOUGH_REPLICAS.",
+        cure: "Start the brokers that are missing. If they run, check their disks and their network.",
+    }
+    PARTITIONS_UNDER_REPLICATED "partitions-under-replicated" Warning {
+        title: "Replicas are not in sync",
+        consequence: "These partitions survive one failure less.",
+        cure: "Start the brokers that are missing. A broker that has just started catches up by itself.",
+    }
+    INTERNAL_TOPIC_ONE_REPLICA "internal-topic-one-replica" Warning {
+        title: "An internal topic has only one replica",
+        consequence: "While one broker is down, some consumer groups or transactions stop. If its disk is lost, so is \
+            their state.",
+        cure: "Add replicas.",
+    }
+    TOPIC_ONE_REPLICA "topic-one-replica" Note {
+        title: "Topics have only one replica",
+        consequence: "They are offline while their broker is down, and lost with its disk.",
+        cure: "Add replicas, unless the records can be made again.",
+    }
+    GROUPS_IMPOSSIBLE "groups-impossible" Error {
+        title: "The cluster has too few brokers to create __consumer_offsets",
+        consequence: "Consumers with a group wait for ever, with COORDINATOR_NOT_AVAILABLE.",
+        cure: "Start more brokers, or lower offsets.topic.replication.factor and restart the broker.",
+    }
+    TRANSACTIONS_IMPOSSIBLE "transactions-impossible" Warning {
+        title: "The cluster has too few brokers to create __transaction_state",
+        consequence: "Transactional producers wait for ever, with COORDINATOR_NOT_AVAILABLE.",
+        cure: "Start more brokers, or lower transaction.state.log.replication.factor and \
+            transaction.state.log.min.isr and restart the broker.",
+    }
+    MIN_ISR_ONE "min-isr-one" Warning {
+        title: "Topics accept writes with only one replica in sync",
+        consequence: "A record that was acknowledged with acks=all can be lost with one disk.",
+        cure: "Set min.insync.replicas to 2.",
+    }
+    MIN_ISR_ALL "min-isr-all" Warning {
+        title: "Topics need all their replicas for a write",
+        consequence: "Producers with acks=all fail whenever one broker restarts.",
+        cure: "Keep three or more replicas, and one less in min.insync.replicas.",
+    }
+    REPLICAS_IN_ONE_RACK "replicas-in-one-rack" Warning {
+        title: "Partitions have all their replicas in one rack",
+        consequence: "The loss of that rack takes them offline.",
+        cure: "Spread the replicas over the racks. The command shows its plan first.",
+    }
+    LOG_DIR_OFFLINE "log-dir-offline" Error {
+        title: "A log dir is offline",
+        consequence: "The broker does not serve the replicas in it.",
+        cure: "Repair or replace the disk, and restart the broker. Its log has the error.",
+    }
+    DISK_FULL "disk-full" Error {
+        title: "A disk is full",
+        consequence: "Producers fail with KAFKA_STORAGE_ERROR, or will soon. Apache Kafka takes the log dir offline.",
+        cure: "Lower the retention of the largest topics, delete topics, or enlarge the disk. Never delete \
+            segment files.",
+    }
+    DISK_NEARLY_FULL "disk-nearly-full" Warning {
+        title: "A disk is nearly full",
+        consequence: "Producers will fail when it is full.",
+        cure: "Lower the retention of the largest topics, delete topics, or enlarge the disk. Never delete \
+            segment files.",
+    }
+    THROTTLE_FORGOTTEN "throttle-forgotten" Warning {
+        title: "Replication is throttled, and no reassignment runs",
+        consequence: "A replica that falls behind catches up slowly, or never.",
+        cure: "Remove the throttle.",
+    }
+    TRANSACTION_HANGING "transaction-hanging" Error {
+        title: "A transaction is open, and no coordinator knows it",
+        consequence: "Consumers with read_committed stop at its first offset, and so does compaction.",
+        cure: "Abort it. First run the doctor as a user who may describe all transactional ids: it cannot see \
+            the transactions of the others.",
+    }
+    OFFSETS_DELETED "offsets-deleted" Warning {
+        title: "Records were deleted before a group had read them",
+        consequence: "The group has missed these records. Its consumers follow auto.offset.reset, and with latest they \
+            skip the remaining ones, too.",
+        cure: "Stop the consumers and reset the offsets, or delete the group if it is unused. Raise the \
+            retention if the group is often so far behind.",
+    }
+    CERTIFICATE_EXPIRING "certificate-expiring" Warning {
+        title: "A broker's certificate expires soon",
+        consequence: "From then on no client can connect to this listener.",
+        cure: "Renew the certificate in the keystore. New connections use the changed file without a restart.",
+    }
+    CERTIFICATE_EXPIRED "certificate-expired" Error {
+        title: "A broker's certificate has expired",
+        consequence: "No client can connect to this listener.",
+        cure: "Renew the certificate in the keystore. New connections use the changed file without a restart.",
+    }
+    CLIENTS_REFUSED "clients-refused" Note {
+        title: "Brokers have refused clients",
+        consequence: "These clients could not connect, or their requests failed.",
+        cure: "Run the doctor on the client's machine, with its properties file in --command-config, and its \
+            --topic and --group.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_has_a_row_for_each_finding() {
+        let page = include_str!("../../../docs/doctor.md");
+        let rows = page.lines().filter_map(|line| {
+            let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+            let (severity, _) = rest.split_once(" | ")?;
+            ["error", "warning", "note"].contains(&severity).then_some((id, severity))
+        });
+
+        let kinds: Vec<_> = ALL.iter().map(|kind| (kind.id, kind.severity.name())).collect();
+        assert_eq!(rows.collect::<Vec<_>>(), kinds);
+    }
+}

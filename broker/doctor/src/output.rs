@@ -1,0 +1,129 @@
+//! The report as text for people, and as JSON for scripts.
+
+use serde_json::{Value, json};
+
+use crate::{
+    diagnosis::Diagnosis,
+    report::{Finding, Severity, list},
+};
+
+pub(crate) fn text(diagnosis: &Diagnosis) -> String {
+    let report = &diagnosis.report;
+    let mut lines: Vec<String> = report.findings.iter().flat_map(paragraph).collect();
+
+    lines.push(format!("Checked: {}", list(&report.checked)));
+    if !report.skipped.is_empty() {
+        lines.push("Not checked:".to_owned());
+        lines.extend(report.skipped.iter().map(|skipped| format!("  {}: {}", skipped.check, skipped.reason)));
+    }
+
+    lines.push(summary(&report.findings));
+    lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
+}
+
+pub(crate) fn json(diagnosis: &Diagnosis) -> String {
+    let report = &diagnosis.report;
+    let findings = report.findings.iter().map(|finding| {
+        json!({
+            "id": finding.id,
+            "severity": finding.severity.name(),
+            "title": finding.title,
+            "evidence": finding.evidence,
+            "consequence": finding.consequence,
+            "cure": finding.cure,
+            "commands": finding.commands,
+        })
+    });
+    let skipped = report.skipped.iter().map(|skipped| json!({"check": skipped.check, "reason": skipped.reason}));
+
+    let whole = json!({
+        "connected": diagnosis.is_connected,
+        "findings": findings.collect::<Value>(),
+        "checked": report.checked,
+        "skipped": skipped.collect::<Value>(),
+    });
+    format!("{whole:#}")
+}
+
+fn paragraph(finding: &Finding) -> Vec<String> {
+    let mut lines = vec![format!("{}: {} [{}]", finding.severity.name().to_uppercase(), finding.title, finding.id)];
+    lines.extend(finding.evidence.iter().map(|line| format!("  - {line}")));
+    lines.push(format!("  Consequence: {}", finding.consequence));
+    lines.push(format!("  Cure: {}", finding.cure));
+    lines.extend(finding.commands.iter().map(|command| format!("    {command}")));
+    lines.push(String::new());
+    lines
+}
+
+fn summary(findings: &[Finding]) -> String {
+    if findings.is_empty() {
+        return "No findings.".to_owned();
+    }
+
+    let counts = [Severity::Error, Severity::Warning, Severity::Note].into_iter().filter_map(|severity| {
+        let count = findings.iter().filter(|finding| finding.severity == severity).count();
+        (count > 0).then(|| format!("{count} {}{}", severity.name(), if count == 1 { "" } else { "s" }))
+    });
+    format!("{}.", list(counts))
+}
+
+/// Escapes control and direction characters, so that a client's id cannot command the terminal or forge a line.
+fn printable(line: &str) -> String {
+    let escape =
+        |it: char| if matches!(it, '\'' | '"' | '\\') { it.to_string() } else { it.escape_debug().to_string() };
+    line.chars().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        kinds,
+        report::{Observations, Report},
+    };
+
+    fn diagnosis() -> Diagnosis {
+        let mut seen = Observations::default();
+        seen.add(&kinds::MIN_ISR_ONE, "größe\n\u{1b}[2J\u{202e}".to_owned(), ["milena 'a'".to_owned()]);
+
+        let mut report = Report::default();
+        report.add("topics", seen.findings(), Vec::new());
+        report.skip("disks", "denied");
+        Diagnosis { is_connected: true, report }
+    }
+
+    #[test]
+    fn text_shows_every_part_and_escapes_control_characters() {
+        let expected = r"WARNING: Topics accept writes with only one replica in sync [min-isr-one]
+  - größe\n\u{1b}[2J\u{202e}
+  Consequence: A record that was acknowledged with acks=all can be lost with one disk.
+  Cure: Set min.insync.replicas to 2.
+    milena 'a'
+
+Checked: topics
+Not checked:
+  disks: denied
+1 warning.";
+        assert_eq!(text(&diagnosis()), expected);
+    }
+
+    #[test]
+    fn json_has_the_documented_keys() {
+        let finding = json!({
+            "id": "min-isr-one",
+            "severity": "warning",
+            "title": kinds::MIN_ISR_ONE.title,
+            "evidence": ["größe\n\u{1b}[2J\u{202e}"],
+            "consequence": kinds::MIN_ISR_ONE.consequence,
+            "cure": kinds::MIN_ISR_ONE.cure,
+            "commands": ["milena 'a'"],
+        });
+        let skipped = json!({"check": "disks", "reason": "denied"});
+
+        let parsed: Value = serde_json::from_str(&json(&diagnosis())).unwrap();
+        assert_eq!(
+            parsed,
+            json!({"connected": true, "findings": [finding], "checked": ["topics"], "skipped": [skipped]})
+        );
+    }
+}

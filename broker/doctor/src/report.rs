@@ -1,0 +1,206 @@
+//! Findings, and the report that collects them.
+
+use std::fmt::Display;
+
+/// Maximum lines of evidence, and maximum commands, of one finding.
+const LINES_MAX: usize = 10;
+/// Maximum characters of one line of evidence.
+const CHARACTERS_MAX: usize = 500;
+/// Stands in a command for the options that name the cluster. It comes before any name that a client has chosen.
+const SERVERS: &str = "$SERVERS";
+
+/// How urgent a finding is. The most urgent one sorts first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Something fails now.
+    Error,
+    /// Something will fail, or will fail after the next fault.
+    Warning,
+    /// Something may be intended.
+    Note,
+}
+
+impl Severity {
+    /// The word in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+            Self::Note => "note",
+        }
+    }
+}
+
+/// One thing that is wrong.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// A name that stays the same in later releases, such as `partitions-offline`.
+    pub id: &'static str,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// What is wrong.
+    pub title: &'static str,
+    /// What was observed. It contains text of clients and brokers, so escape it.
+    pub evidence: Vec<String>,
+    /// What follows if nothing is done.
+    pub consequence: &'static str,
+    /// What to do.
+    pub cure: String,
+    /// Shell lines for the cure. See [`Report::name_servers`].
+    pub commands: Vec<String>,
+}
+
+/// A check that could not run, or not completely.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Skipped {
+    /// The name of the check.
+    pub check: &'static str,
+    /// Why it could not run.
+    pub reason: String,
+}
+
+/// The outcome of several checks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The most urgent ones first.
+    pub findings: Vec<Finding>,
+    /// The checks that could not run.
+    pub skipped: Vec<Skipped>,
+    /// The names of the checks that ran completely.
+    pub checked: Vec<&'static str>,
+}
+
+impl Report {
+    /// Replaces `$SERVERS` in the commands by options such as `--bootstrap-server localhost:9092`.
+    pub fn name_servers(&mut self, options: &str) {
+        for command in self.findings.iter_mut().flat_map(|finding| &mut finding.commands) {
+            *command = command.replacen(SERVERS, options, 1);
+        }
+    }
+
+    /// Adds the findings of a check, and the reasons why it is incomplete.
+    pub(crate) fn add(&mut self, check: &'static str, findings: Vec<Finding>, gaps: Vec<String>) {
+        self.findings.extend(findings);
+        self.findings.sort_by_key(|finding| finding.severity);
+
+        if gaps.is_empty() {
+            self.checked.push(check);
+        } else {
+            let gaps = shortened(gaps);
+            self.skip(check, gaps.iter().map(|gap| gap.trim_end_matches('.')).collect::<Vec<_>>().join("; "));
+        }
+    }
+
+    /// Adds the findings of a check, or the reason why it could not run.
+    pub(crate) fn add_outcome(&mut self, check: &'static str, outcome: Result<Vec<Finding>, impl Display>) {
+        match outcome {
+            Ok(findings) => self.add(check, findings, Vec::new()),
+            Err(reason) => self.skip(check, reason),
+        }
+    }
+
+    pub(crate) fn append(&mut self, other: Self) {
+        self.findings.extend(other.findings);
+        self.findings.sort_by_key(|finding| finding.severity);
+        self.skipped.extend(other.skipped);
+        self.checked.extend(other.checked);
+    }
+
+    pub(crate) fn skip(&mut self, check: &'static str, reason: impl Display) {
+        self.skipped.push(Skipped { check, reason: reason.to_string() });
+    }
+}
+
+/// The parts of a finding that are always the same.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Kind {
+    pub(crate) id: &'static str,
+    pub(crate) severity: Severity,
+    pub(crate) title: &'static str,
+    pub(crate) consequence: &'static str,
+    pub(crate) cure: &'static str,
+}
+
+/// Collects observations, and makes one finding of all that are of the same kind.
+#[derive(Debug, Default)]
+pub(crate) struct Observations(Vec<Finding>);
+
+impl Observations {
+    /// Notes a line of evidence, with the commands that cure it.
+    pub(crate) fn add(&mut self, kind: &Kind, evidence: String, commands: impl IntoIterator<Item = String>) {
+        let index = self.0.iter().position(|finding| finding.id == kind.id).unwrap_or_else(|| {
+            let Kind { id, severity, title, consequence, cure } = *kind;
+            let (evidence, commands) = (Vec::new(), Vec::new());
+            self.0.push(Finding { id, severity, title, evidence, consequence, cure: cure.to_owned(), commands });
+            self.0.len() - 1
+        });
+
+        let finding = &mut self.0[index];
+        finding.evidence.push(evidence);
+        for command in commands {
+            if finding.commands.len() < LINES_MAX && !finding.commands.contains(&command) {
+                finding.commands.push(command);
+            }
+        }
+    }
+
+    pub(crate) fn findings(self) -> Vec<Finding> {
+        self.0.into_iter().map(|finding| Finding { evidence: shortened(finding.evidence), ..finding }).collect()
+    }
+}
+
+/// The first lines, and a line that counts the others.
+fn shortened(lines: Vec<String>) -> Vec<String> {
+    let more = lines.len().checked_sub(LINES_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
+    lines.iter().take(LINES_MAX).map(|line| line.chars().take(CHARACTERS_MAX).collect()).chain(more).collect()
+}
+
+/// A command line of one of Milena's tools.
+pub(crate) fn tool(name: &str, options: impl Display) -> String {
+    format!("milena {name} {SERVERS} {options}").trim_end().to_owned()
+}
+
+/// A text as one word of a shell command.
+pub(crate) fn word(text: &str) -> String {
+    let is_plain = !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-:/,=@".contains(it));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// Values with commas between them.
+pub(crate) fn list(values: impl IntoIterator<Item = impl Display>) -> String {
+    values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+pub(crate) fn ids(findings: &[Finding]) -> Vec<&'static str> {
+    findings.iter().map(|finding| finding.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kinds;
+
+    #[test]
+    fn many_observations_make_one_short_finding() {
+        let mut seen = Observations::default();
+        for index in 0..25 {
+            seen.add(&kinds::PARTITIONS_OFFLINE, "x".repeat(1_000), ["same".to_owned(), index.to_string()]);
+        }
+
+        let [finding] = &seen.findings()[..] else { panic!("one finding") };
+        assert_eq!((finding.evidence[0].len(), &*finding.evidence[10]), (500, "and 15 more"));
+        assert_eq!(finding.commands, ["same", "0", "1", "2", "3", "4", "5", "6", "7", "8"]);
+    }
+
+    #[test]
+    fn a_name_stays_one_word_of_a_command() {
+        let mut seen = Observations::default();
+        seen.add(&kinds::OFFSETS_DELETED, String::new(), [tool("groups", word("it's $SERVERS; `id`"))]);
+        let mut report = Report { findings: seen.findings(), ..Report::default() };
+
+        report.name_servers("--bootstrap-server a:1");
+        assert_eq!(report.findings[0].commands, [r"milena groups --bootstrap-server a:1 'it'\''s $SERVERS; `id`'"]);
+        assert_eq!([word("orders.eu-1"), word("")], ["orders.eu-1", "''"]);
+    }
+}

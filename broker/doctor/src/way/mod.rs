@@ -1,0 +1,178 @@
+//! The client's way to the brokers: DNS, TCP, TLS, SASL and Metadata, for each bootstrap server and each advertised address.
+//!
+//! `walk` takes the steps. The rules here judge where they ended.
+
+mod walk;
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use futures_util::{StreamExt as _, stream};
+use milena_client::{Address, Settings};
+
+use crate::{
+    kinds,
+    report::{Finding, Kind, Observations, list, word},
+};
+use walk::{Stop, Walk, walk};
+
+/// Maximum addresses that are tried concurrently.
+const WALKS_AT_ONCE: usize = 64;
+
+/// How far a client comes at each address.
+#[derive(Debug)]
+pub(crate) struct Way {
+    bootstrap: Vec<Walk>,
+    /// By the id of the broker, as the first usable bootstrap server names them.
+    advertised: BTreeMap<i32, Walk>,
+}
+
+impl Way {
+    pub(crate) async fn gather(settings: &Settings, bootstrap: &[Address]) -> Self {
+        let bootstrap = walk_all(settings, bootstrap.iter()).await;
+
+        let cluster = bootstrap.iter().find_map(|walk| walk.end.as_ref().ok());
+        let nodes = cluster.map(|cluster| cluster.nodes.clone()).unwrap_or_default();
+        let advertised = walk_all(settings, nodes.values().map(|node| &node.address)).await;
+        Self { bootstrap, advertised: nodes.into_keys().zip(advertised).collect() }
+    }
+
+    /// The first bootstrap server that answers Metadata.
+    pub(crate) fn entrance(&self) -> Option<&Address> {
+        self.first_usable().map(|walk| &walk.address)
+    }
+
+    /// Why the answers at the advertised addresses may come from other brokers than the intended ones.
+    pub(crate) fn confusion(&self) -> Option<&'static str> {
+        if self.clusters().len() > 1 {
+            return Some("the addresses lead to different clusters");
+        }
+        self.shared_addresses().next().map(|_| "several brokers advertise the same address")
+    }
+
+    /// The brokers that a client cannot use.
+    pub(crate) fn unusable_brokers(&self) -> Vec<i32> {
+        self.advertised.iter().filter(|(_, walk)| walk.end.is_err()).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let mut seen = Observations::default();
+        for walk in &self.bootstrap {
+            if let Err(stop) = &walk.end {
+                seen.add(kind_of(stop), format!("{}: {stop}", walk.address), command(stop, &walk.address));
+            }
+        }
+
+        let is_remote = self.first_usable().is_some_and(|walk| !is_loopback(&walk.resolved));
+        for (id, walk) in &self.advertised {
+            let advertises = format!("broker {id} advertises {}", walk.address);
+            if let Err(stop) = &walk.end {
+                let kind = match stop {
+                    Stop::Name(_) => &kinds::ADVERTISED_NAME_UNKNOWN,
+                    Stop::Tcp(_) => &kinds::ADVERTISED_UNREACHABLE,
+                    other => kind_of(other),
+                };
+                seen.add(kind, format!("{advertises}: {stop}"), command(stop, &walk.address));
+            }
+            if is_remote && is_loopback(&walk.resolved) {
+                seen.add(&kinds::ADVERTISED_LOCALHOST, advertises, []);
+            }
+        }
+
+        for (address, ids) in self.shared_addresses() {
+            seen.add(&kinds::ADVERTISED_TWICE, format!("brokers {} advertise {address}", list(ids)), []);
+        }
+        let clusters = self.clusters();
+        for (id, addresses) in clusters.iter().filter(|_| clusters.len() > 1) {
+            seen.add(&kinds::TWO_CLUSTERS, format!("cluster {id} answers at {}", list(addresses)), []);
+        }
+        seen.findings()
+    }
+
+    fn first_usable(&self) -> Option<&Walk> {
+        self.bootstrap.iter().find(|walk| walk.end.is_ok())
+    }
+
+    /// The addresses that have answered, by cluster id.
+    fn clusters(&self) -> BTreeMap<&str, Vec<&Address>> {
+        let mut clusters: BTreeMap<&str, Vec<&Address>> = BTreeMap::new();
+        for walk in self.bootstrap.iter().chain(self.advertised.values()) {
+            let Some(id) = walk.end.as_ref().ok().and_then(|cluster| cluster.id.as_deref()) else { continue };
+            let addresses = clusters.entry(id).or_default();
+            if !addresses.contains(&&walk.address) {
+                addresses.push(&walk.address);
+            }
+        }
+        clusters
+    }
+
+    fn shared_addresses(&self) -> impl Iterator<Item = (&Address, Vec<i32>)> {
+        let mut brokers: BTreeMap<&Address, Vec<i32>> = BTreeMap::new();
+        for (id, walk) in &self.advertised {
+            brokers.entry(&walk.address).or_default().push(*id);
+        }
+        brokers.into_iter().filter(|(_, ids)| ids.len() > 1)
+    }
+}
+
+async fn walk_all(settings: &Settings, addresses: impl Iterator<Item = &Address>) -> Vec<Walk> {
+    stream::iter(addresses).map(|address| Box::pin(walk(settings, address))).buffered(WALKS_AT_ONCE).collect().await
+}
+
+fn is_loopback(resolved: &[IpAddr]) -> bool {
+    !resolved.is_empty() && resolved.iter().all(IpAddr::is_loopback)
+}
+
+fn kind_of(stop: &Stop) -> &'static Kind {
+    match stop {
+        Stop::Name(_) => &kinds::NAME_UNKNOWN,
+        Stop::Tcp(_) => &kinds::PORT_UNREACHABLE,
+        Stop::NoAnswer(_) => &kinds::NOT_KAFKA,
+        Stop::Controller => &kinds::CONTROLLER_PORT,
+        Stop::OnlyTls => &kinds::TLS_REQUIRED,
+        Stop::OnlyPlainText => &kinds::TLS_NOT_OFFERED,
+        // These are the words of `milena-tls`, whose errors are only text.
+        Stop::Tls(reason) if reason.contains("no authority in the truststore") => &kinds::TLS_UNTRUSTED,
+        Stop::Tls(reason) if reason.contains("No name matching") => &kinds::TLS_WRONG_NAME,
+        Stop::Tls(reason) if reason.contains("has expired or is not valid yet") => &kinds::TLS_EXPIRED,
+        Stop::Tls(_) => &kinds::TLS_REFUSED,
+        Stop::OnlySasl(_) => &kinds::SASL_REQUIRED,
+        Stop::NoSasl => &kinds::SASL_NOT_OFFERED,
+        Stop::Mechanism(_) => &kinds::SASL_WRONG_MECHANISM,
+        Stop::Credentials(_) => &kinds::SASL_REFUSED,
+    }
+}
+
+/// A command that shows more about the step.
+fn command(stop: &Stop, address: &Address) -> Option<String> {
+    let connect = format!("openssl s_client -connect {} </dev/null", word(&address.to_string()));
+    matches!(stop, Stop::Tls(_)).then(|| format!("{connect} | openssl x509 -noout -issuer -dates -ext subjectAltName"))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_client::Cluster;
+
+    use super::*;
+    use crate::report::ids;
+
+    fn reached(host: &str) -> Walk {
+        let cluster = Cluster { id: Some("one".to_owned()), ..Cluster::default() };
+        let address = Address { host: host.to_owned(), port: 9092 };
+        Walk { address, resolved: vec![host.parse().unwrap()], end: Ok(cluster) }
+    }
+
+    fn check(bootstrap: Walk, advertised: Walk, expected: &[&str]) {
+        let way = Way { bootstrap: vec![bootstrap], advertised: BTreeMap::from([(1, advertised)]) };
+        assert_eq!(ids(&way.findings()), expected);
+    }
+
+    #[test]
+    fn loopback_is_wrong_only_for_a_client_that_comes_from_elsewhere() {
+        check(reached("127.0.0.1"), reached("::1"), &[]);
+        check(reached("192.0.2.1"), reached("192.0.2.2"), &[]);
+        check(reached("192.0.2.1"), reached("127.0.0.1"), &["advertised-localhost"]);
+
+        let refused = Walk { end: Err(Stop::Tcp("refused".to_owned())), ..reached("127.0.0.1") };
+        check(reached("192.0.2.1"), refused, &["advertised-unreachable", "advertised-localhost"]);
+    }
+}

@@ -1,0 +1,138 @@
+//! Connects to one address as a client does, and finds the first step that fails.
+//!
+//! A port that expects TLS or SASL only closes the connection. Further connections then try what the port expects. They
+//! carry no credentials.
+
+use std::{collections::BTreeMap, fmt, io, net::IpAddr};
+
+use kafka_protocol::messages::SaslHandshakeRequest;
+use milena_client::{Address, Client, Cluster, Error, Servers, Settings, To, text};
+use milena_net::{Connector, PeerStream};
+use tokio::{net::lookup_host, time::timeout};
+
+use crate::{errors::is_of_class, report::list};
+
+const TLS_FAILURE: &str = "SslAuthenticationException";
+/// What `milena-tls` says if the answer to its first message is not TLS.
+const NOT_TLS: &str = "does not speak TLS";
+
+/// How far a client comes at one address.
+#[derive(Debug)]
+pub(super) struct Walk {
+    pub(super) address: Address,
+    /// Empty if the name does not resolve.
+    pub(super) resolved: Vec<IpAddr>,
+    pub(super) end: Result<Cluster, Stop>,
+}
+
+/// The first step that fails, with the error's text.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Name(String),
+    Tcp(String),
+    NoAnswer(String),
+    Controller,
+    OnlyTls,
+    OnlyPlainText,
+    Tls(String),
+    /// With the mechanisms of the port.
+    OnlySasl(String),
+    NoSasl,
+    Mechanism(String),
+    Credentials(String),
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(reason) => write!(formatter, "DNS fails: {reason}"),
+            Self::Tcp(reason) => write!(formatter, "TCP fails: {reason}"),
+            Self::NoAnswer(reason) => write!(formatter, "TCP works, and a request fails: {reason}"),
+            Self::Controller => formatter.write_str("the port answers ApiVersions, and does not serve Metadata"),
+            Self::OnlyTls => formatter.write_str("a request in plain text fails, and a TLS handshake is answered"),
+            Self::OnlyPlainText => formatter.write_str("TLS fails, and a request in plain text is answered"),
+            Self::Tls(reason) => write!(formatter, "TCP works, and TLS fails: {reason}"),
+            Self::OnlySasl(mechanisms) => write!(formatter, "Metadata fails, and the port offers {mechanisms}"),
+            Self::NoSasl => formatter.write_str("the port refuses the SASL handshake"),
+            Self::Mechanism(reason) | Self::Credentials(reason) => write!(formatter, "SASL fails: {reason}"),
+        }
+    }
+}
+
+pub(super) async fn walk(settings: &Settings, address: &Address) -> Walk {
+    let resolved = timeout(settings.request_timeout, lookup_host((&*address.host, address.port))).await;
+    let resolved = match resolved.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(resolved) => resolved.map(|it| it.ip()).collect(),
+        Err(error) => {
+            return Walk { address: address.clone(), resolved: Vec::new(), end: Err(Stop::Name(error.to_string())) };
+        }
+    };
+
+    let port = Port { settings, address };
+    let end = match port.client(settings.connector.clone()).cluster().await {
+        Ok(cluster) => Ok(cluster.clone()),
+        Err(error) => Err(port.explain(error).await),
+    };
+    Walk { address: address.clone(), resolved, end }
+}
+
+struct Port<'a> {
+    settings: &'a Settings,
+    address: &'a Address,
+}
+
+impl Port<'_> {
+    /// The step behind the error of a Metadata request.
+    async fn explain(&self, error: Error) -> Stop {
+        match error.class.rsplit('.').next().unwrap_or_default() {
+            TLS_FAILURE if !error.message.contains(NOT_TLS) => return Stop::Tls(error.message),
+            "UnsupportedSaslMechanismException" => return Stop::Mechanism(error.message),
+            "SaslAuthenticationException" => return Stop::Credentials(error.message),
+            "IllegalSaslStateException" if error.message.starts_with("Unexpected handshake") => return Stop::NoSasl,
+            "UnsupportedVersionException" => return Stop::Controller,
+            _ => {}
+        }
+
+        let own = &self.settings.connector;
+        if let Err(error) = PeerStream::connect(&self.address.host, self.address.port, own.setup.timeout).await {
+            return Stop::Tcp(error.to_string());
+        }
+
+        let stop = match (self.mechanisms(Connector { sasl: None, ..own.clone() }).await, &own.tls) {
+            (Ok(_), _) if own.sasl.is_some() => {
+                own.log_in().await.err().map(|error| Stop::Credentials(error.to_string()))
+            }
+            (Ok(mechanisms), _) => (!mechanisms.is_empty()).then_some(Stop::OnlySasl(mechanisms)),
+            (Err(_), Some(_)) => self.answers_plain_text().await.then_some(Stop::OnlyPlainText),
+            (Err(_), None) => self.answers_tls().await.then_some(Stop::OnlyTls),
+        };
+        stop.unwrap_or(Stop::NoAnswer(error.message))
+    }
+
+    async fn answers_plain_text(&self) -> bool {
+        let connector = Connector { tls: None, sasl: None, setup: self.settings.connector.setup.clone() };
+        self.mechanisms(connector).await.is_ok()
+    }
+
+    /// A refused certificate shows that the port speaks TLS, too.
+    async fn answers_tls(&self) -> bool {
+        let properties = BTreeMap::from([("security.protocol".to_owned(), "SSL".to_owned())]);
+        let Ok(Settings { connector, .. }) = Settings::read(&properties) else { return false };
+
+        match self.mechanisms(connector).await {
+            Ok(_) => true,
+            Err(error) => is_of_class(&error, TLS_FAILURE) && !error.message.contains(NOT_TLS),
+        }
+    }
+
+    /// The port's SASL mechanisms, which it lists when it refuses an unknown one. Every listener answers this request.
+    async fn mechanisms(&self, connector: Connector) -> Result<String, Error> {
+        let request = SaslHandshakeRequest::default().with_mechanism(text("MILENA-DOCTOR"));
+        Ok(list(self.client(connector).ask(To::Any, |_| request).await?.mechanisms))
+    }
+
+    fn client(&self, connector: Connector) -> Client {
+        let settings = Settings { connector, ..self.settings.clone() };
+        Client::new(settings, vec![self.address.clone()], Servers::Brokers, |_| ())
+    }
+}
