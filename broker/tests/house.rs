@@ -83,6 +83,14 @@ fn sockets_have_one_home_and_raft_another() {
     assert!(wrong.is_empty(), "only controller/src/raft names openraft: {wrong:#?}");
 }
 
+#[test]
+fn the_console_escapes_all_text() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("console/src");
+    let is_unescaped = |path: &PathBuf| ["PreEscaped", ".0.push"].iter().any(|word| code(path).contains(word));
+    let templates = sources(&root).into_iter().filter(|path| code(path).contains("maud"));
+    assert_eq!(templates.filter(is_unescaped).collect::<Vec<_>>(), Vec::<PathBuf>::new());
+}
+
 /// The part of a source file that is no comment and no test.
 fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).expect("a source file is text");

@@ -97,15 +97,20 @@ impl<'a> Batch<'a> {
 
     /// The records. Compressed ones are unpacked into `scratch`.
     pub fn records(&self, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
+        self.records_up_to(DECOMPRESSED_BYTES_MAX, scratch)
+    }
+
+    /// As [`Self::records`], but it is an error if they unpack to more than `bytes_max`.
+    pub fn records_up_to(&self, bytes_max: usize, scratch: &'a mut Vec<u8>) -> Result<Records<'a>, Error> {
         let (header, timestamp_type) = (self.header(), self.timestamp_type());
         let bytes = match (self, self.codec()?) {
             (Self::Current(batch), Codec::None) => batch.record_bytes(),
             (Self::Current(batch), codec) => {
-                decompress_into(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX, scratch).map_err(corrupt)?;
+                decompress_into(codec, batch.record_bytes(), bytes_max, scratch).map_err(corrupt)?;
                 scratch
             }
             (Self::Old(message), _) => {
-                let messages = message.records(DECOMPRESSED_BYTES_MAX, scratch).map_err(corrupt)?;
+                let messages = message.records(bytes_max, scratch).map_err(corrupt)?;
                 return Ok(Box::new(messages.map(move |inner| {
                     let inner = inner.map_err(corrupt)?;
                     let (key, value) = (inner.message.key().map_err(corrupt)?, inner.message.value().map_err(corrupt)?);

@@ -1,1 +1,122 @@
-//! The web console.
+//! The web console: a Kafka client that serves pages.
+//!
+//! Every read and every action is a Kafka request with the user's own credentials, so the authorizer and the quotas
+//! apply. [`start`] runs the console inside a broker, and [`run`] as the command `milena console`.
+//!
+//! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then asks `kafka` for facts through
+//! the user's `pool`, and renders them with `view` and `form`. All links are relative, so any path prefix works.
+//!
+//! Absent: anything of the broker, files, and resources of other servers.
+
+mod command;
+mod form;
+mod gate;
+mod kafka;
+mod pages;
+mod policy;
+mod pool;
+mod sessions;
+mod view;
+mod visit;
+
+use std::{io, rc::Rc, sync::Arc};
+
+use milena_client::{Address, Settings};
+use milena_http::{Bound, Limits, Server};
+use milena_tls::Tls;
+
+pub use command::{Arguments, run};
+pub use policy::{Keys, Protection};
+
+use gate::Gate;
+use policy::{Entry, Policy};
+
+/// Where the console listens if nothing else is asked for.
+pub const DEFAULT_LISTENER: &str = "http://127.0.0.1:9480";
+/// Room for a record of Kafka's default maximum size in a form, whatever its characters.
+const FORM_BYTES_MAX: usize = 3 << 20;
+
+/// The cluster that a console shows.
+pub struct Cluster {
+    /// Brokers of one listener.
+    pub bootstrap: Vec<Address>,
+    /// How to reach that listener, without credentials. A login adds the user's own.
+    pub settings: Settings,
+    /// Whether users must log in.
+    pub protection: Protection,
+    /// Tells whether an ACL with a host applies to a principal. Such a user is refused, because brokers see the console's
+    /// address and not the browser's.
+    pub has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
+}
+
+/// A running console. Dropping it stops it.
+#[derive(Debug)]
+pub struct Console {
+    server: Server,
+    url: String,
+}
+
+impl Console {
+    /// The link for the user.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// The port that it listens on.
+    pub fn port(&self) -> u16 {
+        self.server.address().port()
+    }
+}
+
+/// Checks the keys without opening a port.
+///
+/// # Errors
+/// A value is malformed, or the console would be unsafe.
+pub fn check(keys: &Keys, protection: &Protection) -> Result<(), String> {
+    Policy::new(keys, Entry::of(protection)?).map(drop)
+}
+
+/// Starts a console on a thread of its own. An `https` listener needs `tls`.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidInput`] as [`check`], or if the cluster's settings contain credentials. Otherwise the port
+/// cannot be opened.
+pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
+    if has_credentials(&cluster.settings) {
+        return Err(refusal(
+            "the console uses its users' credentials, and takes no password or certificate of its own",
+        ));
+    }
+    serve(keys, Entry::of(&cluster.protection).map_err(refusal)?, tls, cluster)
+}
+
+fn serve(keys: &Keys, entry: Entry, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
+    let mut policy = Policy::new(keys, entry).map_err(refusal)?;
+    let tls = tls.filter(|tls| policy.listener.secure && tls.settings().has_keystore());
+    if policy.listener.secure && tls.is_none() {
+        return Err(refusal("an https console.listener needs a keystore in the ssl.* keys"));
+    }
+
+    let bound = Bound::new(&policy.listener.host, policy.listener.port, tls)?;
+    if policy::is_loopback(&policy.listener.host) && !bound.address().ip().is_loopback() {
+        return Err(refusal("the host of console.listener does not resolve to a loopback address"));
+    }
+    policy.listener.port = bound.address().port();
+
+    let url = policy.link();
+    let server = bound.serve("console", Limits { body_bytes: FORM_BYTES_MAX, ..Limits::default() }, move || {
+        let gate = Rc::new(Gate::new(policy, cluster));
+        tokio::task::spawn_local(Rc::clone(&gate).tidy());
+        move |request| Rc::clone(&gate).answer(request)
+    })?;
+    Ok(Console { server, url })
+}
+
+fn has_credentials(settings: &Settings) -> bool {
+    settings.connector.sasl.is_some()
+        || settings.connector.tls.as_ref().is_some_and(|tls| tls.settings().has_keystore())
+}
+
+fn refusal(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, reason.into())
+}

@@ -30,6 +30,7 @@ use config::Config;
 use exchange::{Windows, exchange};
 use identity::Identity;
 use partitioner::Partitioner;
+pub use partitioner::partition_of;
 use queue::Queue;
 
 /// The usual size of a record's lengths and deltas.

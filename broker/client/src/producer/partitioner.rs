@@ -30,7 +30,7 @@ impl Partitioner {
     /// An index into `leaders`, which is not empty. Only a key can choose a partition without a leader over others.
     pub(super) fn choose(&mut self, key: Option<&[u8]>, bytes: usize, leaders: &[Option<Leader>]) -> usize {
         if let Some(key) = key.filter(|_| self.partitioning == Partitioning::ByKey) {
-            return (murmur2(key) & 0x7fff_ffff) as usize % leaders.len();
+            return partition_of(key, leaders.len());
         }
         self.bytes += bytes;
         if self.partitioning == Partitioning::RoundRobin || self.bytes > self.batch_bytes {
@@ -40,6 +40,11 @@ impl Partitioner {
         self.current = in_turn.find(|index| leaders[*index].is_some()).unwrap_or_default();
         self.current
     }
+}
+
+/// The partition that Kafka's Java producer chooses for a key. `partitions` must not be 0.
+pub fn partition_of(key: &[u8], partitions: usize) -> usize {
+    (murmur2(key) & 0x7fff_ffff) as usize % partitions
 }
 
 /// MurmurHash2 with Kafka's seed.

@@ -1,0 +1,128 @@
+//! `milena console`: the console alone, for a cluster of Milena or Apache Kafka.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+};
+
+use clap::Args;
+use milena_client::{Settings, addresses};
+use milena_tls::Tls;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::{
+    Cluster, Console, DEFAULT_LISTENER, has_credentials,
+    policy::{Entry, Keys, Protection},
+    refusal, serve, sessions, start,
+};
+
+type Properties = BTreeMap<String, String>;
+type ReadProperties = fn(&[u8]) -> Result<Properties, String>;
+
+/// The options of `milena console`.
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Brokers of the cluster
+    #[arg(long, default_value = "localhost:9092", value_name = "host:port,…")]
+    bootstrap_server: String,
+    /// A client's properties file. With credentials in it, the printed link contains a secret token
+    #[arg(long, value_name = "file")]
+    command_config: Option<PathBuf>,
+    /// Ask each user for a password. The file then has security.protocol and sasl.mechanism, and no credentials
+    #[arg(long, requires = "command_config")]
+    login: bool,
+    /// As console.listener [default: port 9480 of 127.0.0.1, or a free one]
+    #[arg(long, value_name = "url")]
+    listener: Option<String>,
+    /// A properties file with the ssl.* keys of an https listener
+    #[arg(long, value_name = "file")]
+    listener_config: Option<PathBuf>,
+    /// As console.url: the address of a proxy in front of the console
+    #[arg(long)]
+    url: Option<String>,
+    /// As console.anonymous.access
+    #[arg(long, value_name = "read|write")]
+    anonymous_access: Option<String>,
+    /// Forbid all changes
+    #[arg(long)]
+    read_only: bool,
+}
+
+/// Serves the console until SIGINT or SIGTERM. `read_properties` parses a properties file.
+pub fn run(arguments: &Arguments, read_properties: ReadProperties) -> ExitCode {
+    let serve = async {
+        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let console = arguments.start(read_properties)?;
+        writeln!(io::stdout(), "Console: {}", console.url())?;
+        tokio::select! {
+            _ = interrupt.recv() => Ok(()),
+            _ = terminate.recv() => Ok(()),
+        }
+    };
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.and_then(|runtime| runtime.block_on(serve)).map_or_else(
+        |error| {
+            _ = writeln!(io::stderr(), "milena console: {error}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+impl Arguments {
+    /// Starts the console that the options describe.
+    ///
+    /// # Errors
+    /// A file cannot be used, the options are unsafe, or the port cannot be opened.
+    pub fn start(&self, read_properties: ReadProperties) -> io::Result<Console> {
+        match self.start_at(self.listener.as_deref().unwrap_or(DEFAULT_LISTENER), read_properties) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && self.listener.is_none() => {
+                self.start_at("http://127.0.0.1:0", read_properties)
+            }
+            started => started,
+        }
+    }
+
+    fn start_at(&self, listener: &str, read_properties: ReadProperties) -> io::Result<Console> {
+        let read = |file: &Path| {
+            let bytes = fs::read(file).map_err(|error| error.to_string());
+            bytes.and_then(|bytes| read_properties(&bytes)).map_err(|why| refusal(format!("{}: {why}", file.display())))
+        };
+        let mut properties = self.command_config.as_deref().map(read).transpose()?.unwrap_or_default();
+        let tls = self.listener_config.as_deref().map(read).transpose()?;
+        let tls = tls.map(|keys| milena_tls::Settings::read(&keys)).transpose().map_err(io::Error::other)?;
+        let tls = tls.map(|settings| Arc::new(Tls::new(settings)));
+
+        let protection = if self.login { take_sasl(&mut properties)? } else { Protection::Open };
+        let cluster = Cluster {
+            bootstrap: addresses(&self.bootstrap_server).map_err(io::Error::other)?,
+            settings: Settings::read(&properties).map_err(io::Error::other)?,
+            protection,
+            has_host_acl: Box::new(|_| false),
+        };
+        let keys = Keys {
+            listener: listener.to_owned(),
+            url: self.url.clone().unwrap_or_default(),
+            anonymous_access: self.anonymous_access.clone().unwrap_or_default(),
+            read_only: self.read_only,
+        };
+        if has_credentials(&cluster.settings) && !self.login {
+            return serve(&keys, Entry::Token(sessions::secret()), tls, cluster);
+        }
+        start(&keys, tls, cluster)
+    }
+}
+
+/// Leaves the properties of a client without SASL: each login adds its own.
+fn take_sasl(properties: &mut Properties) -> io::Result<Protection> {
+    let protocol = properties.get("security.protocol").map(|protocol| protocol.trim().to_uppercase());
+    let below = protocol.as_deref().and_then(|protocol| protocol.strip_prefix("SASL_"));
+    let below = below.ok_or_else(|| refusal("--login needs security.protocol=SASL_SSL or SASL_PLAINTEXT"))?;
+    properties.insert("security.protocol".to_owned(), below.to_owned());
+    Ok(Protection::Login { mechanisms: properties.get("sasl.mechanism").cloned().into_iter().collect() })
+}

@@ -1,0 +1,235 @@
+//! What every request passes before a page sees it: `Host`, `Origin`, the session, and the read-only mode.
+
+use std::{
+    cell::RefCell,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+use milena_client::Error;
+use milena_http::{Request, Response};
+use tokio::sync::Semaphore;
+
+use crate::{
+    Cluster, pages,
+    policy::{Entry, Policy},
+    pool::Pool,
+    sessions::{self, Attempts, Sessions},
+    view::{self, frame},
+    visit::{Account, Fields, LOGGER, Visit, redirect},
+};
+
+const CONTENT_SECURITY_POLICY: &str =
+    "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+/// Pages that are made at once. Each may hold the metadata of the cluster and a few megabytes of records.
+const PAGES_AT_ONCE: usize = 8;
+const CREDENTIAL_BYTES_MAX: usize = 1024;
+const HOST_ACL: &str = "An ACL with a host applies to this user. Brokers see the console's address and not the \
+                        browser's, so the console cannot honour it.";
+
+pub(crate) struct Gate {
+    policy: Policy,
+    /// Without a login, everybody's account. Otherwise it only knows the way to the brokers.
+    shared: Rc<Account>,
+    has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
+    /// The options with which a command reaches the cluster.
+    servers: String,
+    sessions: RefCell<Sessions<Rc<Account>>>,
+    attempts: RefCell<Attempts>,
+    pages: Semaphore,
+}
+
+impl Gate {
+    pub(crate) fn new(policy: Policy, cluster: Cluster) -> Self {
+        let servers: Vec<String> = cluster.bootstrap.iter().map(ToString::to_string).collect();
+        let mut servers = format!("--bootstrap-server {}", servers.join(","));
+        if policy.entry != Entry::Open || cluster.settings.connector.tls.is_some() {
+            servers += " --command-config client.properties";
+        }
+        Self {
+            policy,
+            shared: Rc::new(Account::new(Pool::new(cluster.bootstrap, cluster.settings))),
+            has_host_acl: cluster.has_host_acl,
+            servers,
+            sessions: RefCell::new(Sessions::new()),
+            attempts: RefCell::default(),
+            pages: Semaphore::new(PAGES_AT_ONCE),
+        }
+    }
+
+    /// Forgets idle sessions and closes old connections, also when no request comes.
+    pub(crate) async fn tidy(self: Rc<Self>) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            let (mut sessions, now) = (self.sessions.borrow_mut(), Instant::now());
+            sessions.expire(now);
+            sessions.states().chain([&self.shared]).for_each(|account| account.pool.expire(now));
+        }
+    }
+
+    pub(crate) async fn answer(self: Rc<Self>, request: Request) -> Response {
+        self.admit(&request)
+            .await
+            .with_header("content-security-policy", CONTENT_SECURITY_POLICY)
+            .with_header("x-content-type-options", "nosniff")
+            .with_header("cache-control", "no-store")
+            .with_header("cross-origin-resource-policy", "same-origin")
+            .with_header("referrer-policy", "same-origin")
+    }
+
+    async fn admit(&self, request: &Request) -> Response {
+        let Some(host) = request.header("host").filter(|host| self.policy.allows_host(host)) else {
+            return Response::text(403, "The console does not answer to this host name. Name it in console.url.\n");
+        };
+        let is_post = match request.method.as_str() {
+            "GET" | "HEAD" => false,
+            "POST" => true,
+            _ => {
+                return Response::text(405, "Only GET and POST are allowed.\n").with_header("allow", "GET, HEAD, POST");
+            }
+        };
+        if is_post && !request.header("origin").is_some_and(|origin| self.policy.allows_origin(origin, host)) {
+            return Response::text(403, "The request does not come from a page of this console.\n");
+        }
+
+        // A proxy may or may not remove the prefix.
+        let prefix = self.policy.prefix();
+        let path = match request.path.strip_prefix(prefix) {
+            Some("") => return redirect(&format!("{prefix}/")),
+            Some(rest) if rest.starts_with('/') => rest,
+            _ => &request.path,
+        };
+        let route = path.strip_prefix('/').unwrap_or(path);
+        if let Some(asset) = view::asset(route) {
+            return asset;
+        }
+
+        let fields = Fields::of(request);
+        match (&self.policy.entry, route) {
+            (Entry::Open, _) => self.show(request, route, fields, None, Rc::clone(&self.shared)).await,
+            (Entry::Password(mechanisms), "login") if is_post => self.log_in(request, &fields, mechanisms).await,
+            (Entry::Token(token), "") if sessions::is_same(token, fields.text("token")) => {
+                self.begin("token holder", self.shared.pool.twin(), "./")
+            }
+            _ => self.in_session(request, route, fields).await,
+        }
+    }
+
+    async fn in_session(&self, request: &Request, route: &str, fields: Fields) -> Response {
+        let cookies = request.header("cookie").unwrap_or_default().split(';');
+        let name = self.cookie_name();
+        let id = cookies.filter_map(|cookie| cookie.trim().split_once('=')).find(|(candidate, _)| *candidate == name);
+        let id = id.map_or("", |(_, id)| id);
+        let here = if request.method == "GET" { format!("{route}?{}", request.query) } else { String::new() };
+
+        let own = |(user, account): (&str, &Rc<Account>)| (user.to_owned(), Rc::clone(account));
+        let Some((user, account)) = self.sessions.borrow_mut().find(id, Instant::now()).map(own) else {
+            return self.entrance(401, &here, "", None);
+        };
+        if route == "logout" && request.method == "POST" {
+            self.sessions.borrow_mut().end(id);
+            return redirect("./").with_header("set-cookie", self.cookie("") + "; Max-Age=0");
+        }
+        if (self.has_host_acl)(&format!("User:{user}")) {
+            self.sessions.borrow_mut().end(id);
+            return self.entrance(403, &here, &user, Some(HOST_ACL));
+        }
+        // A page that refreshes itself does not keep its session alive.
+        if request.header("x-refresh").is_none() {
+            self.sessions.borrow_mut().touch(id, Instant::now());
+        }
+
+        let response = self.show(request, route, fields, Some(&user), Rc::clone(&account)).await;
+        if account.pool.is_refused() && matches!(self.policy.entry, Entry::Password(_)) {
+            self.sessions.borrow_mut().end(id);
+            return self.entrance(401, &here, &user, Some("The broker no longer accepts your password."));
+        }
+        response
+    }
+
+    async fn show(
+        &self,
+        request: &Request,
+        route: &str,
+        fields: Fields,
+        user: Option<&str>,
+        account: Rc<Account>,
+    ) -> Response {
+        let may_change = self.policy.may_change;
+        let visit = Visit { request, route, fields, user, account, may_change, servers: &self.servers };
+        if visit.is_post() && !may_change {
+            return Response::text(403, "This console is read-only.\n");
+        }
+        let _turn = self.pages.acquire().await;
+        pages::answer(&visit).await
+    }
+
+    async fn log_in(&self, request: &Request, fields: &Fields, mechanisms: &[&str]) -> Response {
+        let (user, password, next) = (fields.text("user").trim(), fields.text("password"), fields.text("next"));
+        let refuse = |status, reason: &str| self.entrance(status, next, user, Some(reason));
+        let is_usable = |text: &str| (1..=CREDENTIAL_BYTES_MAX).contains(&text.len()) && !text.contains('\0');
+        if !is_usable(user) || !is_usable(password) {
+            return refuse(422, "Enter a user name and a password.");
+        }
+        let peer = request.peer.ip();
+        if !self.attempts.borrow_mut().admit(peer, Instant::now()) {
+            return refuse(429, "Too many logins have failed. Wait for a minute.");
+        }
+
+        let pool = match self.authenticate(mechanisms, user, password).await {
+            Ok(Some(pool)) => pool,
+            Ok(None) => {
+                // The name is left out: users sometimes type their password into its field.
+                tracing::info!(target: LOGGER, "A login from {peer} failed");
+                return refuse(401, "The user name or the password is wrong.");
+            }
+            Err(error) => return refuse(502, &error.message),
+        };
+        self.attempts.borrow_mut().forgive(peer);
+        if (self.has_host_acl)(&format!("User:{user}")) {
+            return refuse(403, HOST_ACL);
+        }
+
+        tracing::info!(target: LOGGER, "User {user} logged in from {peer}");
+        let is_ours = pages::is_page(next.split('?').next().unwrap_or_default());
+        let next = if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "" };
+        self.begin(user, pool, &format!("./{}", next.trim_end_matches('?')))
+    }
+
+    /// The user's pool, or `None` if every mechanism refuses the password.
+    async fn authenticate(&self, mechanisms: &[&str], user: &str, password: &str) -> Result<Option<Pool>, Error> {
+        for mechanism in mechanisms {
+            let pool = self.shared.pool.of_user(mechanism, user, password)?;
+            match pool.read(async |client| client.metadata(Some(&[])).await).await {
+                Ok(_) => return Ok(Some(pool)),
+                Err(_) if pool.is_refused() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    fn begin(&self, user: &str, pool: Pool, next: &str) -> Response {
+        let id = self.sessions.borrow_mut().begin(user, Rc::new(Account::new(pool)), Instant::now());
+        redirect(next).with_header("set-cookie", self.cookie(&id))
+    }
+
+    /// The page for a browser without a session.
+    fn entrance(&self, status: u16, next: &str, user: &str, problem: Option<&str>) -> Response {
+        let page = match self.policy.entry {
+            Entry::Password(_) => frame::login(next, user, problem),
+            _ => frame::token_needed(),
+        };
+        view::html(status, page)
+    }
+
+    /// Cookies ignore ports, so two consoles on one host need different names.
+    fn cookie_name(&self) -> String {
+        format!("milena-{}", self.policy.listener.port)
+    }
+
+    fn cookie(&self, id: &str) -> String {
+        let secure = if self.policy.is_https() { "; Secure" } else { "" };
+        format!("{}={id}; Path={}/; HttpOnly; SameSite=Strict{secure}", self.cookie_name(), self.policy.prefix())
+    }
+}

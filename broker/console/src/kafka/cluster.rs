@@ -1,0 +1,207 @@
+//! Brokers, topics and partitions, with their offsets, sizes and rates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::{
+    BrokerId, DescribeLogDirsRequest, ListOffsetsRequest, MetadataResponse,
+    describe_log_dirs_request::DescribableLogDirTopic,
+    describe_log_dirs_response::DescribeLogDirsResult,
+    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+};
+use milena_client::{
+    Address, Client, Error, Node, To, TopicPartition,
+    activity::{Activity, TopicRates},
+    by_topic, check,
+    error::code,
+    topic_name,
+};
+use uuid::Uuid;
+
+use crate::pool::Pool;
+
+/// An offset for each partition whose leader has named one.
+pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+/// The outcome of a request to each broker.
+pub(crate) type Each<T> = BTreeMap<i32, Result<T, Error>>;
+
+/// The answer to a Metadata request.
+pub(crate) struct Layout {
+    pub(crate) cluster_id: String,
+    /// The brokers that are alive.
+    pub(crate) brokers: BTreeMap<i32, Node>,
+    pub(crate) topics: BTreeMap<String, Topic>,
+    /// Why a topic that was asked for is absent.
+    refusal: Option<Error>,
+}
+
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) id: Uuid,
+    pub(crate) is_internal: bool,
+    /// By index.
+    pub(crate) partitions: BTreeMap<i32, Partition>,
+}
+
+pub(crate) struct Partition {
+    pub(crate) leader: Option<i32>,
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) in_sync_replicas: Vec<i32>,
+}
+
+impl Layout {
+    /// Describes these topics, or all that the user may see.
+    pub(crate) async fn read(pool: &Pool, topics: Option<&[&str]>) -> Result<Self, Error> {
+        let layout = Self::of(pool.read(async |client| client.metadata(topics).await).await?);
+        pool.learn(layout.brokers.values().map(|broker| broker.address.clone()));
+        Ok(layout)
+    }
+
+    /// Describes the topics of these partitions.
+    pub(crate) async fn around(pool: &Pool, partitions: &BTreeSet<TopicPartition>) -> Result<Self, Error> {
+        let names: Vec<&str> = by_topic(partitions.iter().map(|partition| (partition, ()))).into_keys().collect();
+        Self::read(pool, Some(&names)).await
+    }
+
+    fn of(answer: MetadataResponse) -> Self {
+        let brokers = answer.brokers.iter().map(|broker| {
+            let address = Address { host: broker.host.to_string(), port: broker.port.try_into().unwrap_or_default() };
+            let (id, rack) = (broker.node_id.0, broker.rack.as_ref().map(ToString::to_string));
+            (id, Node { id, address, rack })
+        });
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
+            let partitions = topic.partitions.iter().map(|row| {
+                let leader = Some(row.leader_id.0).filter(|id| *id >= 0);
+                let (replicas, in_sync_replicas) = (ids(&row.replica_nodes), ids(&row.isr_nodes));
+                (row.partition_index, Partition { leader, replicas, in_sync_replicas })
+            });
+            let (name, partitions) = (topic.name.as_ref()?.to_string(), partitions.collect());
+            Some((name.clone(), Topic { name, id: topic.topic_id, is_internal: topic.is_internal, partitions }))
+        });
+
+        Self {
+            cluster_id: answer.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default(),
+            brokers: brokers.collect(),
+            topics: topics.collect(),
+            refusal: answer.topics.iter().find_map(|topic| check(topic.error_code, None).err()),
+        }
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.values().flat_map(|topic| topic.partitions.values())
+    }
+
+    /// What the leaders say for a time of ListOffsets. An offset of -1 means that no record is that new.
+    pub(crate) async fn offsets(&self, pool: &Pool, partitions: &BTreeSet<TopicPartition>, time: i64) -> Offsets {
+        let leader = |it: &TopicPartition| self.topics.get(&it.topic)?.partitions.get(&it.partition)?.leader;
+        list_offsets(pool, partitions.iter().filter_map(|it| Some((leader(it)?, it.clone()))), time).await
+    }
+
+    /// The log dirs of each broker, with the replicas of these topics or of all.
+    pub(crate) async fn log_dirs(&self, pool: &Pool, topics: Option<&[&Topic]>) -> Each<Vec<DescribeLogDirsResult>> {
+        let row = |topic: &&Topic| {
+            DescribableLogDirTopic::default()
+                .with_topic(topic_name(&topic.name))
+                .with_partitions(topic.partitions.keys().copied().collect())
+        };
+        let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(row).collect()));
+        let ask = async |client: &mut Client, broker| {
+            let answer = client.ask(To::Node(broker), |_| request.clone()).await?;
+            check(answer.error_code, None).map(|()| answer.results)
+        };
+        pool.read_each(self.brokers.keys().copied(), ask).await
+    }
+
+    /// The bytes of the largest replica of each partition.
+    pub(crate) async fn sizes(&self, pool: &Pool, topics: &[&Topic]) -> BTreeMap<String, BTreeMap<i32, i64>> {
+        let mut sizes: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+        let dirs = self.log_dirs(pool, Some(topics)).await;
+        for topic in dirs.values().flatten().flatten().flat_map(|dir| &dir.topics) {
+            let partitions = sizes.entry(topic.name.to_string()).or_default();
+            for replica in &topic.partitions {
+                let size = partitions.entry(replica.partition_index).or_default();
+                *size = replica.partition_size.max(*size);
+            }
+        }
+        sizes
+    }
+
+    /// What each broker does. It is an error for a broker that is no Milena.
+    pub(crate) async fn activities(&self, pool: &Pool) -> Each<Activity> {
+        let absent = || Error::local("UnsupportedVersionException", "Only Milena reports rates and connections.");
+        let ask = async |client: &mut Client, broker| client.activity(broker).await?.ok_or_else(absent);
+        pool.read_each(self.brokers.keys().copied(), ask).await
+    }
+
+    /// The rates of the topics with traffic, summed over the brokers that answer. `None` if none does.
+    pub(crate) async fn rates(&self, pool: &Pool) -> Option<BTreeMap<String, TopicRates>> {
+        let activities = self.activities(pool).await;
+        activities.values().flatten().next()?;
+
+        let mut sums: BTreeMap<String, TopicRates> = BTreeMap::new();
+        for rates in activities.values().flatten().flat_map(|activity| &activity.topics) {
+            let sum = sums.entry(rates.topic.clone()).or_default();
+            sum.messages_in += rates.messages_in;
+            sum.bytes_in += rates.bytes_in;
+            sum.bytes_out += rates.bytes_out;
+        }
+        Some(sums)
+    }
+
+    /// Describes one topic, which must exist.
+    pub(crate) async fn of_topic(pool: &Pool, name: &str) -> Result<(Self, Topic), Error> {
+        let mut layout = Self::read(pool, Some(&[name])).await?;
+        match (layout.topics.remove(name), layout.refusal.take()) {
+            (Some(topic), _) => Ok((layout, topic)),
+            (None, Some(error)) if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => Err(error),
+            (None, _) => Err(Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some("There is no topic with this name."))),
+        }
+    }
+}
+
+impl Topic {
+    /// As [`Layout::offsets`], for all partitions and by their index.
+    pub(crate) async fn offsets(&self, pool: &Pool, time: i64) -> BTreeMap<i32, i64> {
+        let led = self.partitions.iter();
+        let led = led.filter_map(|(index, it)| Some((it.leader?, TopicPartition::new(&self.name, *index))));
+        list_offsets(pool, led, time).await.into_iter().map(|(it, offset)| (it.partition, offset)).collect()
+    }
+
+    pub(crate) fn all_partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.keys().map(|index| TopicPartition::new(&self.name, *index))
+    }
+
+    pub(crate) fn replication_factor(&self) -> usize {
+        self.partitions.values().map(|partition| partition.replicas.len()).min().unwrap_or_default()
+    }
+}
+
+impl Partition {
+    pub(crate) fn is_under_replicated(&self) -> bool {
+        self.in_sync_replicas.len() < self.replicas.len()
+    }
+}
+
+async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicPartition)>, time: i64) -> Offsets {
+    let mut led: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+    for (leader, partition) in partitions {
+        led.entry(leader).or_default().push(partition);
+    }
+
+    let ask = async |client: &mut Client, leader| {
+        let topics = by_topic(led[&leader].iter().map(|partition| (partition, ()))).into_iter().map(|(name, rows)| {
+            let row = |(index, ())| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time);
+            ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(rows.into_iter().map(row).collect())
+        });
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
+        client.ask(To::Node(leader), |_| request.with_timeout_ms(5000)).await
+    };
+    let answers = pool.read_each(led.keys().copied(), ask).await;
+
+    let mut offsets = Offsets::new();
+    for topic in answers.values().flatten().flat_map(|answer| &answer.topics) {
+        let rows = topic.partitions.iter().filter(|row| row.error_code == 0);
+        offsets.extend(rows.map(|row| (TopicPartition::new(&topic.name, row.partition_index), row.offset)));
+    }
+    offsets
+}

@@ -1,0 +1,63 @@
+//! Configs of topics and brokers.
+
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    describe_configs_request::DescribeConfigsResource,
+    describe_configs_response::DescribeConfigsResourceResult,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+};
+use milena_client::{Client, Error, To, check, text};
+
+use crate::pool::Pool;
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+/// The source of a value that nobody has set.
+pub(crate) const DEFAULT_SOURCE: i8 = 5;
+
+pub(crate) type Config = DescribeConfigsResourceResult;
+
+pub(crate) async fn of_topic(pool: &Pool, name: &str) -> Result<Vec<Config>, Error> {
+    describe(pool, To::Any, TOPIC, name).await
+}
+
+pub(crate) async fn of_broker(pool: &Pool, id: i32) -> Result<Vec<Config>, Error> {
+    describe(pool, To::Node(id), BROKER, &id.to_string()).await
+}
+
+/// All configs with their documentation, those that are set first.
+async fn describe(pool: &Pool, to: To, kind: i8, name: &str) -> Result<Vec<Config>, Error> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_configuration_keys(None);
+    let request = |version| {
+        DescribeConfigsRequest::default()
+            .with_resources(vec![resource.clone()])
+            .with_include_documentation(version >= 3)
+    };
+    let answer = pool.read(async |client| client.ask(to, request).await).await?;
+
+    let mut configs = Vec::new();
+    for result in answer.results {
+        check(result.error_code, result.error_message.as_ref())?;
+        configs.extend(result.configs);
+    }
+    configs.sort_by_key(|config| (config.config_source, config.name.clone()));
+    Ok(configs)
+}
+
+/// Sets a config of a topic, or removes it.
+pub(crate) async fn alter(client: &mut Client, topic: &str, key: &str, value: Option<&str>) -> Result<(), Error> {
+    let config = AlterableConfig::default()
+        .with_name(text(key))
+        .with_config_operation(value.is_none().into())
+        .with_value(value.map(text));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(topic))
+        .with_configs(vec![config]);
+    let answer =
+        client.ask(To::Any, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
+    answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+}

@@ -1,0 +1,152 @@
+//! Groups and their lag.
+//!
+//! A coordinator is looked up only for a group that a broker has listed: otherwise the look-up could create
+//! `__consumer_offsets`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest, list_groups_response::ListedGroup};
+use milena_client::{
+    Client, Coordinated, Error, To, TopicPartition, by_topic, check,
+    groups::{self, Positions},
+    text, timestamp,
+};
+
+use super::{
+    cluster::{Layout, Offsets},
+    log::{Flow, Reader},
+};
+use crate::{pool::Pool, visit::missing};
+
+/// The groups of the brokers that answer.
+pub(crate) struct Listing {
+    /// By id.
+    pub(crate) groups: Vec<ListedGroup>,
+    /// The brokers whose groups are missing.
+    pub(crate) failures: Vec<(i32, Error)>,
+}
+
+pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
+    let ask = async |client: &mut Client, broker| {
+        let answer = client.ask(To::Node(broker), |_| ListGroupsRequest::default()).await?;
+        check(answer.error_code, None).map(|()| answer.groups)
+    };
+    let brokers = Layout::read(pool, Some(&[])).await?.brokers;
+
+    let mut listing = Listing { groups: Vec::new(), failures: Vec::new() };
+    for (broker, outcome) in pool.read_each(brokers.into_keys(), ask).await {
+        match outcome {
+            Ok(groups) => listing.groups.extend(groups),
+            Err(error) => listing.failures.push((broker, error)),
+        }
+    }
+    listing.groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listing.groups.dedup_by(|one, other| one.group_id == other.group_id);
+    Ok(listing)
+}
+
+/// The group with this id, which must exist.
+pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
+    let Listing { groups, mut failures } = list(pool).await?;
+    let absent = || missing("There is no group with this id that you may see.");
+    let found = groups.into_iter().find(|group| **group.group_id == *id);
+    found.ok_or_else(|| failures.pop().map_or_else(absent, |(_, error)| error))
+}
+
+pub(crate) async fn committed(pool: &Pool, group: &ListedGroup) -> Result<Positions, Error> {
+    pool.read(async |client| groups::committed(client, &group.group_id).await).await
+}
+
+pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<groups::Group, Error> {
+    pool.read(async |client| groups::describe(client, &group.group_id).await).await
+}
+
+/// What a list shows of a group.
+pub(crate) struct Summary {
+    pub(crate) members: Option<usize>,
+    pub(crate) topics: Vec<String>,
+    /// `None` if the end of a partition is unknown.
+    pub(crate) lag: Option<i64>,
+}
+
+/// A summary for each group whose coordinator answers soon.
+pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<String, Summary> {
+    let one = async |group: &&ListedGroup| {
+        let committed = committed(pool, group).await.ok()?;
+        let members = describe(pool, group).await.ok().map(|group| group.members.len());
+        Some((group.group_id.to_string(), members, committed))
+    };
+    let time_is_over = tokio::time::sleep(Duration::from_secs(6));
+    let found: Vec<_> = stream::iter(groups).map(one).buffer_unordered(4).take_until(time_is_over).collect().await;
+
+    let partitions: BTreeSet<_> =
+        found.iter().flatten().flat_map(|(.., committed)| committed.keys().cloned()).collect();
+    let ends = match Layout::around(pool, &partitions).await {
+        Ok(layout) => layout.offsets(pool, &partitions, timestamp::LATEST).await,
+        Err(_) => Offsets::new(),
+    };
+    let summary = |(id, members, committed): (String, Option<usize>, Positions)| {
+        let topics = by_topic(&committed).into_keys().map(str::to_owned).collect();
+        (id, Summary { members, topics, lag: lag(&committed, &ends) })
+    };
+    found.into_iter().flatten().map(summary).collect()
+}
+
+/// The sum over all partitions with a committed offset.
+pub(crate) fn lag(committed: &Positions, ends: &Offsets) -> Option<i64> {
+    let mut lags = committed.iter().map(|(it, position)| Some(ends.get(it)?.saturating_sub(position.offset).max(0)));
+    lags.try_fold(0_i64, |sum, lag| Some(sum.saturating_add(lag?))).filter(|_| !committed.is_empty())
+}
+
+/// What a group has not read of a partition.
+#[derive(Clone, Copy)]
+pub(crate) enum Unread {
+    /// The timestamp of the first record.
+    Since(i64),
+    /// Only the ends of transactions, which consumers do not see.
+    Markers,
+}
+
+/// Reads the first unread record of each range. A partition that cannot be read soon is left out.
+pub(crate) async fn unread(
+    pool: &Pool,
+    layout: &Layout,
+    ranges: &BTreeMap<TopicPartition, Range<i64>>,
+) -> BTreeMap<TopicPartition, Unread> {
+    let mut found = BTreeMap::new();
+    let read = async {
+        for (name, ranges) in by_topic(ranges) {
+            let Some(topic) = layout.topics.get(name) else { continue };
+            let mut reader = Reader::new(topic, ranges.iter().map(|(index, it)| (*index, (*it).clone())).collect());
+            reader.partition_bytes = 4096;
+            while !reader.is_done() {
+                reader
+                    .step(pool, |entry| {
+                        if entry.marker.is_some() {
+                            return Flow::Continue;
+                        }
+                        found.insert(TopicPartition::new(name, entry.partition), Unread::Since(entry.record.timestamp));
+                        Flow::NextPartition
+                    })
+                    .await;
+            }
+            for (index, _) in ranges.iter().filter(|(index, _)| !reader.failures.contains_key(index)) {
+                found.entry(TopicPartition::new(name, *index)).or_insert(Unread::Markers);
+            }
+        }
+    };
+    _ = tokio::time::timeout(Duration::from_secs(3), read).await;
+    found
+}
+
+pub(crate) async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    answer.results.iter().try_for_each(|row| check(row.error_code, None))
+}

@@ -1,0 +1,193 @@
+//! Nodes with their roles, disks and configs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::{OptionFuture, join, join4};
+use kafka_protocol::messages::{describe_log_dirs_response::DescribeLogDirsResult, describe_quorum_response};
+use maud::{Markup, html};
+use milena_client::{Error, activity::Activity, quorum};
+
+use super::{Outcome, configs, live, rebalance, still};
+use crate::{
+    kafka::{
+        self,
+        cluster::{Each, Layout},
+    },
+    view::{
+        self, badge, cell,
+        frame::heading,
+        text::{Lines, Text, age, byte_rate, bytes, count},
+    },
+    visit::{Visit, link, missing},
+};
+
+/// What is known about the nodes. All but `registered` waits for [`Visit::wants_all`].
+pub(super) struct Nodes {
+    /// Each broker, and whether it is alive.
+    registered: BTreeMap<i32, bool>,
+    quorum: Option<describe_quorum_response::PartitionData>,
+    log_dirs: Each<Vec<DescribeLogDirsResult>>,
+    pub(super) activities: Each<Activity>,
+}
+
+impl Nodes {
+    pub(super) async fn read(visit: &Visit<'_>, layout: &Layout) -> Self {
+        let (pool, wants_all) = (visit.pool(), visit.wants_all());
+        let (cluster, quorum, log_dirs, activities) = join4(
+            pool.read(async |client| client.describe_cluster(true).await),
+            OptionFuture::from(wants_all.then(|| pool.read(quorum::describe))),
+            OptionFuture::from(wants_all.then(|| layout.log_dirs(pool, None))),
+            OptionFuture::from(wants_all.then(|| layout.activities(pool))),
+        )
+        .await;
+
+        // Older brokers do not name fenced ones, but their replicas do.
+        let fenced = cluster.iter().flat_map(|cluster| &cluster.brokers).map(|broker| broker.broker_id.0);
+        let ids = fenced.chain(layout.partitions().flat_map(|partition| partition.replicas.iter().copied()));
+        let ids = ids.chain(layout.brokers.keys().copied());
+        Self {
+            registered: ids.map(|id| (id, layout.brokers.contains_key(&id))).collect(),
+            quorum: quorum.and_then(|answer| answer.ok()?.topics.pop()?.partitions.pop()),
+            log_dirs: log_dirs.unwrap_or_default(),
+            activities: activities.unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn down(&self) -> usize {
+        self.registered.values().filter(|is_alive| !**is_alive).count()
+    }
+
+    pub(super) fn table(&self, visit: &Visit<'_>, layout: &Layout) -> Markup {
+        let voters = self.quorum.iter().flat_map(|quorum| &quorum.current_voters).map(|voter| voter.replica_id.0);
+        let ids: BTreeSet<i32> = self.registered.keys().copied().chain(voters).collect();
+        let rows = html! { @for id in ids { (self.row(visit, layout, id)) } };
+        let columns =
+            ["Node", "State", "Address", "Quorum", ">Leaders", ">Replicas", ">Data", "Disk", ">In", ">Out", ">Up for"];
+        view::table(&columns, rows, view::empty("No brokers", ""))
+    }
+
+    fn row(&self, visit: &Visit<'_>, layout: &Layout, id: i32) -> Markup {
+        let dirs = self.log_dirs.get(&id).and_then(|dirs| dirs.as_ref().ok());
+        let disks = dirs.into_iter().flatten().filter(|dir| dir.total_bytes > 0);
+        let fullest = disks.min_by_key(|dir| i128::from(dir.usable_bytes) * 1000 / i128::from(dir.total_bytes));
+        let activity = self.activities.get(&id).and_then(|activity| activity.as_ref().ok());
+        let sample = activity.and_then(|activity| activity.history.last());
+        let is_silent = matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502);
+        html! {
+            tr id={ "node-" (id) } {
+                td { @if layout.brokers.contains_key(&id) { a.name href=(broker_link(id)) { "Node " (id) } } @else { "Node " (id) } }
+                td { @match self.registered.get(&id) {
+                    Some(true) if is_silent => (badge("warn", "no answer")),
+                    Some(true) => (badge("good", "up")),
+                    Some(false) => (badge("bad", "down")),
+                    None => (badge("plain", "controller")),
+                } }
+                td { @if let Some(broker) = layout.brokers.get(&id) {
+                    code { (Text(&broker.address.to_string())) }
+                    @if let Some(rack) = &broker.rack { " " (badge("plain", Text(rack))) }
+                } }
+                td { (cell(visit, self.quorum_role(id))) }
+                td.number { (count(layout.partitions().filter(|it| it.leader == Some(id)).count())) }
+                td.number { (count(layout.partitions().filter(|it| it.replicas.contains(&id)).count())) }
+                td.number { (cell(visit, dirs.map(|dirs| bytes(dirs.iter().map(data_bytes).sum())))) }
+                td { (cell(visit, fullest.map(disk))) }
+                td.number { (cell(visit, sample.map(|sample| byte_rate(sample.bytes_in)))) }
+                td.number { (cell(visit, sample.map(|sample| byte_rate(sample.bytes_out)))) }
+                td.number { (cell(visit, activity.map(|activity| age(activity.started_ms)))) }
+            }
+        }
+    }
+
+    fn quorum_role(&self, id: i32) -> Option<String> {
+        let quorum = self.quorum.as_ref()?;
+        let voter = quorum.current_voters.iter().find(|voter| voter.replica_id.0 == id);
+        Some(match voter.map(|voter| quorum.high_watermark.saturating_sub(voter.log_end_offset)) {
+            _ if quorum.leader_id.0 == id => "leader".to_owned(),
+            Some(behind @ 1..) => format!("voter, {} behind", count(behind)),
+            Some(_) => "voter".to_owned(),
+            None => "observer".to_owned(),
+        })
+    }
+}
+
+pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
+    let layout = Layout::read(visit.pool(), None).await?;
+    let (nodes, moves) = join(Nodes::read(visit, &layout), rebalance::moves(visit)).await;
+    let content = html! {
+        (heading(None, "Brokers", view::action(visit, "primary", "Rebalance", "./rebalance")))
+        (view::card("", nodes.table(visit, &layout)))
+        (view::card("Running moves", moves))
+    };
+    Ok(live(visit, "Brokers", content))
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let pool = visit.pool();
+    let mut layout = Layout::read(pool, Some(&[])).await?;
+    let id = visit.text("id").parse().ok().filter(|id| layout.brokers.contains_key(id));
+    let id: i32 = id.ok_or_else(|| missing("No broker with this id is alive."))?;
+    layout.brokers.retain(|other, _| *other == id);
+
+    let title = format!("Node {id}");
+    let top = html! {
+        (heading(Some(("./brokers", "Brokers")), &title, html! { code { (Text(&layout.brokers[&id].address.to_string())) } }))
+        (view::tabs(visit, &broker_link(id), &[("", "Log dirs"), ("configs", "Configs")]))
+    };
+    if visit.text("tab") == "configs" {
+        let configs = configs::list(visit, kafka::configs::of_broker(pool, id).await, None);
+        return Ok(still(visit, &title, html! { (top) (configs) }));
+    }
+    let dirs = layout.log_dirs(pool, None).await.remove(&id).unwrap_or_else(|| Ok(Vec::new()));
+    let dirs = dirs.map_or_else(|error| view::card("", view::failure(&error)), |dirs| log_dirs(&dirs));
+    Ok(live(visit, &title, html! { (top) (dirs) }))
+}
+
+fn log_dirs(dirs: &[DescribeLogDirsResult]) -> Markup {
+    let dir_rows = html! {
+        @for dir in dirs { tr {
+            td { code { (Text(&dir.log_dir)) } }
+            td { @match dir.error_code {
+                0 => (badge("good", "online")),
+                code => { (badge("bad", "offline")) " " (Lines(&Error::new(code, None).message)) },
+            } }
+            td.number { (count(dir.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>())) }
+            td.number { (bytes(data_bytes(dir))) }
+            td.number { @if dir.total_bytes > 0 { (bytes(dir.usable_bytes as f64)) } }
+            td { @if dir.total_bytes > 0 { (disk(dir)) } }
+        } }
+    };
+
+    let topics = dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (dir, topic)));
+    let mut replicas: Vec<_> =
+        topics.flat_map(|(dir, topic)| topic.partitions.iter().map(move |replica| (dir, topic, replica))).collect();
+    replicas.sort_by_key(|(.., replica)| std::cmp::Reverse(replica.partition_size));
+    let (largest, more) = view::first(&replicas);
+    let replica_rows = html! {
+        @for (dir, topic, replica) in largest { tr {
+            td { a.name href=(link("topic", &[("name", &topic.name)])) { (Text(&topic.name)) } }
+            td.number { (replica.partition_index) }
+            td.number { (bytes(replica.partition_size as f64)) }
+            td { code { (Text(&dir.log_dir)) } @if replica.is_future_key { " " (badge("warn", "being copied")) } }
+        } }
+    };
+
+    let no_dirs = view::empty("No log dirs", "The broker has named none.");
+    let replicas =
+        view::table(&["Topic", ">Partition", ">Size", "Log dir"], replica_rows, view::empty("No replicas", ""));
+    html! {
+        (view::card("", view::table(&["Path", "State", ">Replicas", ">Data", ">Free", "Disk"], dir_rows, no_dirs)))
+        (view::card("Largest replicas", html! { (replicas) (more) }))
+    }
+}
+
+fn data_bytes(dir: &DescribeLogDirsResult) -> f64 {
+    dir.topics.iter().flat_map(|topic| &topic.partitions).map(|replica| replica.partition_size as f64).sum()
+}
+
+fn disk(dir: &DescribeLogDirsResult) -> Markup {
+    view::gauge(dir.total_bytes.saturating_sub(dir.usable_bytes), dir.total_bytes)
+}
+
+fn broker_link(id: i32) -> String {
+    link("broker", &[("id", &id.to_string())])
+}

@@ -1,0 +1,151 @@
+//! Who is connected, who was refused, and which transactions are open.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use maud::{Markup, html};
+use milena_client::{
+    Client, To,
+    activity::{Activity, Connection, Peer, RefusalKind},
+    check, text,
+};
+
+use super::{Outcome, live};
+use crate::{
+    kafka::cluster::{Each, Layout},
+    view::{
+        self, badge,
+        frame::heading,
+        text::{Lines, Text, age, byte_rate, count, rate, span},
+    },
+    visit::Visit,
+};
+
+const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+const TRANSACTIONS_PER_BROKER_MAX: usize = 1000;
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let layout = Layout::read(visit.pool(), Some(&[])).await?;
+    let list = match visit.text("tab") {
+        "transactions" => transactions(visit, &layout).await,
+        "refusals" => from_brokers(&layout.activities(visit.pool()).await, |all| refusals(visit, all)),
+        _ => from_brokers(&layout.activities(visit.pool()).await, |all| connections(visit, all)),
+    };
+    let content = html! {
+        (heading(None, "Clients", html! {}))
+        (view::tabs(visit, "./clients", &[("", "Connected"), ("refusals", "Recent refusals"), ("transactions", "Open transactions")]))
+        (view::filter(visit, "Filter", html! {}))
+        (list)
+    };
+    Ok(live(visit, "Clients", content))
+}
+
+/// A list of what the brokers have answered, with a notice for each that has not.
+fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup) -> Markup {
+    let answers: Vec<_> = outcomes.iter().filter_map(|(id, outcome)| Some((*id, outcome.as_ref().ok()?))).collect();
+    let mut failures = outcomes.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));
+    if answers.is_empty() {
+        return view::card("", failures.next().map(|(_, error)| view::failure(error)).unwrap_or_default());
+    }
+    html! {
+        @for (id, error) in failures { p.notice.warn { "Node " (id) " is missing: " (Lines(&error.message)) } }
+        (view::card("", list(&answers)))
+    }
+}
+
+fn texts(peer: &Peer) -> [&str; 5] {
+    [&peer.client_id, &peer.software, &peer.principal, &peer.host, &peer.listener]
+}
+
+fn connections(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
+    let mut clients: BTreeMap<[&str; 5], Vec<&Connection>> = BTreeMap::new();
+    for connection in activities.iter().flat_map(|(_, activity)| &activity.connections) {
+        clients.entry(texts(&connection.peer)).or_default().push(connection);
+    }
+    let clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
+    let unlisted =
+        |(_, activity): &(i32, &Activity)| activity.connection_count.saturating_sub(activity.connections.len());
+    let unlisted: usize = activities.iter().map(unlisted).sum();
+
+    let (shown, pager) = view::paged(visit, &clients);
+    let rows = html! {
+        @for ([client_id, software, principal, host, listener], connections) in shown { tr {
+            @let sum = |value: fn(&Connection) -> f64| connections.iter().map(|it| value(it)).sum::<f64>();
+            td.wrap.name { (Text(client_id)) }
+            td.wrap { (Text(software)) }
+            td.wrap { (Text(principal)) }
+            td { code { (Text(host)) } " " (badge("plain", Text(listener))) }
+            td.number { (count(connections.len())) }
+            td.number { (rate(sum(|it| it.requests))) }
+            td.number { (byte_rate(sum(|it| it.bytes_in))) }
+            td.number { (byte_rate(sum(|it| it.bytes_out))) }
+            td.number { (age(connections.iter().map(|it| it.opened_ms).min().unwrap_or_default())) }
+        } }
+    };
+    let columns = ["Client id", "Software", "Principal", "From", ">Connections", ">Requests", ">In", ">Out", ">Since"];
+    html! {
+        (view::table(&columns, rows, view::empty("No client matches", ""))) (pager)
+        @if unlisted > 0 { .pager { span { (count(unlisted)) " quieter connections are not listed" } } }
+    }
+}
+
+fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
+    let all = activities.iter().flat_map(|(id, activity)| activity.refusals.iter().map(move |refusal| (id, refusal)));
+    let mut all: Vec<_> = all
+        .filter(|(_, it)| view::is_wanted(visit, &texts(&it.peer)) || view::is_wanted(visit, &[&it.reason]))
+        .collect();
+    all.sort_by_key(|(_, refusal)| Reverse(refusal.time_ms));
+
+    let (shown, pager) = view::paged(visit, &all);
+    let rows = html! {
+        @for (id, refusal) in shown { tr {
+            td { (age(refusal.time_ms)) " ago" }
+            td { (badge("warn", match refusal.kind {
+                RefusalKind::Authentication => "authentication",
+                RefusalKind::Authorization => "authorization",
+                RefusalKind::Limit => "limit",
+                RefusalKind::Protocol => "protocol",
+                RefusalKind::Request => "request",
+            })) }
+            td.wrap { (Text(&refusal.reason)) }
+            td.wrap { (Text(&refusal.peer.client_id)) " " span.faint { (Text(&refusal.peer.principal)) } }
+            td { code { (Text(&refusal.peer.host)) } }
+            td.number { (id) }
+            td.number { (count(refusal.count)) }
+        } }
+    };
+    let none = view::empty("No refusals", "Failed logins, denied operations and closed connections appear here.");
+    html! { (view::table(&["Last", "Kind", "Reason", "Client", "From", ">Node", ">Times"], rows, none)) (pager) }
+}
+
+async fn transactions(visit: &Visit<'_>, layout: &Layout) -> Markup {
+    let ask = async |client: &mut Client, broker| {
+        let request = ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
+        let listed = client.ask(To::Node(broker), |_| request).await?;
+        check(listed.error_code, None)?;
+        let ids = listed.transaction_states.into_iter().map(|state| state.transactional_id);
+        let request = DescribeTransactionsRequest::default()
+            .with_transactional_ids(ids.take(TRANSACTIONS_PER_BROKER_MAX).collect());
+        Ok(client.ask(To::Node(broker), |_| request).await?.transaction_states)
+    };
+
+    from_brokers(&visit.pool().read_each(layout.brokers.keys().copied(), ask).await, |answers| {
+        let all = answers.iter().flat_map(|(_, states)| *states).filter(|state| state.error_code == 0);
+        let mut all: Vec<_> = all.filter(|state| view::is_wanted(visit, &[&state.transactional_id])).collect();
+        all.sort_by_key(|state| state.transaction_start_time_ms);
+
+        let (shown, pager) = view::paged(visit, &all);
+        let rows = html! {
+            @for state in shown { tr {
+                td.wrap.name { (Text(&state.transactional_id)) }
+                td { (badge("accent", Text(&state.transaction_state))) }
+                td.wrap { (Text(&state.topics.iter().map(|it| it.topic.as_str()).collect::<Vec<_>>().join(", "))) }
+                td.number { (state.producer_id.0) }
+                td.number { @if state.transaction_start_time_ms >= 0 { (age(state.transaction_start_time_ms)) } }
+                td.number { (span(state.transaction_timeout_ms.into())) }
+            } }
+        };
+        let columns = ["Transactional id", "State", "Topics", ">Producer id", ">Open for", ">Timeout"];
+        html! { (view::table(&columns, rows, view::empty("No open transactions", ""))) (pager) }
+    })
+}

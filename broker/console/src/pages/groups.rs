@@ -1,0 +1,191 @@
+//! The list of groups, and one group with its members and its lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join;
+use maud::{Markup, html};
+use milena_client::{
+    TopicPartition, by_topic,
+    groups::{Group, Member},
+    lag, timestamp,
+};
+
+use super::{Outcome, live};
+use crate::{
+    kafka::{
+        cluster::{Layout, Offsets},
+        groups::{self, Unread},
+    },
+    view::{
+        self, action, badge, cell,
+        chart::{Series, chart},
+        frame::heading,
+        text::{self, Lines, Text, age, count, counted, now_ms},
+    },
+    visit::{Visit, link},
+};
+
+/// The groups whose lag a user's chart remembers.
+const HISTORIES_MAX: usize = 100;
+const SAMPLES_MAX: usize = 180;
+const SAMPLE_MS: i64 = 4000;
+
+pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
+    let listing = groups::list(visit.pool()).await?;
+    let wanted: Vec<_> = listing.groups.iter().filter(|group| view::is_wanted(visit, &[&group.group_id])).collect();
+    let (shown, pager) = view::paged(visit, &wanted);
+    let summaries =
+        if visit.wants_all() { Box::pin(groups::summaries(visit.pool(), shown)).await } else { BTreeMap::new() };
+
+    let rows = html! {
+        @for group in shown { tr {
+            @let summary = summaries.get(group.group_id.as_str());
+            td.wrap { a.name href=(link("group", &[("id", &group.group_id)])) { (Text(&group.group_id)) } }
+            td { (state(&group.group_state)) }
+            td { (Text(&group.group_type.to_lowercase())) }
+            td.wrap { (cell(visit, summary.map(|summary| topic_links(&summary.topics)))) }
+            td.number { (cell(visit, summary.and_then(|summary| summary.members).map(count))) }
+            td.number { (cell(visit, summary.and_then(|summary| summary.lag).map(count))) }
+        } }
+    };
+    let none = if listing.groups.is_empty() {
+        view::empty("No groups yet", "A group appears when a consumer joins it or commits an offset.")
+    } else {
+        view::empty("No group matches", "")
+    };
+    let table = view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag"], rows, none);
+    let content = html! {
+        (heading(None, "Groups", html! {}))
+        (view::filter(visit, "Filter groups", html! {}))
+        @for (broker, error) in &listing.failures {
+            p.notice.warn { "The groups of node " (broker) " are missing: " (Lines(&error.message)) }
+        }
+        (view::card("", html! { (table) (pager) }))
+    };
+    Ok(live(visit, "Groups", content))
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let (pool, id) = (visit.pool(), visit.text("id"));
+    let listed = groups::find(pool, id).await?;
+    let (described, committed) = join(groups::describe(pool, &listed), groups::committed(pool, &listed)).await;
+    let committed = committed?;
+    // A group of another kind, such as Connect's, has no members that can be described.
+    let group = described.as_ref().ok().cloned().unwrap_or_default();
+
+    let owned = group.members.iter().flat_map(|member| &member.partitions);
+    let partitions: BTreeSet<TopicPartition> = owned.chain(committed.keys()).cloned().collect();
+    let layout = Layout::around(pool, &partitions).await?;
+    let offsets =
+        async |time| if visit.wants_all() { layout.offsets(pool, &partitions, time).await } else { Offsets::new() };
+    let (starts, ends) = Box::pin(join(offsets(timestamp::EARLIEST), offsets(timestamp::LATEST))).await;
+    let mut progress = lag::combine(&group, &committed, &ends);
+    progress.sort_by(|one, other| one.partition.cmp(&other.partition));
+
+    let (shown, pager) = view::paged(visit, &progress);
+    let unread = shown.iter().filter_map(|it| {
+        let range = it.committed?.offset.max(*starts.get(&it.partition)?)..it.end?;
+        (!range.is_empty()).then(|| (it.partition.clone(), range))
+    });
+    let unread = Box::pin(groups::unread(pool, &layout, &unread.collect())).await;
+    let rows = html! {
+        @for it in shown { tr {
+            @let (topic, partition) = (&it.partition.topic, it.partition.partition.to_string());
+            td.wrap { (topic_links(std::slice::from_ref(topic))) }
+            td.number { (partition) }
+            td.number { @if let Some(position) = it.committed {
+                @let at = position.offset.to_string();
+                a href=(link("topic", &[("name", topic), ("partition", &partition), ("from", "offset"), ("at", &at)])) { (count(position.offset)) }
+            } }
+            td.number { (cell(visit, it.end.map(count))) }
+            td.number { (cell(visit, it.lag().map(|lag| count(lag.max(0))))) }
+            td.number { (cell(visit, match unread.get(&it.partition) {
+                Some(Unread::Since(time)) => Some(*time).filter(|time| *time >= 0).map(age),
+                Some(Unread::Markers) => Some("only markers".to_owned()),
+                None => it.lag().filter(|lag| *lag <= 0).map(|_| "0 s".to_owned()),
+            })) }
+            td.wrap { @if let Some(owner) = it.owner { (Text(&owner.client_id)) } }
+        } }
+    };
+
+    let total = groups::lag(&committed, &ends);
+    let to = |route| link(route, &[("id", id)]);
+    let actions = html! {
+        (action(visit, "risky", "Delete group", &to("delete-group")))
+        (action(visit, "primary", "Reset offsets", &to("reset-offsets")))
+    };
+    let columns = ["Topic", ">Partition", ">Committed", ">End", ">Lag", ">Oldest unread", "Consumer"];
+    let table = view::table(&columns, rows, view::empty("No offsets", "The group has committed none."));
+    let content = html! {
+        (heading(Some(("./groups", "Groups")), html! { (Text(id)) " " (state(&listed.group_state)) }, actions))
+        section.card.figures {
+            (view::figure("Lag", cell(visit, total.map(count))))
+            (view::figure("Members", count(group.members.len())))
+            (view::figure("Partitions", count(progress.len())))
+            (view::figure("Assignor", Text(if group.assignor.is_empty() { "–" } else { &group.assignor })))
+            (view::figure("Coordinator", described.as_ref().map_or("–".to_owned(), |it| format!("Node {}", it.coordinator))))
+        }
+        (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount))
+        (view::card("Partitions", html! { (table) (pager) }))
+        (view::card("Members", described.as_ref().map_or_else(view::failure, members)))
+    };
+    Ok(live(visit, id, content))
+}
+
+/// Adds a sample to the group's history, and returns the history.
+fn history(visit: &Visit<'_>, id: &str, lag: Option<i64>) -> Vec<(i64, f64)> {
+    let mut histories = visit.account.lags.borrow_mut();
+    if histories.len() >= HISTORIES_MAX && !histories.contains_key(id) {
+        histories.pop_first();
+    }
+
+    let (samples, now) = (histories.entry(id.to_owned()).or_default(), now_ms());
+    samples.retain(|(time, _)| now - time < SAMPLES_MAX as i64 * SAMPLE_MS);
+    if let Some(lag) = lag.filter(|_| samples.back().is_none_or(|(last, _)| now - last >= SAMPLE_MS)) {
+        samples.push_back((now, lag as f64));
+    }
+    samples.iter().copied().collect()
+}
+
+fn members(group: &Group) -> Markup {
+    let assignment = |member: &Member| {
+        let topics = by_topic(member.partitions.iter().map(|partition| (partition, ())));
+        let lines = topics.into_iter().map(|(topic, partitions)| {
+            format!(
+                "{topic}: {}",
+                partitions.iter().map(|(index, ())| index.to_string()).collect::<Vec<_>>().join(", ")
+            )
+        });
+        lines.collect::<Vec<_>>().join("; ")
+    };
+    let (shown, more) = view::first(&group.members);
+    let rows = html! {
+        @for member in shown { tr {
+            td.wrap { (Text(&member.client_id)) }
+            td { code { (Text(member.host.trim_start_matches('/'))) } }
+            td.wrap { code { (Text(member.instance_id.as_ref().unwrap_or(&member.id))) } }
+            td.wrap { (Text(&assignment(member))) }
+        } }
+    };
+    let none = view::empty("No members", "No consumer of this group is running.");
+    html! { (view::table(&["Client id", "Host", "Member", "Assignment"], rows, none)) (more) }
+}
+
+fn topic_links(topics: &[String]) -> Markup {
+    html! {
+        @for (index, topic) in topics.iter().take(3).enumerate() {
+            @if index > 0 { ", " }
+            a href=(link("topic", &[("name", topic)])) { (Text(topic)) }
+        }
+        @if topics.len() > 3 { " and " (counted(topics.len() - 3, "other")) }
+    }
+}
+
+fn state(name: &str) -> Markup {
+    let tone = match name {
+        "Stable" => "good",
+        "Empty" | "Dead" | "" => "plain",
+        _ => "warn",
+    };
+    badge(tone, Text(name))
+}

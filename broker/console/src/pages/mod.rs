@@ -1,0 +1,101 @@
+//! The routes. A page only reads; an action shows its form for GET and acts for POST.
+
+mod brokers;
+mod clients;
+mod configs;
+mod group_actions;
+mod groups;
+mod overview;
+mod produce;
+mod rebalance;
+mod record;
+mod records;
+mod search;
+mod security;
+mod security_actions;
+mod topic;
+mod topic_actions;
+mod topics;
+
+use std::pin::Pin;
+
+use maud::Markup;
+use milena_client::Error;
+use milena_http::Response;
+
+use crate::{
+    view::{self, frame},
+    visit::{Visit, missing},
+};
+
+type Outcome = Result<Response, Error>;
+type Handler = for<'a> fn(&'a Visit<'a>) -> Pin<Box<dyn Future<Output = Outcome> + 'a>>;
+
+macro_rules! routes {
+    ($($route:literal => $handler:path,)*) => { &[$(($route, |visit| Box::pin($handler(visit))),)*] };
+}
+
+const PAGES: &[(&str, Handler)] = routes! {
+    "" => overview::show,
+    "search" => search::show,
+    "topics" => topics::show,
+    "topic" => topic::show,
+    "tail" => records::tail,
+    "export" => records::export,
+    "record" => record::show,
+    "download" => record::download,
+    "groups" => groups::list,
+    "group" => groups::show,
+    "clients" => clients::show,
+    "security" => security::show,
+    "brokers" => brokers::list,
+    "broker" => brokers::show,
+};
+
+const ACTIONS: &[(&str, Handler)] = routes! {
+    "create-topic" => topic_actions::create,
+    "configure-topic" => topic_actions::configure,
+    "add-partitions" => topic_actions::add_partitions,
+    "delete-records" => topic_actions::delete_records,
+    "delete-topic" => topic_actions::delete,
+    "produce" => produce::new,
+    "send-again" => produce::again,
+    "reset-offsets" => group_actions::reset,
+    "delete-group" => group_actions::delete,
+    "set-user" => security_actions::set_user,
+    "delete-user" => security_actions::delete_user,
+    "create-acl" => security_actions::create_acl,
+    "delete-acl" => security_actions::delete_acl,
+    "set-quota" => security_actions::set_quota,
+    "delete-quota" => security_actions::delete_quota,
+    "rebalance" => rebalance::start,
+};
+
+pub(crate) fn is_page(route: &str) -> bool {
+    PAGES.iter().any(|(name, _)| *name == route)
+}
+
+pub(crate) async fn answer(visit: &Visit<'_>) -> Response {
+    let find = |routes: &[(&str, Handler)]| routes.iter().find(|(name, _)| *name == visit.route).map(|route| route.1);
+    let outcome = match (find(PAGES), find(ACTIONS)) {
+        (Some(_), _) if visit.is_post() => return Response::text(405, "Use GET.\n").with_header("allow", "GET, HEAD"),
+        (_, Some(_)) if !visit.may_change => Err(Error::local("AuthorizationException", "This console is read-only.")),
+        (Some(handler), _) | (_, Some(handler)) => handler(visit).await,
+        (None, None) => Err(missing("The console has no such page.")),
+    };
+
+    outcome.unwrap_or_else(|error| {
+        let status = view::status_of(&error);
+        // Such a page comes back by itself with the cluster.
+        let frame = if status == 502 && is_page(visit.route) { frame::live } else { frame::still };
+        view::html(status, frame(visit, "Error", view::card("", view::failure(&error))))
+    })
+}
+
+fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+    view::html(200, frame::live(visit, title, content))
+}
+
+fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+    view::html(200, frame::still(visit, title, content))
+}

@@ -1,0 +1,85 @@
+//! One whole record, and its raw bytes.
+
+use maud::html;
+use milena_client::Error;
+use milena_http::Response;
+
+use super::{Outcome, records::attachment, still};
+use crate::{
+    kafka::{
+        cluster::Layout,
+        log::{self, Stored},
+    },
+    view::{
+        self,
+        frame::heading,
+        payload::{preview, snippet},
+        text::{self, Text, bytes},
+    },
+    visit::{Visit, link, missing},
+};
+
+/// The record that the parameters `name`, `partition` and `offset` name.
+pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
+    let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
+    let place = visit.text("partition").parse().ok().zip(visit.text("offset").parse().ok());
+    let (partition, offset) = place.ok_or_else(|| missing("The link names no partition and offset."))?;
+    log::one(visit.pool(), &topic, partition, offset).await
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let Stored { content, timestamp, marker } = read(visit).await?;
+    let place = ["name", "partition", "offset"].map(|parameter| (parameter, visit.text(parameter)));
+    let [(_, name), (_, partition), (_, offset)] = place;
+    let to = |route, more: &[(&str, &str)]| link(route, &[&place, more].concat());
+    let format = visit.text("format");
+
+    let part = |title: &str, part: &str, payload: Option<&[u8]>| {
+        html! {
+            h3 {
+                (title)
+                @if let Some(payload) = payload {
+                    span.faint { (bytes(payload.len() as f64)) }
+                    a href=(to("download", &[("part", part)])) download { "Download" }
+                }
+            }
+            (preview(payload, format))
+        }
+    };
+    let (headers, more) = view::first(&content.headers);
+    let headers = html! {
+        @for (key, value) in headers { tr {
+            td { code { (Text(&snippet(key))) } }
+            td.wrap { @match value { Some(value) => code { (Text(&snippet(value))) }, None => i.faint { "null" }, } }
+        } }
+    };
+    let detail = html! {
+        .detail {
+            .toolbar {
+                nav.switch { @for (value, label) in [("", "Auto"), ("text", "Text"), ("hex", "Hex")] {
+                    a href=(to("record", &[("format", value)])) aria-current=[(format == value).then_some("true")] data-swap { (label) }
+                } }
+                a href=(to("record", &[])) { (text::time(timestamp)) " UTC" }
+                @match marker {
+                    Some(marker) => (view::badge("plain", marker)),
+                    None => (view::action(visit, "small", "Send again", &to("send-again", &[]))),
+                }
+            }
+            (part("Key", "key", content.key.as_deref()))
+            (part("Value", "value", content.value.as_deref()))
+            (view::table(&["Header", "Value"], headers, html! {})) (more)
+        }
+    };
+
+    let title = format!("Partition {partition}, offset {offset}");
+    let above = link("topic", &[("name", name)]);
+    Ok(still(visit, &title, html! { (heading(Some((&above, name)), &title, html! {})) (view::card("", detail)) }))
+}
+
+pub(super) async fn download(visit: &Visit<'_>) -> Outcome {
+    let content = read(visit).await?.content;
+    let (part, payload) = if visit.text("part") == "key" { ("key", content.key) } else { ("value", content.value) };
+    let name = format!("{}-{}-{}.{part}", visit.text("name"), visit.text("partition"), visit.text("offset"));
+    let response = Response::new(200, "application/octet-stream", payload.unwrap_or_default());
+    Ok(response.with_header("content-disposition", attachment(&name)))
+}

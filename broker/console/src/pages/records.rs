@@ -1,0 +1,264 @@
+//! The records of a topic: a page of them, the live tail, and the export.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use futures_util::future::join;
+use maud::{Markup, html};
+use milena_client::{Error, error::code, timestamp};
+use milena_http::{Chunks, Response};
+use serde_json::Value;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::Outcome;
+use crate::{
+    kafka::{
+        cluster::{Layout, Topic},
+        log::{Entry, Flow, Ranges, Reader},
+        search::{Filter, Found, Order, Row, read_ranges, search, write_ranges},
+    },
+    view::{
+        self, badge,
+        text::{self, Lines, TIME_FORMS, Text, count, now_ms, parse_time},
+    },
+    visit::{Account, Visit, link},
+};
+
+/// A search covers so many partitions at most. Its place in each is part of a link.
+const PARTITIONS_MAX: usize = 500;
+const EXPORT_CHUNK_BYTES: usize = 2 << 20;
+static EXPORTS: Semaphore = Semaphore::const_new(4);
+
+/// What the parameters of a request ask for.
+struct Query {
+    filter: Filter,
+    order: Order,
+    /// All offsets that the query covers.
+    ranges: Ranges,
+    /// Partitions whose offsets are unknown.
+    failures: BTreeMap<i32, Error>,
+}
+
+impl Query {
+    /// The error names a parameter and its problem.
+    async fn read(visit: &Visit<'_>, topic: &Topic) -> Result<Self, (&'static str, String)> {
+        let filter = Filter::new(visit.text("mode"), visit.text("q")).map_err(|problem| ("q", problem))?;
+        let partitions: Vec<i32> = match visit.text("partition").trim() {
+            "" if topic.partitions.len() <= PARTITIONS_MAX => topic.partitions.keys().copied().collect(),
+            text => {
+                let index = text.parse().ok().filter(|index| topic.partitions.contains_key(index));
+                let last = topic.partitions.len().saturating_sub(1);
+                vec![index.ok_or_else(|| ("partition", format!("Enter a partition from 0 to {last}.")))?]
+            }
+        };
+
+        let (pool, from, at) = (visit.pool(), visit.text("from"), visit.text("at").trim());
+        let (mut starts, ends) =
+            join(topic.offsets(pool, timestamp::EARLIEST), topic.offsets(pool, timestamp::LATEST)).await;
+        if from == "offset" {
+            let offset: i64 = at.parse().map_err(|_| ("at", "Enter an offset.".to_owned()))?;
+            for start in starts.values_mut() {
+                *start = offset.max(*start);
+            }
+        } else if from == "time" {
+            starts = topic.offsets(pool, parse_time(at, now_ms()).ok_or(("at", TIME_FORMS.to_owned()))?).await;
+            starts.values_mut().filter(|start| **start < 0).for_each(|start| *start = i64::MAX);
+        }
+
+        let range = |index: &i32| Some((*index, *starts.get(index).min(ends.get(index))?..*ends.get(index)?));
+        let ranges: Ranges = partitions.iter().filter_map(range).collect();
+        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("No leader answers."));
+        let failures = partitions.iter().filter(|index| !ranges.contains_key(index)).map(|index| (*index, silent()));
+        let order = if from.is_empty() { Order::NewestFirst } else { Order::OldestFirst };
+        Ok(Self { filter, order, failures: failures.collect(), ranges })
+    }
+
+    /// The parts of the ranges that also lie in the ranges of a parameter.
+    fn within(&self, parameter: &str) -> Ranges {
+        let shared = read_ranges(parameter).into_iter().filter_map(|(index, asked)| {
+            self.ranges.get(&index).map(|range| (index, asked.start.max(range.start)..asked.end.min(range.end)))
+        });
+        shared.collect()
+    }
+
+    /// The offsets that are yet to be written, as a parameter.
+    fn future(&self) -> String {
+        write_ranges(&self.ranges.iter().map(|(index, range)| (*index, range.end..i64::MAX)).collect())
+    }
+}
+
+pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
+    let mut query = match Query::read(visit, topic).await {
+        Ok(query) => query,
+        Err(problem) => return controls(visit, Some(&problem)),
+    };
+    let ranges = visit.fields.get("rest").map_or_else(|| query.ranges.clone(), |rest| query.within(rest));
+    let Found { rows, left, mut failures } = search(visit.pool(), topic, ranges, query.order, &query.filter).await;
+    failures.append(&mut query.failures);
+
+    let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
+    let (all, searched) = (offsets(&query.ranges), offsets(&query.ranges) - offsets(&left));
+    let other = |route: &str| visit.link_with(&[("rest", "")]).replacen("./topic", route, 1);
+    let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
+    let none = match failures.values().next() {
+        Some(error) => view::failure(error),
+        None if all == 0 => view::empty("No records here", "Produce one, or turn on Live and wait for it."),
+        None if left.is_empty() => view::empty("No record matches", ""),
+        None => view::empty("No match so far", ""),
+    };
+
+    html! {
+        (controls(visit, None))
+        @if let Some((index, error)) = failures.first_key_value().filter(|_| !rows.is_empty()) {
+            p.notice.warn { (count(failures.len())) " of the partitions cannot be read. Partition " (index) ": " (Lines(&error.message)) }
+        }
+        section.card.records {
+            header {
+                span.faint.progress { (count(searched)) " of " (count(all)) " offsets read" }
+                @if let Some(tail) = tail {
+                    button.button.small.with-script type="button" aria-pressed="false" data-tail=(tail) data-rest=(query.future()) { "Live" }
+                }
+                a.button.small href=(other("./export")) download { "Export" }
+            }
+            .head { span { "Time (UTC)" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" } }
+            .rows { @for it in &rows { (row(topic, it)) } }
+            @if rows.is_empty() { (none) }
+            nav.pager {
+                @if !left.is_empty() {
+                    a.button.small href=(visit.link_with(&[("rest", &write_ranges(&left))])) data-more { "More" }
+                }
+            }
+        }
+    }
+}
+
+/// The newest matches in the ranges of `rest`, and the ranges for the next call.
+pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
+    let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
+    let query = Query::read(visit, &topic).await.map_err(invalid)?;
+    let found = search(visit.pool(), &topic, query.within(visit.text("rest")), Order::NewestFirst, &query.filter).await;
+
+    // A partition that has not answered keeps its place.
+    let mut rest = read_ranges(visit.text("rest"));
+    rest.extend(read_ranges(&query.future()).into_iter().filter(|(index, _)| !found.failures.contains_key(index)));
+    let rows = html! {
+        .rows data-rest=(write_ranges(&rest)) {
+            @for it in &found.rows { (row(&topic, it)) }
+            @if !found.left.is_empty() { p.gap { "Records arrive faster than they are shown. Some are left out here." } }
+        }
+    };
+    Ok(view::html(200, rows))
+}
+
+/// All matches as JSON Lines.
+pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
+    let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
+    let mut query = Query::read(visit, &topic).await.map_err(invalid)?;
+    // A denial shows as a page, and not as a broken download.
+    let mut probe = Reader::new(&topic, query.ranges.clone());
+    probe.step(visit.pool(), |_| Flow::Pause).await;
+    if let Some((_, error)) = probe.failures.pop_first().or_else(|| query.failures.pop_first()) {
+        return Err(error);
+    }
+    let turn = EXPORTS.try_acquire().map_err(|_| invalid(("", "Too many exports are running.".to_owned())))?;
+
+    let (response, chunks) = Response::streamed("application/octet-stream");
+    let response = response.with_header("content-disposition", attachment(&format!("{}.jsonl", topic.name)));
+    tokio::task::spawn_local(write_lines(Rc::clone(&visit.account), topic, query, chunks, turn));
+    Ok(response)
+}
+
+async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: Chunks, _turn: SemaphorePermit<'_>) {
+    let mut reader = Reader::new(&topic, query.ranges);
+    while !reader.is_done() {
+        let mut lines = String::new();
+        let take = |entry: &Entry<'_>| {
+            if entry.marker.is_none() && query.filter.accepts(entry) {
+                write_line(&mut lines, entry);
+            }
+            if lines.len() < EXPORT_CHUNK_BYTES { Flow::Continue } else { Flow::Pause }
+        };
+        reader.step(&account.pool, take).await;
+
+        if chunks.send(lines).await.is_err() {
+            return;
+        }
+        if !reader.failures.is_empty() {
+            return chunks.fail().await;
+        }
+    }
+}
+
+fn write_line(lines: &mut String, Entry { partition, record, .. }: &Entry<'_>) {
+    let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
+        None => format!(r#""{name}":null"#),
+        Some(Ok(text)) => format!(r#""{name}":{}"#, Value::from(text)),
+        Some(Err(bytes)) => format!(r#""{name}Base64":"{}""#, STANDARD.encode(bytes)),
+    };
+    let (offset, timestamp) = (record.offset, record.timestamp);
+    let place = format!(r#"{{"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#);
+    lines.extend([&place, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
+    for (index, header) in record.headers().enumerate() {
+        let start = if index == 0 { "{" } else { ",{" };
+        lines.extend([start, &field("key", Some(header.key)), ",", &field("value", header.value), "}"]);
+    }
+    lines.push_str("]}\n");
+}
+
+pub(super) fn attachment(name: &str) -> String {
+    format!(
+        "attachment; filename=\"{}\"",
+        name.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_")
+    )
+}
+
+fn invalid((_, problem): (&str, String)) -> Error {
+    Error::local("InvalidRequestException", problem)
+}
+
+fn controls(visit: &Visit<'_>, problem: Option<&(&str, String)>) -> Markup {
+    let input = |name: &str, placeholder: &str| {
+        let problem = problem.filter(|(at_fault, _)| *at_fault == name);
+        html! {
+            label.control.(name) {
+                input name=(name) value=(visit.text(name)) placeholder=(placeholder) aria-label=(placeholder) aria-invalid=[problem.map(|_| "true")];
+                @if let Some((_, problem)) = problem { span.problem role="alert" { (Lines(problem)) } }
+            }
+        }
+    };
+    let starts = [("", "Newest first"), ("oldest", "Oldest first"), ("offset", "From offset"), ("time", "From time")];
+    html! {
+        form.toolbar.query action="./topic" {
+            input type="hidden" name="name" value=(visit.text("name"));
+            (view::select(visit, "from", &starts))
+            (input("at", "Offset, UTC time, or 15m"))
+            (input("partition", "All partitions"))
+            (input("q", "Search keys, values and headers"))
+            (view::select(visit, "mode", &[("", "Text"), ("regex", "Regex"), ("field", "field=value")]))
+            button.button { "Search" }
+        }
+    }
+}
+
+fn row(topic: &Topic, row: &Row) -> Markup {
+    let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
+    let record = link("record", &[("name", &topic.name), ("partition", &partition), ("offset", &offset)]);
+    let shown =
+        |text: &Option<String>| html! { @match text { Some(text) => (Text(text)), None => i.faint { "null" }, } };
+    html! {
+        details.record data-load=(record) {
+            summary {
+                (text::time(row.timestamp))
+                span.number { (partition) }
+                span.number { (offset) }
+                @if let Some(marker) = row.marker {
+                    span {} span { (badge("plain", marker)) }
+                } @else {
+                    code { (shown(&row.key)) }
+                    code { @if row.is_transactional { (badge("plain", "transactional")) " " } (shown(&row.value)) }
+                }
+            }
+            .detail { a href=(record) { "Open the record" } }
+        }
+    }
+}

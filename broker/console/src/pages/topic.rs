@@ -1,0 +1,84 @@
+//! One topic: its records, partitions and configs.
+
+use futures_util::future::join4;
+use maud::{Markup, html};
+use milena_client::timestamp;
+
+use super::{Outcome, configs, live, records, still, topics};
+use crate::{
+    kafka::{
+        self,
+        cluster::{Layout, Topic},
+    },
+    view::{
+        self, action, badge,
+        frame::heading,
+        text::{Text, byte_rate, bytes, count},
+    },
+    visit::{Visit, link},
+};
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let name = visit.text("name");
+    let (layout, topic) = Layout::of_topic(visit.pool(), name).await?;
+    let to = |route| link(route, &[("name", name)]);
+    let actions = html! {
+        (action(visit, "", "Add partitions", &to("add-partitions")))
+        (action(visit, "risky", "Delete records", &to("delete-records")))
+        (action(visit, "risky", "Delete topic", &to("delete-topic")))
+        (action(visit, "primary", "Produce", &to("produce")))
+    };
+    let top = html! {
+        (heading(Some(("./topics", "Topics")), html! { (Text(name)) " " (topics::health(&topic)) }, actions))
+        (view::tabs(visit, &to("topic"), &[("", "Records"), ("partitions", "Partitions"), ("configs", "Configs")]))
+    };
+
+    Ok(match visit.text("tab") {
+        "partitions" => live(visit, name, html! { (top) (Box::pin(partitions(visit, &layout, &topic)).await) }),
+        "configs" => {
+            let configs = kafka::configs::of_topic(visit.pool(), name).await;
+            still(visit, name, html! { (top) (configs::list(visit, configs, Some(name))) })
+        }
+        _ => still(visit, name, html! { (top) (Box::pin(records::list(visit, &topic)).await) }),
+    })
+}
+
+async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup {
+    let (pool, this) = (visit.pool(), [topic]);
+    let offsets = |time| topic.offsets(pool, time);
+    let slow =
+        join4(layout.sizes(pool, &this), offsets(timestamp::EARLIEST), offsets(timestamp::LATEST), layout.rates(pool));
+    let (sizes, starts, ends, rates) = if visit.wants_all() { slow.await } else { Default::default() };
+    let rates = rates.map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
+    let records = |index: &i32| Some(i128::from(*ends.get(index)?) - i128::from(*starts.get(index)?));
+    let cell = |value: Option<String>| view::cell(visit, value);
+
+    let all: Vec<_> = topic.partitions.iter().collect();
+    let (shown, pager) = view::paged(visit, &all);
+    let rows = html! {
+        @for (index, partition) in shown { tr {
+            td { a.name href=(link("topic", &[("name", &topic.name), ("partition", &index.to_string())])) { "Partition " (index) } }
+            td { @match partition.leader { Some(id) => { "Node " (id) }, None => (badge("bad", "offline")), } }
+            td { @for id in &partition.replicas {
+                @if partition.in_sync_replicas.contains(id) { (badge("plain", id)) } @else { (badge("warn", format!("{id} out of sync"))) }
+                " "
+            } }
+            td.number { (cell(starts.get(index).copied().map(count))) }
+            td.number { (cell(ends.get(index).copied().map(count))) }
+            td.number { (cell(records(index).map(count))) }
+            td.number { (cell(sizes.get(&topic.name).and_then(|sizes| sizes.get(index)).map(|size| bytes(*size as f64)))) }
+        } }
+    };
+    let columns = ["Partition", "Leader", "Replicas", ">First offset", ">Next offset", ">Records", ">Size"];
+    html! {
+        section.card.figures {
+            (view::figure("Records", cell(topic.partitions.keys().map(records).sum::<Option<i128>>().map(count))))
+            (view::figure("Size", cell(topics::size(topic, &sizes).map(bytes))))
+            (view::figure("In", cell(rates.as_ref().map(|rates| byte_rate(rates.bytes_in)))))
+            (view::figure("Out", cell(rates.as_ref().map(|rates| byte_rate(rates.bytes_out)))))
+            (view::figure("Partitions", count(all.len())))
+            (view::figure("Replication factor", topic.replication_factor()))
+        }
+        (view::card("", html! { (view::table(&columns, rows, Markup::default())) (pager) }))
+    }
+}

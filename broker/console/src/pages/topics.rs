@@ -1,0 +1,108 @@
+//! The list of topics.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use futures_util::future::{OptionFuture, join4};
+use maud::{Markup, html};
+use milena_client::timestamp;
+
+use super::{Outcome, live};
+use crate::{
+    kafka::cluster::{Layout, Offsets, Topic},
+    view::{
+        self, badge, cell,
+        frame::heading,
+        text::{Text, byte_rate, bytes, count, rate},
+    },
+    visit::{Visit, link},
+};
+
+pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
+    let pool = visit.pool();
+    let layout = Layout::read(pool, None).await?;
+    let is_wanted = |topic: &&Topic| {
+        let is_of_kind = match visit.text("kind") {
+            "all" => true,
+            "unwell" => topic.partitions.values().any(|it| it.leader.is_none() || it.is_under_replicated()),
+            _ => !topic.is_internal,
+        };
+        is_of_kind && view::is_wanted(visit, &[&topic.name])
+    };
+    let mut topics: Vec<&Topic> = layout.topics.values().filter(is_wanted).collect();
+    match visit.text("sort") {
+        "size" => {
+            let sizes = layout.sizes(pool, &topics).await;
+            topics.sort_by_cached_key(|topic| Reverse(size(topic, &sizes).unwrap_or_default() as i64));
+        }
+        "rate" => {
+            let rates = layout.rates(pool).await.unwrap_or_default();
+            topics.sort_by_cached_key(|topic| Reverse(rates.get(&topic.name).map_or(0, |it| it.bytes_in as i64)));
+        }
+        _ => {}
+    }
+
+    let (topics, pager) = view::paged(visit, &topics);
+    let partitions = topics.iter().flat_map(|topic| topic.all_partitions()).collect();
+    let offsets = |time| layout.offsets(pool, &partitions, time);
+    let slow = || {
+        join4(layout.sizes(pool, topics), offsets(timestamp::EARLIEST), offsets(timestamp::LATEST), layout.rates(pool))
+    };
+    let (sizes, starts, ends, rates) =
+        Box::pin(OptionFuture::from(visit.wants_all().then(slow))).await.unwrap_or_default();
+
+    let rows = html! {
+        @for topic in topics { tr id={ "topic-" (topic.name) } {
+            @let rates = rates.as_ref().map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
+            td.wrap { a.name href=(link("topic", &[("name", &topic.name)])) { (Text(&topic.name)) } " " (health(topic)) }
+            td.number { (count(topic.partitions.len())) }
+            td.number { (topic.replication_factor()) }
+            td.number { (cell(visit, records(topic, &starts, &ends).map(count))) }
+            td.number { (cell(visit, size(topic, &sizes).map(bytes))) }
+            td.number { (cell(visit, rates.as_ref().map(|rates| rate(rates.messages_in)))) }
+            td.number { (cell(visit, rates.as_ref().map(|rates| byte_rate(rates.bytes_in)))) }
+            td.number { (cell(visit, rates.as_ref().map(|rates| byte_rate(rates.bytes_out)))) }
+        } }
+    };
+    let none = if layout.topics.values().all(|topic| topic.is_internal) {
+        view::empty("No topics yet", "Create one, or let a producer do it. You see the topics that your ACLs allow.")
+    } else {
+        view::empty("No topic matches", "")
+    };
+
+    let columns = ["Topic", ">Partitions", ">Replicas", ">Records", ">Size", ">Records in", ">In", ">Out"];
+    let choices = html! {
+        (view::select(visit, "kind", &[("", "Without internal topics"), ("all", "All topics"), ("unwell", "With problems")]))
+        (view::select(visit, "sort", &[("", "By name"), ("size", "Largest first"), ("rate", "Busiest first")]))
+    };
+    let content = html! {
+        (heading(None, "Topics", view::action(visit, "primary", "Create topic", "./create-topic")))
+        (view::filter(visit, "Filter topics", choices))
+        (view::card("", html! { (view::table(&columns, rows, none)) (pager) }))
+    };
+    Ok(live(visit, "Topics", content))
+}
+
+/// Badges for what is special about a topic.
+pub(super) fn health(topic: &Topic) -> Markup {
+    let offline = topic.partitions.values().filter(|partition| partition.leader.is_none()).count();
+    let under_replicated = topic.partitions.values().filter(|partition| partition.is_under_replicated()).count();
+    html! {
+        @if topic.is_internal { (badge("plain", "internal")) " " }
+        @if offline > 0 {
+            (badge("bad", format!("{offline} offline")))
+        } @else if under_replicated > 0 {
+            (badge("warn", format!("{under_replicated} under-replicated")))
+        }
+    }
+}
+
+/// The bytes of one replica of each partition, if all are known.
+pub(super) fn size(topic: &Topic, sizes: &BTreeMap<String, BTreeMap<i32, i64>>) -> Option<f64> {
+    let sizes = sizes.get(&topic.name)?;
+    topic.partitions.keys().map(|index| sizes.get(index).map(|size| *size as f64)).sum()
+}
+
+/// The offsets between the starts and the ends, if all are known.
+fn records(topic: &Topic, starts: &Offsets, ends: &Offsets) -> Option<i128> {
+    topic.all_partitions().map(|it| Some(i128::from(*ends.get(&it)?) - i128::from(*starts.get(&it)?))).sum()
+}

@@ -1,0 +1,171 @@
+//! The Kafka clients of one user.
+//!
+//! No client is used for longer than a minute, so a session authenticates again each minute.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    fmt::Write,
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt, stream};
+use milena_client::{Address, Client, Error, Servers, Settings};
+use milena_net::SaslClient;
+use milena_sasl::{JvmOptions, Login, Opening};
+use tokio::time::timeout;
+
+const CLIENT_ID: &str = "milena-console";
+const CLIENT_AGE_MAX: Duration = Duration::from_mins(1);
+const IDLE_CLIENTS_MAX: usize = 6;
+/// A broker that takes longer leaves its cells blank.
+const READ_TIME: Duration = Duration::from_secs(5);
+pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(30);
+
+pub(crate) struct Pool {
+    bootstrap: RefCell<Vec<Address>>,
+    settings: Settings,
+    /// Each with the time at which it was made.
+    idle: RefCell<Vec<(Instant, Client)>>,
+    is_refused: Cell<bool>,
+}
+
+impl Pool {
+    pub(crate) fn new(bootstrap: Vec<Address>, mut settings: Settings) -> Self {
+        CLIENT_ID.clone_into(&mut settings.client_id);
+        Self { bootstrap: RefCell::new(bootstrap), settings, idle: RefCell::default(), is_refused: Cell::new(false) }
+    }
+
+    /// A pool for the same cluster whose clients log in as this user.
+    pub(crate) fn of_user(&self, mechanism: &str, user: &str, password: &str) -> Result<Self, Error> {
+        let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
+        let (user, password) = (jaas_text(user), jaas_text(password));
+        let jaas = format!("org.apache.kafka.common.security.{module} required username={user} password={password};");
+        let keys = [("sasl.mechanism".to_owned(), mechanism.to_owned()), ("sasl.jaas.config".to_owned(), jaas)];
+        let login = Login::of_client(&BTreeMap::from(keys), None, &JvmOptions::default())
+            .map_err(|error| Error::local("InvalidConfigurationException", error.to_string()))?;
+
+        let mut settings = self.settings.clone();
+        settings.connector.sasl =
+            Some(SaslClient { login, client_id: CLIENT_ID.to_owned(), opening: Opening::ApiVersions });
+        Ok(Self::new(self.bootstrap.borrow().clone(), settings))
+    }
+
+    /// A pool with the same credentials and clients of its own.
+    pub(crate) fn twin(&self) -> Self {
+        Self::new(self.bootstrap.borrow().clone(), self.settings.clone())
+    }
+
+    /// Whether a broker has refused the user's password.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused.get()
+    }
+
+    /// Remembers brokers, so that the console outlives the one that it was started with.
+    pub(crate) fn learn(&self, brokers: impl Iterator<Item = Address>) {
+        let mut bootstrap = self.bootstrap.borrow_mut();
+        for address in brokers {
+            if bootstrap.len() < 8 && !bootstrap.contains(&address) {
+                bootstrap.push(address);
+            }
+        }
+    }
+
+    /// Closes the clients that are too old.
+    pub(crate) fn expire(&self, now: Instant) {
+        self.idle.borrow_mut().retain(|(made, _)| now.duration_since(*made) < CLIENT_AGE_MAX);
+    }
+
+    /// A client without connections.
+    pub(crate) fn client(&self) -> Client {
+        Client::new(self.settings.clone(), self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
+    }
+
+    /// As [`Self::client`], but it waits for an answer only as long as a page does.
+    pub(crate) fn impatient_client(&self) -> Client {
+        let settings = Settings { request_timeout: READ_TIME, operation_timeout: READ_TIME, ..self.settings.clone() };
+        Client::new(settings, self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
+    }
+
+    /// Runs requests that change nothing. They run again on a new client if a used one fails.
+    pub(crate) async fn read<T>(&self, ask: impl AsyncFn(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+        self.expire(Instant::now());
+        let attempts = async {
+            loop {
+                let used = self.idle.borrow_mut().pop();
+                let is_new = used.is_none();
+                let (made, mut client) = used.unwrap_or_else(|| (Instant::now(), self.client()));
+
+                let outcome = Box::pin(ask(&mut client)).await;
+                let is_stale = outcome.as_ref().is_err_and(|error| error.is_retriable && error.code.is_none());
+                if is_stale && !is_new {
+                    self.idle.borrow_mut().clear();
+                    continue;
+                }
+                if !is_stale && self.idle.borrow().len() < IDLE_CLIENTS_MAX {
+                    self.idle.borrow_mut().push((made, client));
+                }
+                return outcome;
+            }
+        };
+        self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not answer."))))
+    }
+
+    /// As [`Self::read`] for several brokers at once, so that a dead one spoils only its own outcome.
+    pub(crate) async fn read_each<T>(
+        &self,
+        brokers: impl IntoIterator<Item = i32>,
+        ask: impl AsyncFn(&mut Client, i32) -> Result<T, Error>,
+    ) -> BTreeMap<i32, Result<T, Error>> {
+        let ask = &ask;
+        let one = |broker| async move { (broker, self.read(async |client| ask(client, broker).await).await) };
+        stream::iter(brokers).map(one).buffer_unordered(IDLE_CLIENTS_MAX).collect().await
+    }
+
+    /// Runs requests once, on a client that has just authenticated.
+    pub(crate) async fn once<T>(&self, ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+        let outcome = timeout(CHANGE_TIME * 2, Box::pin(ask(&mut self.client()))).await;
+        self.note(
+            outcome.unwrap_or_else(|_| Err(timed_out("The broker does not answer. It may have made the change."))),
+        )
+    }
+
+    fn note<T>(&self, outcome: Result<T, Error>) -> Result<T, Error> {
+        if outcome.as_ref().is_err_and(|error| error.class.ends_with("SaslAuthenticationException")) {
+            self.is_refused.set(true);
+        }
+        outcome
+    }
+}
+
+fn timed_out(message: &str) -> Error {
+    Error::local("TimeoutException", message)
+}
+
+/// A quoted text of JAAS that no character can end.
+fn jaas_text(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for character in text.chars() {
+        if character.is_ascii() {
+            _ = write!(quoted, "\\{:03o}", character as u32);
+        } else {
+            quoted.push(character);
+        }
+    }
+    quoted + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_client_is_kept_for_more_than_a_minute() {
+        let (pool, now) = (Pool::new(Vec::new(), Settings::read(&BTreeMap::new()).unwrap()), Instant::now());
+        pool.idle.borrow_mut().push((now, pool.client()));
+        for (seconds, kept) in [(59, 1), (60, 0)] {
+            pool.expire(now + Duration::from_secs(seconds));
+            assert_eq!(pool.idle.borrow().len(), kept);
+        }
+    }
+}

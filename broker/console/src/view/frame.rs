@@ -1,0 +1,139 @@
+//! What surrounds every page: the head, the navigation, and the report of an action.
+
+use maud::{DOCTYPE, Markup, Render, html};
+
+use super::text::{Lines, Text};
+use crate::visit::Visit;
+
+/// Route, label, the routes below it, and an icon as a path in a box of 24 by 24.
+const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
+    ("", "Overview", &[], "M3 12h4l3-8 4 16 3-8h4"),
+    ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
+    (
+        "groups",
+        "Groups",
+        &["group"],
+        "M9 11a3.5 3.5 0 100-7 3.5 3.5 0 000 7zM2.5 20a6.5 6.5 0 0113 0M16 4.3a3.5 3.5 0 010 6.4M18 14.5a6.5 6.5 0 013.5 5.5",
+    ),
+    ("clients", "Clients", &[], "M9 3v5M15 3v5M6 8h12v4a6 6 0 01-12 0zM12 18v3"),
+    ("security", "Security", &[], "M12 3l8 3v6c0 4.5-3.5 7.5-8 9-4.5-1.5-8-4.5-8-9V6zM9 12l2 2 4-4"),
+    ("brokers", "Brokers", &["broker"], "M4 4h16v7H4zM4 13h16v7H4zM7.5 7.5h.01M7.5 16.5h.01"),
+];
+
+/// What a page says after an action. The link names only the action, so it cannot bring its own text.
+const REPORTS: [(&str, &str); 16] = [
+    ("create-topic", "The topic was created."),
+    ("configure-topic", "The config was changed."),
+    ("add-partitions", "The partitions were added."),
+    ("delete-records", "The records were deleted."),
+    ("delete-topic", "The topic was deleted."),
+    ("produce", "The record was produced."),
+    ("send-again", "The record was sent again."),
+    ("reset-offsets", "The offsets were reset."),
+    ("delete-group", "The group was deleted."),
+    ("set-user", "The password was set."),
+    ("delete-user", "The user was deleted."),
+    ("create-acl", "The ACL was created."),
+    ("delete-acl", "The ACL was deleted."),
+    ("set-quota", "The quota was set."),
+    ("delete-quota", "The quota was deleted."),
+    ("rebalance", "The rebalance has begun."),
+];
+
+/// A page that the script keeps up to date.
+pub(crate) fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
+    let everything = html! {
+        @if !visit.wants_all() {
+            p.without-script.faint { a href=(visit.link_with(&[("all", "1")])) { "Load all figures" } }
+        }
+    };
+    page(visit, title, html! { main data-refresh { (content) (everything) } })
+}
+
+/// A page that stays as it is.
+pub(crate) fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
+    page(visit, title, html! { main { (content) } })
+}
+
+/// The title of a page, with a link to the list above it and its buttons.
+pub(crate) fn heading(above: Option<(&str, &str)>, title: impl Render, actions: Markup) -> Markup {
+    html! {
+        header.heading {
+            div {
+                @if let Some((link, label)) = above { a.above href=(link) { (Text(label)) } }
+                h1 { (title) }
+            }
+            .actions { (actions) }
+        }
+    }
+}
+
+fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
+    let report = REPORTS.iter().find(|(action, _)| *action == visit.text("done"));
+    let body = html! {
+        aside {
+            a.brand href="./" { img src="icon.svg" alt=""; "Milena" }
+            form.search action="./search" role="search" {
+                input type="search" name="q" placeholder="Search" aria-label="Search topics and groups";
+                kbd { "/" }
+            }
+            nav {
+                @for (route, label, below, icon) in SECTIONS {
+                    @let is_here = visit.route == route || below.contains(&visit.route);
+                    a href={ "./" (route) } aria-current=[is_here.then_some("page")] {
+                        svg viewBox="0 0 24 24" aria-hidden="true" { path d=(icon) {} }
+                        (label)
+                    }
+                }
+            }
+            footer {
+                @if !visit.may_change { (super::badge("plain", "read-only")) }
+                @if let Some(user) = visit.user {
+                    form method="post" action="./logout" { span { (Text(user)) } button.button.small { "Log out" } }
+                }
+            }
+        }
+        (main)
+        @if let Some((_, report)) = report { p.toast role="status" { (report) } }
+        p.toast.stale role="alert" hidden { "The console does not answer. This page is out of date." }
+        dialog {}
+    };
+    document(title, "console", body)
+}
+
+pub(crate) fn login(next: &str, user: &str, problem: Option<&str>) -> Markup {
+    let form = html! {
+        form.card method="post" action="./login" {
+            span.brand { img src="icon.svg" alt=""; "Milena" }
+            p.faint { "Log in with your Kafka user. You can do here what your ACLs allow." }
+            input type="hidden" name="next" value=(next);
+            label.field { span { "User" } input name="user" value=(Text(user)) autocomplete="username" autofocus; }
+            label.field { span { "Password" } input name="password" type="password" autocomplete="current-password"; }
+            @if let Some(problem) = problem { p.notice.bad role="alert" { (Lines(problem)) } }
+            button.button.primary { "Log in" }
+        }
+    };
+    document("Log in", "entrance", form)
+}
+
+pub(crate) fn token_needed() -> Markup {
+    let advice = super::empty("This console needs its token", "Open the link that milena console has printed.");
+    document("Token needed", "entrance", super::card("", advice))
+}
+
+fn document(title: &str, class: &str, body: Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (Text(title)) " · Milena" }
+                link rel="icon" href="icon.svg";
+                link rel="stylesheet" href="console.css";
+                script type="module" src="console.js" {}
+            }
+            body class=(class) { (body) }
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The parts that pages are made of. No IO.
+
+pub(crate) mod chart;
+pub(crate) mod frame;
+pub(crate) mod payload;
+pub(crate) mod text;
+
+use maud::{Markup, Render, html};
+use milena_client::Error;
+use milena_http::Response;
+
+use crate::visit::Visit;
+use text::{Lines, count};
+
+const ROWS_PER_PAGE: usize = 50;
+
+/// The style sheet, the script or the icon.
+pub(crate) fn asset(route: &str) -> Option<Response> {
+    let (content_type, content) = match route {
+        "console.css" => ("text/css; charset=utf-8", include_str!("../../assets/console.css")),
+        "console.js" => ("text/javascript; charset=utf-8", include_str!("../../assets/console.js")),
+        "icon.svg" => ("image/svg+xml", include_str!("../../assets/icon.svg")),
+        _ => return None,
+    };
+    Some(Response::new(200, content_type, content))
+}
+
+pub(crate) fn html(status: u16, markup: Markup) -> Response {
+    Response::new(status, "text/html; charset=utf-8", markup.into_string())
+}
+
+/// The HTTP status for a request that has met this error.
+pub(crate) fn status_of(error: &Error) -> u16 {
+    let is = |classes: &[&str]| classes.iter().any(|class| error.class.ends_with(class));
+    if is(&["AuthorizationException"]) {
+        403
+    } else if is(&["NotFoundException", "UnknownTopicOrPartitionException", "InvalidTopicException"]) {
+        404
+    } else if error.is_retriable || is(&["TimeoutException", "AuthenticationException"]) {
+        502
+    } else {
+        400
+    }
+}
+
+/// Stands in for something that could not be read.
+pub(crate) fn failure(error: &Error) -> Markup {
+    let title = match status_of(error) {
+        403 => "You lack the permission to see this",
+        404 => "Not found",
+        502 => "The cluster does not answer",
+        _ => "This is not available",
+    };
+    html! { .empty.failure { strong { (title) } span { (Lines(&error.message)) } } }
+}
+
+pub(crate) fn empty(title: &str, advice: &str) -> Markup {
+    html! { .empty { strong { (title) } span { (advice) } } }
+}
+
+/// A value that comes later, or that may be unknown.
+pub(crate) fn cell(visit: &Visit<'_>, value: Option<impl Render>) -> Markup {
+    html! {
+        @match value {
+            Some(value) => (value),
+            None if visit.wants_all() => span.faint title="Unknown" { "–" },
+            None => span.loading {},
+        }
+    }
+}
+
+/// `tone` is `good`, `warn`, `bad` or `plain`.
+pub(crate) fn badge(tone: &str, label: impl Render) -> Markup {
+    html! { span.badge.(tone) { (label) } }
+}
+
+pub(crate) fn figure(label: &str, value: impl Render) -> Markup {
+    html! { .figure { span { (label) } strong { (value) } } }
+}
+
+/// A link to the form of an action, unless the console is read-only. `style` is a class of buttons.
+pub(crate) fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) -> Markup {
+    html! { @if visit.may_change { a.button.(style) href=(link) data-dialog { (label) } } }
+}
+
+pub(crate) fn command(line: &str) -> Markup {
+    html! { .command { code { (Lines(line)) } button.with-script type="button" data-copy { "Copy" } } }
+}
+
+/// A table, or `otherwise` if it has no rows. A column whose name begins with `>` holds numbers.
+pub(crate) fn table(columns: &[&str], rows: Markup, otherwise: Markup) -> Markup {
+    if rows.0.is_empty() {
+        return otherwise;
+    }
+    html! {
+        .scroll { table {
+            thead { tr { @for name in columns { th.number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
+            tbody { (rows) }
+        } }
+    }
+}
+
+pub(crate) fn card(title: &str, content: Markup) -> Markup {
+    html! { section.card { @if !title.is_empty() { header { h2 { (title) } } } (content) } }
+}
+
+/// Links to the views of one page, by the value of `tab`. The first one has the empty value.
+pub(crate) fn tabs(visit: &Visit<'_>, base: &str, tabs: &[(&str, &str)]) -> Markup {
+    let joint = if base.contains('?') { '&' } else { '?' };
+    html! {
+        nav.tabs {
+            @for (tab, label) in tabs {
+                @let link = if tab.is_empty() { base.to_owned() } else { format!("{base}{joint}tab={tab}") };
+                a href=(link) aria-current=[(visit.text("tab") == *tab).then_some("page")] { (label) }
+            }
+        }
+    }
+}
+
+/// A box that narrows a list. `more` are further controls.
+pub(crate) fn filter(visit: &Visit<'_>, placeholder: &str, more: Markup) -> Markup {
+    html! {
+        form.toolbar data-filter data-keep {
+            @for name in ["name", "id", "tab"] {
+                @if let Some(value) = visit.fields.get(name) { input type="hidden" name=(name) value=(value); }
+            }
+            input type="search" name="q" value=(visit.text("q")) placeholder=(placeholder) aria-label=(placeholder);
+            (more)
+            button.button.without-script { "Apply" }
+        }
+    }
+}
+
+/// Whether one of the texts contains what the filter box asks for.
+pub(crate) fn is_wanted(visit: &Visit<'_>, texts: &[&str]) -> bool {
+    let wanted = visit.text("q").trim().to_lowercase();
+    wanted.is_empty() || texts.iter().any(|text| text.to_lowercase().contains(&wanted))
+}
+
+pub(crate) fn select(visit: &Visit<'_>, name: &str, options: &[(&str, &str)]) -> Markup {
+    html! {
+        select name=(name) aria-label=(name) {
+            @for (value, label) in options { option value=(value) selected[visit.text(name) == *value] { (label) } }
+        }
+    }
+}
+
+/// The rows of the page that is asked for, and links to the others.
+pub(crate) fn paged<'a, T>(visit: &Visit<'_>, rows: &'a [T]) -> (&'a [T], Markup) {
+    let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
+    let page = visit.text("page").parse().unwrap_or(1).clamp(1, pages);
+    let (start, end) = ((page - 1) * ROWS_PER_PAGE, rows.len().min(page * ROWS_PER_PAGE));
+    let to = |page: usize| visit.link_with(&[("page", &page.to_string())]);
+    let pager = html! {
+        @if pages > 1 {
+            nav.pager {
+                span { (count(start + 1)) "–" (count(end)) " of " (count(rows.len())) }
+                @if page > 1 { a.button.small href=(to(page - 1)) { "Previous" } }
+                @if page < pages { a.button.small href=(to(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (&rows[start..end], pager)
+}
+
+/// At most the first rows of a long list, and a line about the others.
+pub(crate) fn first<T>(rows: &[T]) -> (&[T], Markup) {
+    let (shown, others) = rows.split_at(rows.len().min(4 * ROWS_PER_PAGE));
+    (shown, html! { @if !others.is_empty() { .pager { span { "and " (count(others.len())) " more" } } } })
+}
+
+/// A bar for a share, which turns yellow and red as it fills.
+pub(crate) fn gauge(used: i64, total: i64) -> Markup {
+    let percent = (used as f64 / total.max(1) as f64 * 100.0).round();
+    html! { span.gauge { meter max="100" low="80" high="90" optimum="0" value=(percent) {} (percent) " %" } }
+}

@@ -1,0 +1,152 @@
+//! One request that has passed the gate, as pages see it.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, VecDeque},
+    rc::Rc,
+    time::Instant,
+};
+
+use milena_client::{Client, Error};
+use milena_http::{Request, Response};
+
+use crate::{pool::Pool, view::text::Text};
+
+/// The logger of logins and actions.
+pub(crate) const LOGGER: &str = "milena.console";
+const FIELDS_MAX: usize = 64;
+
+/// A user's way to the cluster, and what the console remembers for that user alone.
+pub(crate) struct Account {
+    pub(crate) pool: Pool,
+    /// The doctor's last report.
+    pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
+    /// Times and lags of the groups that were looked at.
+    pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
+    /// The plan that the user has last been shown.
+    pub(crate) plan: RefCell<Option<Rc<milena_rebalance::Plan>>>,
+    /// The state of the last rebalance that was started here.
+    pub(crate) rebalance: RefCell<Option<Rebalance>>,
+}
+
+/// A rebalance that a user has started.
+#[derive(Clone)]
+pub(crate) enum Rebalance {
+    Running {
+        done: usize,
+        all: usize,
+    },
+    /// With its notes, or the reason why it stopped.
+    Ended(Result<String, String>),
+}
+
+impl Account {
+    pub(crate) fn new(pool: Pool) -> Self {
+        Self {
+            pool,
+            report: RefCell::default(),
+            lags: RefCell::default(),
+            plan: RefCell::default(),
+            rebalance: RefCell::default(),
+        }
+    }
+}
+
+/// The fields of a form, then the parameters of the query.
+pub(crate) struct Fields(Vec<(String, String)>);
+
+impl Fields {
+    pub(crate) fn of(request: &Request) -> Self {
+        let parse = |bytes| form_urlencoded::parse(bytes).into_owned().take(FIELDS_MAX);
+        Self(parse(&request.body).chain(parse(request.query.as_bytes())).collect())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The value, or an empty text.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default()
+    }
+}
+
+pub(crate) struct Visit<'a> {
+    pub(crate) request: &'a Request,
+    /// The path without the prefix and the first slash.
+    pub(crate) route: &'a str,
+    pub(crate) fields: Fields,
+    /// `None` without a login.
+    pub(crate) user: Option<&'a str>,
+    pub(crate) account: Rc<Account>,
+    pub(crate) may_change: bool,
+    /// The options with which a command reaches the cluster.
+    pub(crate) servers: &'a str,
+}
+
+impl Visit<'_> {
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.account.pool
+    }
+
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.fields.text(name)
+    }
+
+    pub(crate) fn is_post(&self) -> bool {
+        self.request.method == "POST"
+    }
+
+    /// Whether the page includes its slow cells. The script asks for them when the rest is on the screen.
+    pub(crate) fn wants_all(&self) -> bool {
+        self.request.header("x-refresh").is_some() || self.fields.get("all").is_some()
+    }
+
+    /// The link to this view with other parameters. An empty value removes its parameter.
+    pub(crate) fn link_with(&self, changes: &[(&str, &str)]) -> String {
+        let is_kept = |name: &str| name != "done" && changes.iter().all(|(changed, _)| *changed != name);
+        let query: Vec<_> = form_urlencoded::parse(self.request.query.as_bytes()).take(FIELDS_MAX).collect();
+        let kept = query.iter().map(|(name, value)| (&**name, &**value)).filter(|(name, _)| is_kept(name));
+        let pairs: Vec<_> = kept.chain(changes.iter().copied().filter(|(_, value)| !value.is_empty())).collect();
+        link(self.route, &pairs)
+    }
+
+    /// Logs an action before it begins: the browser may leave before its end. `action` must contain no secret and no record.
+    pub(crate) fn announce(&self, action: &str) {
+        tracing::info!(target: LOGGER, "{} asks to {}", self.who(), Text(action));
+        self.account.report.take();
+    }
+
+    /// Announces a change, and makes it as the user.
+    pub(crate) async fn change<T>(
+        &self,
+        action: &str,
+        ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.announce(action);
+        let outcome = self.pool().once(ask).await;
+        if let Err(error) = &outcome {
+            tracing::info!(target: LOGGER, "{} failed to {}: {}", self.who(), Text(action), error.class);
+        }
+        outcome
+    }
+
+    fn who(&self) -> String {
+        format!("User {} at {}", self.user.unwrap_or("ANONYMOUS"), self.request.peer.ip())
+    }
+}
+
+/// A relative link.
+pub(crate) fn link(route: &str, parameters: &[(&str, &str)]) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+    format!("./{route}{}{query}", if query.is_empty() { "" } else { "?" })
+}
+
+pub(crate) fn redirect(location: &str) -> Response {
+    Response::text(303, "").with_header("location", location)
+}
+
+/// The error for a page about something that does not exist.
+pub(crate) fn missing(message: impl Into<String>) -> Error {
+    Error::local("ResourceNotFoundException", message)
+}
