@@ -1,6 +1,6 @@
 //! Empties a broker and removes it from the cluster.
 //!
-//! UnregisterBroker accepts a broker that has the only replica of a partition. [`remove`] therefore follows only a plan that
+//! UnregisterBroker accepts a broker that has the only replica of a partition. `remove` therefore follows only a plan that
 //! finds the broker empty.
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Moves replicas between brokers: `milena rebalance`, `milena decommission` and `milena replicate`.
 //!
-//! `survey` reads the cluster, `planner` decides without IO, and [`execute`] runs the [`Plan`] a few moves at a time. Only
+//! `survey` reads the cluster, `planner` decides without IO, and [`execute()`] runs the [`Plan`] a few moves at a time. Only
 //! Kafka's admin requests are used. No state is kept outside the cluster, so a second run continues an interrupted one.
 //!
 //! Only [`commands`] prints. The other functions return values, and an error's message is a sentence for the user.

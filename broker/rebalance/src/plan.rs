@@ -9,7 +9,7 @@ use crate::{
     planner::Target,
 };
 
-/// The steps that [`execute`](crate::execute) takes.
+/// The steps that [`execute`](crate::execute()) takes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Sorted by partition.
