@@ -2,8 +2,6 @@
 //!
 //! Other builds have none: every commit would compile the broker and its tests again.
 
-#![expect(clippy::print_stdout, reason = "cargo reads a build script's output")]
-
 use std::{env, path::Path, process::Command};
 
 fn main() {

@@ -5,18 +5,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use milena_net::{Connector, PeerStream};
-use milena_protocol::{api, frame, guard};
+use milena_protocol::{Offset, api, frame, guard};
 use parking_lot::Mutex;
+use uuid::Uuid;
 
 use crate::replica::Replicas;
 
 /// How long an answer may take. Markers wait for the disks of the other broker.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The API key of HighWatermarks, a request of our own (`handlers/own.rs`).
+pub(crate) const HIGH_WATERMARKS: i16 = 0x4D42;
 
 /// Connections of this broker to others. Each carries one request at a time.
 #[derive(Debug)]
@@ -56,6 +59,24 @@ impl Brokers {
         let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
         self.keep((broker, epoch), stream);
         Ok(answer)
+    }
+
+    /// The high watermark of each partition that `broker` leads, by topic id and index.
+    ///
+    /// # Errors
+    /// It does not answer, refuses, or is of a release without this request.
+    pub async fn high_watermarks(&self, broker: i32, partitions: &[(Uuid, i32)]) -> io::Result<Vec<Option<Offset>>> {
+        let mut body = Vec::new();
+        for (topic_id, index) in partitions {
+            body.put_u128(topic_id.as_u128());
+            body.put_i32(*index);
+        }
+
+        let mut answer = self.ask(broker, HIGH_WATERMARKS, 0, &body).await?;
+        if answer.try_get_i16() != Ok(0) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(partitions.iter().map(|_| answer.try_get_i64().ok().filter(|offset| *offset >= 0)).collect())
     }
 
     /// A connection of its own to another broker.
@@ -121,7 +142,9 @@ pub(crate) fn request(client: impl ToString, key: i16, version: i16, body: &[u8]
 pub(crate) fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
     let header_version = api::response_header_version(key, version);
     frame::parse_response_header(&mut answer, header_version).map_err(invalid)?;
-    guard::check_response(key, version, &answer).map_err(invalid)?;
+    if key != HIGH_WATERMARKS {
+        guard::check_response(key, version, &answer).map_err(invalid)?;
+    }
     Ok(answer)
 }
 

@@ -28,7 +28,7 @@ use std::{
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use milena_rebalance::commands::{Decommission, Rebalance, Replicate};
 
-use crate::config::Sources;
+use crate::{config::Sources, monitoring::Defaults};
 
 /// A drop-in replacement for an Apache Kafka broker.
 #[derive(Debug, Parser)]
@@ -180,7 +180,9 @@ pub fn run(
                 return daemon::start(&others, &environment);
             }
             let place = if background { Place::Background } else { Place::Foreground };
-            serve::run(&config.sources(environment), place, serve::Extras::default())
+            let sources = config.sources(environment);
+            let ports = if sources.is_empty() { Defaults::Loopback } else { Defaults::Closed };
+            serve::run(&sources, place, serve::Extras { ports, ..serve::Extras::default() })
         }
     }
 }

@@ -24,6 +24,7 @@ pub mod logging;
 mod maintenance;
 mod metadata_updates;
 mod metrics;
+mod monitoring;
 pub mod node;
 mod process_memory;
 mod quotas;

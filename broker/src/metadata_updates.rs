@@ -54,6 +54,7 @@ pub(crate) async fn apply_all(
         if change.delta.client_quotas {
             node.quotas.configure(&change.image.client_quotas);
         }
+        node.counters.on_metadata(node.id, &change.delta);
         let (now, offset) = (node.now(), change.image.offset);
         node.replicas.apply(&change.delta, change.image, now).await;
         node.controller.put_in_force(offset);

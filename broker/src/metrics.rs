@@ -1,73 +1,74 @@
-//! What the cleaner threads tell about themselves, under the names of Kafka's metrics.
+//! What the parts of a node count while they work. `monitoring` reads it, and so does DescribeActivity.
+//!
+//! A request costs relaxed additions and two clock readings. Only an error or a refusal takes a lock.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+mod cleaner;
+pub(crate) mod clients;
+pub(crate) mod requests;
+pub(crate) mod traffic;
 
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+
+use milena_client::activity::Sample;
+use milena_metadata::image::MetadataDelta;
+use milena_metrics::Meter;
+use milena_net::Memory;
 use milena_protocol::Timestamp;
-use milena_storage::compaction::CleaningStats;
+use milena_storage::env::Clock;
 use parking_lot::Mutex;
 
-/// Gauges and counters of log compaction.
-#[derive(Debug, Default)]
-pub struct LogCleanerMetrics {
-    /// `kafka.log:type=LogCleaner,name=max-buffer-utilization-percent`, of the last cleaning.
-    pub max_buffer_utilization_percent: AtomicU64,
-    /// `kafka.log:type=LogCleaner,name=cleaner-recopy-percent`, of the last cleaning.
-    pub cleaner_recopy_percent: AtomicU64,
-    /// `kafka.log:type=LogCleaner,name=max-clean-time-secs`, of the last cleaning.
-    pub max_clean_time_secs: AtomicU64,
-    /// `kafka.log:type=LogCleaner,name=max-compaction-delay-secs`.
-    pub max_compaction_delay_secs: AtomicU64,
-    /// `kafka.log:type=LogCleaner,name=DeadThreadCount`.
-    pub dead_thread_count: AtomicU64,
-    /// `kafka.log:type=LogCleanerManager,name=max-dirty-percent`.
-    pub max_dirty_percent: AtomicU64,
-    /// When a thread last looked for a dirty log, from which `kafka.log:type=LogCleanerManager,name=time-since-last-run-ms` counts.
-    pub time_of_last_run: AtomicI64,
-    /// `kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count,logDirectory=…`, by the number of the log dir.
-    pub uncleanable_partitions_count: Mutex<BTreeMap<usize, u64>>,
-    /// Bytes read of all segments that were cleaned.
-    pub bytes_read_total: AtomicU64,
-    /// Bytes written in their place.
-    pub bytes_written_total: AtomicU64,
+pub(crate) use cleaner::LogCleanerMetrics;
+use clients::Clients;
+use requests::Requests;
+
+/// The counters that belong to no partition.
+#[derive(Debug)]
+pub(crate) struct Counters {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) started: Timestamp,
+    pub(crate) requests: Requests,
+    pub(crate) clients: Clients,
+    pub(crate) isr_shrinks: Meter,
+    pub(crate) isr_expands: Meter,
+    pub(crate) unclean_elections: Meter,
+    /// The memory of requests and answers, once the listeners serve.
+    pub(crate) memory: OnceLock<Arc<Memory>>,
+    /// The last samples, the oldest first.
+    pub(crate) history: Mutex<VecDeque<Sample>>,
 }
 
-/// Counts a thread that ends by a panic.
-pub(crate) struct ThreadGuard<'a>(&'a LogCleanerMetrics);
-
-impl Drop for ThreadGuard<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.dead_thread_count.fetch_add(1, Relaxed);
-        }
-    }
-}
-
-impl LogCleanerMetrics {
-    pub(crate) fn thread_guard(&self) -> ThreadGuard<'_> {
-        ThreadGuard(self)
-    }
-
-    pub(crate) fn looked(&self, now: Timestamp, dirtiest: f64, overdue_ms: i64) {
-        self.time_of_last_run.store(now, Relaxed);
-        self.max_dirty_percent.store((dirtiest * 100.0) as u64, Relaxed);
-        self.max_compaction_delay_secs.store(overdue_ms.unsigned_abs() / 1000, Relaxed);
+impl Counters {
+    pub(crate) fn new(clock: &Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self {
+            clock: Arc::clone(clock),
+            started: clock.now(),
+            requests: Requests::default(),
+            clients: Clients::default(),
+            isr_shrinks: Meter::default(),
+            isr_expands: Meter::default(),
+            unclean_elections: Meter::default(),
+            memory: OnceLock::new(),
+            history: Mutex::default(),
+        })
     }
 
-    pub(crate) fn cleaned(&self, stats: &CleaningStats, elapsed: Duration) {
-        self.max_buffer_utilization_percent.store((stats.buffer_utilization * 100.0) as u64, Relaxed);
-        self.cleaner_recopy_percent.store(stats.bytes_written * 100 / stats.bytes_read.max(1), Relaxed);
-        self.max_clean_time_secs.store(elapsed.as_secs(), Relaxed);
-        self.bytes_read_total.fetch_add(stats.bytes_read, Relaxed);
-        self.bytes_written_total.fetch_add(stats.bytes_written, Relaxed);
-    }
-
-    pub(crate) fn uncleanable(&self, log_dirs: impl Iterator<Item = usize>) {
-        let mut counts = self.uncleanable_partitions_count.lock();
-        counts.clear();
-        for log_dir in log_dirs {
-            *counts.entry(log_dir).or_default() += 1;
+    /// Counts unclean elections, and changes of the in-sync replicas of what `node_id` leads.
+    pub(crate) fn on_metadata(&self, node_id: i32, delta: &MetadataDelta) {
+        for change in delta.topics.changed.values() {
+            for index in &change.partitions {
+                let Some((before, after)) = change.before.partitions.get(index).zip(change.after.partitions.get(index))
+                else {
+                    continue;
+                };
+                let was_safe =
+                    before.isr.iter().chain(&before.elr).chain(&before.adding_replicas).any(|id| *id == after.leader);
+                self.unclean_elections.add((after.has_leader() && !was_safe).into());
+                if after.leader == node_id {
+                    self.isr_shrinks.add(before.isr.iter().any(|id| !after.isr.contains(id)).into());
+                    self.isr_expands.add(after.isr.iter().any(|id| !before.isr.contains(id)).into());
+                }
+            }
         }
     }
 }

@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::ResponseError;
+use milena_client::activity::Certificate;
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Response};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
-use milena_protocol::Timestamp;
+use milena_protocol::{Offset, Timestamp};
 use milena_storage::LogConfig;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::authorizer_log::AuthorizerLog;
+use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
 use crate::config::{BrokerSettings, LiveConfig, ServerConfig};
 use crate::coordinators::Coordinators;
@@ -27,7 +30,7 @@ use crate::fetch::convert::Conversions;
 use crate::fetch::followers::FollowerSessions;
 use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
-use crate::metrics::LogCleanerMetrics;
+use crate::metrics::{Counters, LogCleanerMetrics};
 use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
 use crate::sasl::Sasl;
@@ -79,6 +82,10 @@ pub struct Node {
     pub(crate) dense_requests: DenseRequests,
     /// What log compaction tells about itself.
     pub log_cleaner_metrics: LogCleanerMetrics,
+    /// What requests and connections count.
+    pub(crate) counters: Arc<Counters>,
+    /// The other brokers.
+    pub(crate) brokers: Arc<Brokers>,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// The second in which a failed automatic topic creation was last logged.
@@ -119,6 +126,27 @@ impl Node {
     /// What acts on a topic's logs.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
         crate::config::log_config(image.configs.topic(topic), &self.settings().log)
+    }
+
+    /// A topic's `min.insync.replicas`.
+    pub(crate) fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
+        crate::topic_settings::min_in_sync(&self.live, image, topic).max(1) as usize
+    }
+
+    /// The high watermark of a partition, if this broker leads it.
+    pub(crate) fn led_high_watermark(&self, topic_id: Uuid, index: i32) -> Option<Offset> {
+        let partition = self.replicas.get(topic_id, index).ok()?;
+        partition.leader_epoch().map(|_| partition.high_watermark())
+    }
+
+    /// The certificate of each listener with TLS.
+    pub(crate) fn certificates(&self) -> Vec<Certificate> {
+        let listeners = self.config.listeners.iter().chain(&self.config.controller_listeners);
+        let certificates = listeners.filter_map(|listener| {
+            let expiry = self.config.tls.get(&listener.name)?.tls.configs().ok()?.expiry()?;
+            Some(Certificate { listener: listener.name.clone(), expires_ms: expiry * 1000 })
+        });
+        certificates.collect()
     }
 
     /// The wall clock.

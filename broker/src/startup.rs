@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
-use milena_controller::{Controller, ControllerConfig, VoterAddress};
+use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
+use milena_net::Connector;
 use milena_net::listener::SocketOptions;
 use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
@@ -27,6 +28,7 @@ use uuid::Uuid;
 
 pub(crate) use check::check;
 pub use error::StartError;
+use meeting::Presence;
 use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
 
 use crate::authorizer_log::AuthorizerLog;
@@ -43,7 +45,7 @@ use crate::fetch::session::FetchSessions;
 use crate::lifecycle::keep_alive;
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
-use crate::metrics::LogCleanerMetrics;
+use crate::metrics::{Counters, LogCleanerMetrics};
 use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
 use crate::replaced_metadata::{self, Paused};
@@ -51,6 +53,7 @@ use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::hanging;
 use crate::replica::host::Host;
+use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::topic_settings::LiveTopicSettings;
 use crate::{Broker, descriptors, kept_security, metadata_updates, replication};
@@ -76,8 +79,6 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
-    let usable = directories.iter().filter(|directory| !directory.health.is_offline());
-    let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
     let own_disk = directories.get(metadata_log_dir(&config)).id;
     let presence = match found.meeting {
@@ -90,119 +91,18 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if let Some(presence) = &presence {
         presence.describe(&mut of_quorum);
     }
+
     let (stop, stopped) = watch::channel(false);
     let mut duties = JoinSet::new();
-    let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
-    let (controller, cluster_id, broker_epoch) = loop {
-        let controller = Controller::start(of_quorum.clone(), Arc::clone(&disk), env.clone()).await?;
-        if let Some(presence) = &presence {
-            duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
-        }
-        let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
-        directories.learn_cluster_id(&cluster_id)?;
-        if !is_broker {
-            break (controller, cluster_id, NO_BROKER);
-        }
+    let opened = Opened { config, disk: Arc::clone(&disk), directories, env };
+    let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
+    let node = opened.into_node(&joined, sasl, to_brokers)?;
 
-        let is_replaced = found.has_lost_metadata || replaced_metadata::is_noted(&*disk, home);
-        let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
-        let registering = register(&config, &controller, &cluster_id, &directory_ids, previous_epoch, &listeners);
-        if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
-            lifecycle::registered(config.node_id, broker_epoch);
-            break (controller, cluster_id, broker_epoch);
-        }
-        duties.shutdown().await;
-        give_up_metadata(&controller, &*disk, home).await?;
-    };
-    if let Some(presence) = &presence {
-        presence.conclude(&controller, own_disk).await?;
-    }
-    let mut changes = controller.changes();
-    // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
-    while changes.start().offset < broker_epoch {
-        let change = unless_refused(&controller, changes.next()).await?;
-        change.ok_or_else(|| StartError::Registration("the controller has stopped".to_owned()))?;
-    }
-    if is_broker {
-        lifecycle::caught_up(config.node_id);
-    }
-
-    let live = Arc::new(LiveConfig::new(&config));
-    let image = changes.start();
-    live.on_image(&image);
-    kept_security::update(&*disk, &config, &image);
-    // Not earlier: the metadata may name newer stores than the file.
-    if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
-        security::check_reaches_brokers(&config, &sasl)?;
-    }
-    if image.cordons_log_dirs() {
-        directories.cordon(&live.settings().cordoned_log_dirs);
-    }
-    let is_replaced = replaced_metadata::is_noted(&*disk, home);
-    let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
-    let now = env.clock.now();
-    let replicas = {
-        let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));
-        let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
-        Arc::new(crate::env::blocking(|| Replicas::open(host, settings, directories, now)))
-    };
-    if is_replaced {
-        replicas.doubt_all_logs();
-    }
-    let fetch_sessions =
-        FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);
-    let replication_quotas = ReplicationQuotas::new(
-        config.node_id,
-        config.settings.replication_quota_window_num.max(1) as usize,
-        Duration::from_secs(config.settings.replication_quota_window_size_seconds.max(1) as u64),
-        &replicas.image(),
-    );
-    let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
-    let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
-    let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
-    let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
-    let coordinators = Coordinators::new(&replicas, &live, &env, producer_ids, Arc::clone(&brokers));
-    let node = Arc::new(Node {
-        id: config.node_id,
-        broker_epoch,
-        cluster_id,
-        config,
-        live,
-        sasl,
-        controller,
-        replicas,
-        coordinators,
-        fetch_sessions: Mutex::new(fetch_sessions),
-        followers: FollowerSessions::default(),
-        departed: Departed::default(),
-        has_current_acls: is_broker.into(),
-        authorizer_log: AuthorizerLog::default(),
-        replication_quotas,
-        quotas,
-        client_metrics,
-        fetch_conversions: Conversions::default(),
-        dense_requests: crate::dense_requests::DenseRequests::default(),
-        log_cleaner_metrics: LogCleanerMetrics::default(),
-        clock: env.clock,
-        last_complaint: AtomicI64::new(-1),
-    });
     let (stop_following, following_stopped) = watch::channel(false);
-    let follower =
-        tokio::spawn(metadata_updates::apply_all(Arc::clone(&node), Arc::clone(&disk), changes, following_stopped));
-    if is_broker {
-        node.coordinators.run(&node.controller, &stopped);
-        duties.spawn(replication::run(Arc::clone(&node), brokers, stopped.clone()));
-        unfence(&node).await?;
-        duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
-        duties.spawn(keep_alive(Arc::clone(&node), stopped.clone()));
-        // A sync that takes longer than this must not keep the other partitions from their clients.
-        let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
-        warn_of_missing_brokers(&node);
-        duties.spawn(crate::maintenance::run(Arc::clone(&node), disk, stopped.clone()));
-        duties.spawn(reports::report(Arc::clone(&node), stopped.clone()));
-    } else if node.config.authorizer.is_some() {
-        duties.spawn(crate::current_acls::catch_up(Arc::clone(&node), stopped.clone()));
-    }
+    let updates = metadata_updates::apply_all(Arc::clone(&node), Arc::clone(&disk), joined.changes, following_stopped);
+    let follower = tokio::spawn(updates);
+    begin_duties(&node, disk, &mut duties, &stopped).await?;
+
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
     listeners.extend(of_controller);
     Ok(Broker {
@@ -214,6 +114,170 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         stop_following,
         addresses,
     })
+}
+
+/// A node whose log dirs are locked.
+struct Opened {
+    config: ServerConfig,
+    disk: Arc<dyn Disk>,
+    directories: Arc<Directories>,
+    env: Env,
+}
+
+/// What a node has once it belongs to its cluster.
+struct Joined {
+    controller: Controller,
+    cluster_id: String,
+    broker_epoch: i64,
+    /// They begin at the broker's registration, or later.
+    changes: Changes,
+}
+
+impl Opened {
+    /// Starts the controller, and registers the broker.
+    async fn join(
+        &self,
+        of_quorum: &ControllerConfig,
+        presence: Option<&Arc<Presence>>,
+        listeners: &[BoundListener],
+        duties: &mut JoinSet<()>,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<Joined, StartError> {
+        let Self { config, disk, directories, env } = self;
+        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let usable = directories.iter().filter(|directory| !directory.health.is_offline());
+        let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
+
+        let (controller, cluster_id, broker_epoch) = loop {
+            let controller = Controller::start(of_quorum.clone(), Arc::clone(disk), env.clone()).await?;
+            if let Some(presence) = presence {
+                duties.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
+            }
+            let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
+            directories.learn_cluster_id(&cluster_id)?;
+            if !is_broker {
+                break (controller, cluster_id, NO_BROKER);
+            }
+
+            let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home);
+            let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
+            let registering = register(config, &controller, &cluster_id, &directory_ids, previous_epoch, listeners);
+            if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
+                lifecycle::registered(config.node_id, broker_epoch);
+                break (controller, cluster_id, broker_epoch);
+            }
+            duties.shutdown().await;
+            give_up_metadata(&controller, &**disk, home).await?;
+        };
+        if let Some(presence) = presence {
+            presence.conclude(&controller, of_quorum.directory_id).await?;
+        }
+
+        let mut changes = controller.changes();
+        // The controller may be elsewhere: logs are opened with the metadata as it was at the registration, or newer.
+        while changes.start().offset < broker_epoch {
+            let change = unless_refused(&controller, changes.next()).await?;
+            change.ok_or_else(|| StartError::Registration("the controller has stopped".to_owned()))?;
+        }
+        if is_broker {
+            lifecycle::caught_up(config.node_id);
+        }
+        Ok(Joined { controller, cluster_id, broker_epoch, changes })
+    }
+
+    /// Opens the logs, and makes the parts that handlers use.
+    fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
+        let Self { config, disk, directories, env } = self;
+        let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
+        let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
+        let live = Arc::new(LiveConfig::new(&config));
+        let image = joined.changes.start();
+        live.on_image(&image);
+        kept_security::update(&*disk, &config, &image);
+        // Not earlier: the metadata may name newer stores than the file.
+        if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
+            security::check_reaches_brokers(&config, &sasl)?;
+        }
+        if image.cordons_log_dirs() {
+            directories.cordon(&live.settings().cordoned_log_dirs);
+        }
+
+        let is_replaced = replaced_metadata::is_noted(&*disk, home);
+        let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
+        let now = env.clock.now();
+        let replicas = {
+            let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));
+            let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
+            Arc::new(crate::env::blocking(|| Replicas::open(host, settings, directories, now)))
+        };
+        if is_replaced {
+            replicas.doubt_all_logs();
+        }
+
+        let fetch_sessions =
+            FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);
+        let replication_quotas = ReplicationQuotas::new(
+            config.node_id,
+            config.settings.replication_quota_window_num.max(1) as usize,
+            Duration::from_secs(config.settings.replication_quota_window_size_seconds.max(1) as u64),
+            &replicas.image(),
+        );
+        let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
+        let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
+        let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
+        let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
+        let coordinators = Coordinators::new(&replicas, &live, &env, producer_ids, Arc::clone(&brokers));
+        Ok(Arc::new(Node {
+            id: config.node_id,
+            broker_epoch,
+            cluster_id: joined.cluster_id.clone(),
+            config,
+            live,
+            sasl,
+            controller,
+            replicas,
+            coordinators,
+            fetch_sessions: Mutex::new(fetch_sessions),
+            followers: FollowerSessions::default(),
+            departed: Departed::default(),
+            has_current_acls: is_broker.into(),
+            authorizer_log: AuthorizerLog::default(),
+            replication_quotas,
+            quotas,
+            client_metrics,
+            fetch_conversions: Conversions::default(),
+            dense_requests: crate::dense_requests::DenseRequests::default(),
+            log_cleaner_metrics: LogCleanerMetrics::default(),
+            counters: Counters::new(&env.clock),
+            brokers,
+            clock: env.clock,
+            last_complaint: AtomicI64::new(-1),
+        }))
+    }
+}
+
+/// Starts what a node does beside answering. A broker leads its partitions when this returns.
+async fn begin_duties(
+    node: &Arc<Node>,
+    disk: Arc<dyn Disk>,
+    duties: &mut JoinSet<()>,
+    stopped: &watch::Receiver<bool>,
+) -> Result<(), StartError> {
+    if node.config.process_roles.broker {
+        node.coordinators.run(&node.controller, stopped);
+        duties.spawn(replication::run(Arc::clone(node), Arc::clone(&node.brokers), stopped.clone()));
+        unfence(node).await?;
+        duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
+        duties.spawn(keep_alive(Arc::clone(node), stopped.clone()));
+        // A sync that takes longer than this must not keep the other partitions from their clients.
+        let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
+        warn_of_missing_brokers(node);
+        duties.spawn(crate::maintenance::run(Arc::clone(node), disk, stopped.clone()));
+        duties.spawn(reports::report(Arc::clone(node), stopped.clone()));
+    } else if node.config.authorizer.is_some() {
+        duties.spawn(crate::current_acls::catch_up(Arc::clone(node), stopped.clone()));
+    }
+    Ok(())
 }
 
 /// Locks the log dirs of a node that does not run, and describes its controller as a start would.

@@ -22,8 +22,7 @@ impl TopicSettings for LiveTopicSettings {
     }
 
     fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> i32 {
-        let own = topic_config::own_value(image.configs.topic(topic), "min.insync.replicas");
-        own.and_then(|value| value.as_i64()).map_or_else(|| self.0.settings().min_insync_replicas, |value| value as i32)
+        min_in_sync(&self.0, image, topic)
     }
 
     fn producer_id_expiration_ms(&self, _: &MetadataImage) -> i64 {
@@ -33,4 +32,10 @@ impl TopicSettings for LiveTopicSettings {
     fn replica_lag_time_max_ms(&self) -> i64 {
         self.0.settings().replica_lag_time_max_ms
     }
+}
+
+/// A topic's `min.insync.replicas`.
+pub(crate) fn min_in_sync(live: &LiveConfig, image: &MetadataImage, topic: &str) -> i32 {
+    let own = topic_config::own_value(image.configs.topic(topic), "min.insync.replicas");
+    own.and_then(|value| value.as_i64()).map_or_else(|| live.settings().min_insync_replicas, |value| value as i32)
 }

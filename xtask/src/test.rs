@@ -330,6 +330,7 @@ fn unit_tests(gate: &mut Gate, built: &Built, ignored: Ignored) -> Outcome {
             command.current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
             if ignored == Ignored::Included {
                 command.arg("--include-ignored").env("MILENA_BIN", broker());
+                command.env("MILENA_TOOLS", Tools::at_default().dir());
             }
             job(&program.name, command)
         })

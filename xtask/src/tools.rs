@@ -6,6 +6,7 @@
 
 mod cargo_deny;
 mod containers;
+mod prometheus;
 
 use std::{
     fmt::Write as _,
@@ -131,6 +132,7 @@ impl Tools {
         tools.install_telegraf()?;
         tools.install_for_containers()?;
         tools.install_cargo_deny()?;
+        tools.install_prometheus()?;
         Ok(tools)
     }
 

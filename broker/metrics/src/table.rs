@@ -104,7 +104,7 @@ metrics! {
         "Partitions in Produce requests.";
     FAILED_PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedProduceRequestsPerSec" "Count")
-        "Partitions whose records were refused, other than for their leader.";
+        "Partitions whose records were invalid, out of sequence or short of replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
         "Partitions read for consumers.";

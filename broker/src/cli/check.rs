@@ -10,6 +10,7 @@ use tracing_subscriber::{
 
 use super::{fail, say};
 use crate::config::{Loaded, Sources, explain, load};
+use crate::monitoring::{Defaults, Ports};
 use crate::startup;
 
 /// Values up to this length have their origins in one column.
@@ -27,8 +28,10 @@ pub(super) fn run(sources: &Sources, earlier_warnings: &[String]) -> ExitCode {
     };
 
     let (sender, logged) = mpsc::channel();
-    let checked =
-        tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || startup::check(config));
+    let checked = tracing::subscriber::with_default(Registry::default().with(Warnings(sender)), || {
+        Ports::read(&config, &sources.environment, Defaults::Closed)?;
+        startup::check(config).map_err(|error| error.to_string())
+    });
     for warning in earlier_warnings.iter().cloned().chain(warnings).chain(logged.try_iter()) {
         say(&format!("warning: {warning}"));
     }

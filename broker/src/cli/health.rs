@@ -19,7 +19,7 @@ use std::{
 use tokio::{io::AsyncWriteExt as _, net::UnixListener};
 
 use super::{fail, say};
-use crate::{config::environment, node::Node};
+use crate::{config::environment, monitoring::health::is_unfenced, node::Node};
 
 const SOCKET: &str = "MILENA_HEALTH_SOCKET";
 const HEALTHY: &str = "healthy";
@@ -64,8 +64,7 @@ pub(super) async fn answer(listener: UnixListener, node: &Node) {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let is_alive = node.image().brokers.alive().any(|broker| broker.id == node.id);
-        let answer = if is_alive || !node.config.process_roles.broker { HEALTHY } else { "the broker is fenced" };
+        let answer = is_unfenced(node).err().unwrap_or(HEALTHY);
         // The command may have given up.
         let _ = asking.write_all(answer.as_bytes()).await;
     }

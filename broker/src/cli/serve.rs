@@ -11,6 +11,7 @@ use crate::{
     config::{Advertised, Loaded, ServerConfig, Sources, load},
     descriptors,
     logging::{self, Levels, lifecycle},
+    monitoring::{Defaults, Monitoring, Ports},
 };
 
 use super::{
@@ -22,11 +23,12 @@ use super::{
 /// A start that ends this soon after a signal may serve clients already: then the broker stops in order.
 const ALMOST_STARTED: Duration = Duration::from_millis(200);
 
-/// What the variables of an image mean beside a configuration.
+/// What a start has beside its configuration. Most of it comes from the variables of an image.
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) warnings: Vec<String>,
     pub(super) scram_users: Vec<(ScramMechanism, User)>,
+    pub(super) ports: Defaults,
 }
 
 /// Starts, serves, stops. The exit code is that of Kafka's JVM: 143, 130 or 129 after TERM, INT or HUP, 1 on a failure.
@@ -72,6 +74,9 @@ async fn serve(
     }
     lifecycle::registered_signal_handlers();
     lifecycle::starting(node_id, roles);
+    let mut ports = Ports::read(&config, variables, extras.ports)?;
+    let monitoring = Monitoring::open(&mut ports, &config)?;
+
     // Recovery blocks its thread, and signals must be heard meanwhile: they end the process at once, since nothing has
     // been acknowledged yet.
     let mut starting = tokio::spawn(Broker::start(config));
@@ -89,6 +94,7 @@ async fn serve(
         }
     };
     let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    monitoring.watch(broker.node());
     let node_id = broker.node().id;
     let ended = async {
         match early {
@@ -108,6 +114,7 @@ async fn serve(
     if let Some(reason) = failure {
         tracing::error!(target: "kafka.server.BrokerServer", "the broker cannot go on and stops: {reason}");
     }
+    monitoring.stopping();
     Box::pin(broker.shutdown()).await;
     lifecycle::shut_down(node_id, roles);
     Ok(code)

@@ -144,6 +144,24 @@ const SPOKEN_FOR: [&str; 11] = [
     "zookeeper.ssl.client.enable",
 ];
 
+/// The keys of the metrics and the console, which `monitoring` reads. Kafka does not have them.
+const OF_MONITORING: [&str; 11] = [
+    "metrics.listener",
+    "metrics.partitions",
+    "metrics.exporter.enable",
+    "prometheus.metrics.reporter.listener",
+    "prometheus.metrics.reporter.listener.enable",
+    "prometheus.metrics.reporter.allowlist",
+    "console.listener",
+    "console.listener.name",
+    "console.url",
+    "console.anonymous.access",
+    "console.read.only",
+];
+
+/// How the classes of Strimzi's Metrics Reporter begin.
+pub(crate) const STRIMZIS_REPORTER: &str = "io.strimzi.kafka.metrics.";
+
 /// Keys that are honoured though a prefix above covers them.
 const HONOURED: [&str; 6] = [
     "inter.broker.listener.name",
@@ -164,7 +182,8 @@ pub(super) fn check(
     let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut unknown = Vec::new();
     for (name, value) in set {
-        if SPOKEN_FOR.contains(&name.as_str()) {
+        let is_reporter = name.ends_with(".reporters") && value.contains(STRIMZIS_REPORTER);
+        if SPOKEN_FOR.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
             continue;
         }
         if shipped.get(name) == Some(value) {
@@ -253,5 +272,9 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
 /// Whether this broker has something to say about a key: it is Kafka's, or Kafka once had it.
 pub(super) fn is_known(name: &str) -> bool {
     let name = sasl_key(name).or(tls::of_single_listener(name)).unwrap_or(name);
-    broker_key(name).is_some() || reason(name).is_some() || SPOKEN_FOR.contains(&name) || is_listener_limit(name)
+    broker_key(name).is_some()
+        || reason(name).is_some()
+        || SPOKEN_FOR.contains(&name)
+        || OF_MONITORING.contains(&name)
+        || is_listener_limit(name)
 }

@@ -25,6 +25,15 @@ pub struct Sources {
     pub overrides: Vec<(String, String)>,
 }
 
+impl Sources {
+    /// Whether they set no key.
+    pub fn is_empty(&self) -> bool {
+        self.file.is_none()
+            && self.overrides.is_empty()
+            && environment::keys(&self.environment).into_iter().next().is_none()
+    }
+}
+
 /// A configuration and what a person should know about it.
 #[derive(Debug, Clone)]
 pub struct Loaded {

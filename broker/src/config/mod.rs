@@ -48,6 +48,7 @@ pub use dynamic::{
 };
 pub use error::ConfigError;
 pub use initial_controllers::{INITIAL_CONTROLLERS, InitialController, parse_initial_controllers};
+pub(crate) use key_classes::STRIMZIS_REPORTER;
 pub use key_classes::documentation;
 pub(crate) use key_names::{distance, of_option};
 pub use listeners::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, of_listener};

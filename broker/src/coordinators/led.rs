@@ -115,6 +115,14 @@ impl<S: Shard> Led<S> {
         self.wake.notify_one();
     }
 
+    /// Reads the shard's state; `None` unless it is loaded. The state may be ahead of what is replicated.
+    pub(super) async fn look<T>(&self, read: impl FnOnce(&S) -> T) -> Option<T> {
+        match &*self.status.lock().await {
+            Status::Active(active) if !self.has_ended() => Some(read(&active.shard)),
+            _ => None,
+        }
+    }
+
     /// The metadata changed.
     pub(super) fn on_change(&self, change: Change) {
         let mut changes = self.changes.lock();

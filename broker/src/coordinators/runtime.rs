@@ -166,6 +166,13 @@ impl<S: Shard> Runtime<S> {
         join_all(requests.into_iter().map(ask)).await
     }
 
+    /// Reads the state of each loaded shard, for the metrics. One that stays busy for `patience` is left out.
+    pub async fn look_at_all<T>(&self, patience: Duration, read: fn(&S) -> T) -> Vec<T> {
+        let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
+        let looks = led.iter().map(|led| tokio::time::timeout(patience, led.look(read)));
+        join_all(looks).await.into_iter().flatten().flatten().collect()
+    }
+
     /// Writes a marker into a partition of the topic itself, so that its shard knows.
     pub async fn end_transaction(
         &self,

@@ -31,7 +31,11 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
     let image = context.node.image();
     let mut response = ApiVersionsResponse::default().with_api_keys(served(context));
     if context.version >= 3 {
-        context.connection.state.set_software(&request.client_software_name, &request.client_software_version);
+        context
+            .connection
+            .state
+            .connected
+            .set_software(&request.client_software_name, &request.client_software_version);
         response.supported_features = SUPPORTED_FEATURES
             .iter()
             .filter(|(_, min, _)| context.version >= 4 || *min > 0)

@@ -1,15 +1,13 @@
 //! What requests leave behind on their connection.
 
-use std::sync::OnceLock;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::refusals::Refusals;
-
-/// Maximum bytes kept of the name and of the version of a client's software.
-const SOFTWARE_BYTES_MAX: usize = 256;
+use crate::metrics::clients::Connected;
 
 /// The part of a connection that handlers change. One handler at a time runs on a connection.
 #[derive(Debug, Default)]
@@ -17,19 +15,22 @@ pub struct ConnectionState {
     pub(crate) mute: Mute,
     pub(super) has_produced: AtomicBool,
     pub(super) refusals: Mutex<Refusals>,
-    software: OnceLock<[Box<str>; 2]>,
+    pub(crate) connected: Arc<Connected>,
 }
 
 impl ConnectionState {
-    /// Name and version of the client's software (KIP-511).
-    pub(super) fn software(&self) -> [&str; 2] {
-        self.software.get().map_or(["unknown"; 2], |[name, version]| [name, version])
+    pub(crate) fn new(connected: Connected) -> Self {
+        Self {
+            connected: Arc::new(connected),
+            mute: Mute::default(),
+            has_produced: false.into(),
+            refusals: Mutex::default(),
+        }
     }
 
-    /// Only the first call has an effect.
-    pub(super) fn set_software(&self, name: &str, version: &str) {
-        let shortened = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].into();
-        self.software.get_or_init(|| [name, version].map(shortened));
+    /// Name and version of the client's software (KIP-511).
+    pub(super) fn software(&self) -> [&str; 2] {
+        self.connected.software().unwrap_or(["unknown"; 2])
     }
 }
 

@@ -111,7 +111,9 @@ pub struct Head {
 impl Head {
     /// The API's name, for log lines.
     pub fn api_name(self) -> &'static str {
-        APIS.iter().find(|api| api.key == self.key).map_or("unknown", |api| api.name)
+        APIS.iter()
+            .find(|api| api.key == self.key)
+            .map_or_else(|| super::own::name(self.key).unwrap_or("unknown"), |api| api.name)
     }
 
     /// Room for the frame's length, then the response header.

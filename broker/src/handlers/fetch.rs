@@ -36,7 +36,8 @@ use super::{Reply, decode};
 use crate::fetch::convert::ANSWER_BYTES_MAX;
 use crate::fetch::read::{self, Failure, Read, Source, Wait};
 use crate::fetch::session::{Kind, Sent, SessionRequest, TopicKey, Wanted};
-use crate::replica::partition::{Fetched, Found, Isolation, Partition};
+use crate::metrics::traffic::Counted;
+use crate::replica::partition::{Fetched, Found, Isolation, Partition, PartitionError};
 
 const SESSIONS: i16 = 7;
 /// First version whose clients may read from followers.
@@ -119,6 +120,13 @@ struct Row {
 
 impl Row {
     fn new(context: &Context<'_>, wanted: Wanted, read: read::Row) -> Self {
+        if let Some(partition) = &read.partition {
+            partition.count(Counted::FetchRequests, 1);
+            partition.count(Counted::BytesOut, read.records.as_ref().map_or(0, Chunk::len) as u64);
+            let has_failed = matches!(read.outcome, Err(Failure::Partition(PartitionError::Storage(_))));
+            partition.count(Counted::FailedFetchRequests, has_failed.into());
+        }
+
         let (is_known, is_refused) = (read.is_known(), matches!(read.outcome, Err(Failure::Partition(_))));
         let outcome = read.outcome.map_err(|failure| code_of_failure(&failure));
         let is_elsewhere =
@@ -402,5 +410,6 @@ fn empty_response() -> FetchResponse {
 }
 
 fn respond(context: &Context<'_>, response: FetchResponse) -> Reply {
-    Reply::Chunks(response.encode_frame(context.version, context.correlation_id), response.outcome())
+    let outcome = response.outcome();
+    Reply::Chunks(response.encode_frame(context.version, context.correlation_id), outcome)
 }

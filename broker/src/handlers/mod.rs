@@ -66,6 +66,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod outcome;
+mod own;
 mod partitions;
 mod permission;
 mod produce;
@@ -104,7 +105,7 @@ use milena_protocol::{FrameError, RequestHead, api, guard, legacy};
 
 use crate::coordinators::Answer;
 use crate::node::Node;
-use context::{ConnectionInfo, Context, Head};
+use context::{ConnectionInfo, Context, EndpointType, Head};
 use outcome::HasOutcome;
 pub use outcome::Outcome;
 use served_on::served_on;
@@ -268,6 +269,10 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         return Reply::Close("a request shorter than its header".to_owned());
     };
     let Some(api) = served_on(connection.endpoint_type).find(|api| api.key == key) else {
+        if own::name(key).is_some() && version == 0 && connection.endpoint_type == EndpointType::Broker {
+            let context = Context { node, connection, key, version, correlation_id, client_id: "" };
+            return Box::pin(own::dispatch(context, frame.freeze())).await;
+        }
         return Reply::Close(format!("unknown api key {key}"));
     };
     if version < api.min || version > api.max {
@@ -296,6 +301,7 @@ pub async fn dispatch(node: &Arc<Node>, connection: &ConnectionInfo, mut frame: 
         None
     };
 
+    connection.state.connected.set_client_id(&head.client_id);
     let context = Context { node, connection, key, version, correlation_id, client_id: &head.client_id };
     let handler = pin!(route(&context, key, frame));
     if node.quotas.limits_requests() {

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use milena_client::activity::{Denied, RefusalKind};
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operations_of};
 use milena_metadata::image::MetadataImage;
@@ -76,7 +77,16 @@ impl<R: Resource> On<R> {
         let (image, action) = (current_image(context, authorizer), self.action(context));
         let rule = image.as_ref().map_or(Rule::NotReady, |image| authorizer.decide(image, action, name));
         node.authorizer_log.write(&*node.clock, context.api_name(), action, name, rule);
-        if rule.allows() { Ok(()) } else { Err(R::DENIED) }
+        if rule.allows() {
+            return Ok(());
+        }
+
+        let (operation, resource_type) = (self.operation.to_string(), format!("{:?}", R::TYPE));
+        let reason = format!("{} needs {operation} on a {resource_type} resource", context.api_name());
+        let (who, denied) =
+            (&context.connection.state.connected, Denied { operation, resource_type, name: name.to_owned() });
+        node.counters.clients.refuse(node.now(), who, RefusalKind::Authorization, &reason, Some(denied));
+        Err(R::DENIED)
     }
 
     /// Decides without a log line: to filter a list, or where another permission would do as well.

@@ -40,6 +40,7 @@ use super::permission::{OnTopic, OnTransactionalId};
 use super::refusals::topic_key;
 use super::wire::text;
 use super::{Reply, encode};
+use crate::metrics::traffic::Counted;
 use crate::node::Node;
 use crate::replica::partition::{AckWait, AppendFailure, Appended, Partition};
 use milena_metadata::decide::is_internal;
@@ -56,6 +57,15 @@ const RECORD_ERRORS: i16 = 8;
 const CURRENT_LEADER: i16 = 10;
 /// The one client that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
+/// The errors that Kafka does not count as failed requests.
+const EXPECTED: [ResponseError; 6] = [
+    ResponseError::UnknownTopicOrPartition,
+    ResponseError::NotLeaderOrFollower,
+    ResponseError::MessageTooLarge,
+    ResponseError::RecordListTooLarge,
+    ResponseError::CorruptMessage,
+    ResponseError::KafkaStorageError,
+];
 
 /// What became of one partition's records.
 struct Row {
@@ -303,10 +313,13 @@ async fn append(
         return Err(ResponseError::InvalidTopicException.into());
     }
     let partition = hosted(context, topic.id, partition.index)?;
-    match partition.append(records, origin, acks, now).await {
-        Ok(appended) => Ok((appended, partition)),
-        Err(failure) => Err(refusal_of(&failure, partition.reader().log_start_offset())),
-    }
+    partition.count(Counted::ProduceRequests, 1);
+    let refusal = match partition.append(records, origin, acks, now).await {
+        Ok(appended) => return Ok((appended, partition)),
+        Err(failure) => refusal_of(&failure, partition.reader().log_start_offset()),
+    };
+    partition.count(Counted::FailedProduceRequests, (!EXPECTED.iter().any(|it| it.code() == refusal.code)).into());
+    Err(refusal)
 }
 
 fn refusal_of(failure: &AppendFailure, log_start_offset: i64) -> Refusal {

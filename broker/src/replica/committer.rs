@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
+use milena_metrics::Histogram;
 use milena_protocol::Timestamp;
 use milena_storage::env::Env;
 use parking_lot::{Condvar, Mutex};
@@ -38,6 +39,8 @@ pub struct Committer {
     is_awaited: AtomicBool,
     /// A sync has ended since the last [`Committer::has_moved_on`].
     has_synced: AtomicBool,
+    /// How long the sync of one log has taken.
+    pub durations: Histogram,
 }
 
 impl Committer {
@@ -51,6 +54,7 @@ impl Committer {
             thread: Mutex::new(None),
             is_awaited: false.into(),
             has_synced: false.into(),
+            durations: Histogram::default(),
         });
         if has_one_thread() {
             return Ok(committer);
@@ -101,7 +105,9 @@ impl Committer {
         let logs: Vec<Arc<dyn Commit>> = batch.iter().filter_map(Weak::upgrade).collect();
         let now = self.env.clock.now();
         in_parallel(&logs, |log| {
+            let started = self.env.clock.monotonic();
             log.commit(now);
+            self.durations.add(self.env.clock.monotonic().saturating_sub(started));
             self.has_synced.store(true, Ordering::Relaxed);
         });
         // A log that still waits says so again when its sync begins.

@@ -17,6 +17,7 @@ use super::following::Following;
 use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 use super::unreported::Unreported;
+use crate::metrics::traffic::Traffic;
 
 pub use mandate::Mandate;
 use workers::Workers;
@@ -46,6 +47,8 @@ pub struct Host {
     pub hanging_changed: Notify,
     /// A partition has acted on the metadata later than the others.
     pub caught_up: watch::Sender<()>,
+    /// Records and bytes by topic.
+    pub(crate) traffic: Traffic,
     pub(super) workers: Workers,
     /// The epoch of its registration.
     pub broker_epoch: i64,
@@ -74,6 +77,7 @@ impl Host {
             unreported: Unreported::default(),
             hanging_changed: Notify::new(),
             caught_up: watch::Sender::new(()),
+            traffic: Traffic::default(),
             workers: Workers::new(),
             broker_epoch,
             clock,

@@ -36,6 +36,7 @@ use super::followers::WaitingFollowers;
 use super::handover::Handovers;
 use super::host::Host;
 use super::waiters::FetchWaiters;
+use crate::metrics::traffic::{Counted, Meters};
 
 pub use following::LeadersAnswer;
 use metadata::Pending;
@@ -119,6 +120,8 @@ pub struct Partition {
     pub topic_id: Uuid,
     this: Weak<Self>,
     host: Arc<Host>,
+    /// Those of its topic.
+    meters: Arc<Meters>,
     /// Which log dir holds the log; a move changes this under the append lock.
     log_dir: AtomicUsize,
     log: tokio::sync::Mutex<Log>,
@@ -162,6 +165,7 @@ impl Partition {
             topic_id,
             this: Weak::clone(this),
             host: Arc::clone(host),
+            meters: host.traffic.of_topic(topic_id),
             log_dir: AtomicUsize::new(log_dir),
             told_stable_offset: AtomicI64::new(log.reader().last_stable_offset(core.published().high_watermark)),
             config: ArcSwap::new(Arc::clone(log.config())),
@@ -186,6 +190,14 @@ impl Partition {
     /// The same partition, for those who must not keep it.
     pub fn weak(&self) -> Weak<Self> {
         Weak::clone(&self.this)
+    }
+
+    /// Counts traffic for its topic and for the broker.
+    pub(crate) fn count(&self, counted: Counted, amount: u64) {
+        if amount > 0 {
+            self.meters.of(counted).add(amount);
+            self.host.traffic.total.of(counted).add(amount);
+        }
     }
 
     /// The log's published side.
@@ -309,6 +321,11 @@ impl Partition {
         }
         let wait = self.core.lock().acknowledgement(acks, info.last_offset + 1);
         drop(log);
+
+        if !info.duplicate {
+            self.count(Counted::MessagesIn, info.records as u64);
+            self.count(Counted::BytesIn, info.bytes as u64);
+        }
         Ok(Appended { info, wait: wait.and_then(|wait| self.until(wait)) })
     }
 

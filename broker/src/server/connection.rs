@@ -15,10 +15,11 @@ use milena_protocol::file_range::Chunk;
 use tokio::sync::watch;
 
 use super::authentication::{Authentication, Lease};
+use super::counting::{Counting, Received};
 use super::log;
 use super::weight::{Weight, reads_offsets, weight};
 use crate::handlers::context::ConnectionInfo;
-use crate::handlers::{self, Reply};
+use crate::handlers::{self, Outcome, Reply};
 use crate::node::Node;
 
 /// Answers that may wait on one connection before its next frame is left in the socket.
@@ -32,35 +33,36 @@ const STOP_GRACE: Duration = Duration::from_millis(500);
 /// An answer that waits for its turn.
 enum Waiting {
     /// It waits for replicas or a disk, too.
-    Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
+    Later(Received, Pin<Box<dyn Future<Output = Reply> + Send>>),
     /// It waits for those before it.
     Ready(Ready),
 }
 
 impl Waiting {
-    fn new(seat: &Arc<Seat>, reply: Reply) -> Self {
+    fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
         match reply {
-            Reply::Later(later) => Self::Later(later),
-            now => Self::Ready(Ready::new(seat, now)),
+            Reply::Later(later) => Self::Later(request, later),
+            now => Self::Ready(Ready::new(seat, request, now)),
         }
     }
 }
 
 /// An answer in memory, counted as long as its client has not taken it.
 struct Ready {
+    request: Received,
     reply: Reply,
     bytes: usize,
     _counted: Option<Answering>,
 }
 
 impl Ready {
-    fn new(seat: &Arc<Seat>, reply: Reply) -> Self {
+    fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
         let bytes = match &reply {
             Reply::Answer(bytes, _) => bytes.len(),
             Reply::Chunks(chunks, _) => chunks.iter().map(in_memory).sum(),
             Reply::Later(_) | Reply::Nothing | Reply::Close(_) => 0,
         };
-        Self { reply, bytes, _counted: seat.answering(bytes) }
+        Self { request, reply, bytes, _counted: seat.answering(bytes) }
     }
 }
 
@@ -96,14 +98,20 @@ pub(super) async fn run(
     // As in Kafka a request that waits longer than this goes with its connection: its client may be long gone.
     let max_idle =
         u64::try_from(node.config.settings.connections_max_idle_ms).map_or(Duration::MAX, Duration::from_millis);
-    let peer = info.peer;
+    let counters = Arc::clone(&node.counters);
+    let _listed = counters.clients.list(&info.state.connected);
+    if node.sasl.server(&info.listener).is_none() {
+        info.state.connected.set_principal(&info.principal);
+    }
+
+    let counting = Counting { counters: Arc::clone(&counters), connected: Arc::clone(&info.state.connected) };
     let mut connection = Connection {
         max_frame: node.config.settings.socket_request_max_bytes,
         node,
         info,
         lease: None,
         frames,
-        answers: Answers { sender, seat, waiting: VecDeque::new(), ready_bytes: 0 },
+        answers: Answers { sender, counting, seat, waiting: VecDeque::new(), ready_bytes: 0 },
         stop,
     };
     let end = tokio::select! {
@@ -113,7 +121,7 @@ pub(super) async fn run(
         Ok(why) = ended => End::Told(why),
         end = connection.serve() => end,
     };
-    log::closed(peer, &end);
+    log::closed(&connection.node, &connection.info, &end);
 }
 
 struct Connection {
@@ -129,6 +137,7 @@ struct Connection {
 /// The sending direction, and the answers that wait for it in the order of their requests.
 struct Answers {
     sender: Sender,
+    counting: Counting,
     seat: Arc<Seat>,
     waiting: VecDeque<Waiting>,
     /// Of those that wait, the bytes of those that are ready.
@@ -155,7 +164,7 @@ impl Connection {
         }
         loop {
             let frame = match self.next_event().await {
-                Event::Answered(ready) => match write(&mut self.answers.sender, ready).await {
+                Event::Answered(ready) => match self.answers.write(ready).await {
                     Ok(()) => continue,
                     Err(end) => return end,
                 },
@@ -210,6 +219,7 @@ impl Connection {
             session = authentication.run(renewal) => session?,
         };
         (info.principal, info.by_token) = (session.principal.clone(), session.by_token);
+        info.state.connected.set_principal(&info.principal);
         *lease = Lease::new(session, lease.as_ref());
         Ok(())
     }
@@ -233,7 +243,7 @@ impl Connection {
     /// request stands in its logs, whoever reads its answer.
     async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<Waiting, End> {
         let (node, info, stop) = (&self.node, &self.info, self.stop.clone());
-        let seat = Arc::clone(&self.answers.seat);
+        let (seat, request) = (Arc::clone(&self.answers.seat), self.answers.counting.received(&bytes));
         let dispatched = pin!(async {
             let answered = async {
                 match weight(&bytes) {
@@ -247,7 +257,7 @@ impl Connection {
             let reply = tokio::select! {
                 biased;
                 // Counted from now on: an answer before it may wait for a peer that does not read.
-                reply = answered => Ok(Waiting::new(&seat, reply)),
+                reply = answered => Ok(Waiting::new(&seat, request, reply)),
                 () = overdue(stop) => Err(End::Quiet),
             };
             drop(held);
@@ -261,9 +271,9 @@ impl Answers {
     /// Writes an answer, or has it wait for its turn.
     async fn add(&mut self, answer: Waiting) -> Result<(), End> {
         match answer {
-            Waiting::Ready(ready) if self.waiting.is_empty() => return write(&mut self.sender, ready).await,
+            Waiting::Ready(ready) if self.waiting.is_empty() => return self.write(ready).await,
             Waiting::Ready(Ready { bytes, .. }) => self.ready_bytes += bytes,
-            Waiting::Later(_) => {}
+            Waiting::Later(..) => {}
         }
         self.waiting.push_back(answer);
         Ok(())
@@ -274,14 +284,14 @@ impl Answers {
         let later = match self.waiting.front_mut() {
             None => return std::future::pending().await,
             Some(Waiting::Ready(_)) => None,
-            Some(Waiting::Later(later)) => Some(settled(later).await),
+            Some(Waiting::Later(request, later)) => Some((*request, settled(later).await)),
         };
         match (self.waiting.pop_front(), later) {
             (Some(Waiting::Ready(ready)), _) => {
                 self.ready_bytes -= ready.bytes;
                 ready
             }
-            (_, Some(reply)) => Ready::new(&self.seat, reply),
+            (_, Some((request, reply))) => Ready::new(&self.seat, request, reply),
             _ => unreachable!("it was the front just now"),
         }
     }
@@ -297,7 +307,7 @@ impl Answers {
                 done = &mut dispatched => return Ok(done),
                 ready = self.oldest() => ready,
             };
-            let mut written = pin!(write(&mut self.sender, ready));
+            let mut written = pin!(self.write(ready));
             tokio::select! {
                 biased;
                 done = &mut dispatched => return written.await.map(|()| done),
@@ -306,11 +316,29 @@ impl Answers {
         }
     }
 
+    async fn write(&mut self, ready: Ready) -> Result<(), End> {
+        let Ready { request, reply, _counted, .. } = ready;
+        let (chunks, outcome) = match reply {
+            Reply::Answer(bytes, outcome) => (vec![Chunk::Bytes(bytes)], outcome),
+            Reply::Chunks(chunks, outcome) => (chunks, outcome),
+            Reply::Nothing => (Vec::new(), Outcome::default()),
+            Reply::Later(_) => unreachable!("a later answer is settled before it is ready"),
+            Reply::Close(reason) => return Err(End::Said(reason)),
+        };
+
+        let bytes = chunks.iter().map(Chunk::len).sum();
+        if bytes > 0 {
+            self.sender.send(chunks).await.map_err(|_| End::Quiet)?;
+        }
+        self.counting.sent(request, &outcome, bytes);
+        Ok(())
+    }
+
     /// Writes all waiting answers: what stands in the logs is still acknowledged.
     async fn drain(&mut self) -> Result<(), End> {
         while !self.waiting.is_empty() {
             let ready = self.oldest().await;
-            write(&mut self.sender, ready).await?;
+            self.write(ready).await?;
         }
         Ok(())
     }
@@ -338,17 +366,6 @@ async fn settled(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Rep
     }
 }
 
-async fn write(sender: &mut Sender, ready: Ready) -> Result<(), End> {
-    let Ready { reply, _counted, .. } = ready;
-    match reply {
-        Reply::Answer(bytes, _) => sender.send(vec![Chunk::Bytes(bytes)]).await.map_err(|_| End::Quiet),
-        Reply::Chunks(chunks, _) => sender.send(chunks).await.map_err(|_| End::Quiet),
-        Reply::Later(_) => unreachable!("a later answer is settled before it is ready"),
-        Reply::Nothing => Ok(()),
-        Reply::Close(reason) => Err(End::Said(reason)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
@@ -359,6 +376,7 @@ mod tests {
     use tokio::sync::Mutex;
 
     use super::*;
+    use crate::metrics::Counters;
 
     /// More than the buffers of two sockets hold.
     const LARGE_ANSWER_BYTES: usize = 64 * 1024 * 1024;
@@ -372,13 +390,15 @@ mod tests {
         let mut peer = std::net::TcpStream::connect(listener.address()).unwrap();
         let Accepted { sender, seat, .. } = listener.accept().await.unwrap().open(&Memory::new(Room::UNLIMITED));
 
-        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), handlers::Outcome::default());
-        let waiting: VecDeque<Waiting> = [Waiting::Later(Box::pin(std::future::ready(large)))].into();
+        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
+        let counting = Counting { counters: Counters::new(&crate::env::system().clock), connected: Arc::default() };
+        let waiting: VecDeque<Waiting> =
+            [Waiting::Later(counting.received(&[]), Box::pin(std::future::ready(large)))].into();
         let append_lock = Arc::new(Mutex::new(()));
         let held = Arc::clone(&append_lock).lock_owned().await;
         let dispatched = Arc::clone(&append_lock);
         let connection = tokio::spawn(async move {
-            let mut answers = Answers { sender, seat, waiting, ready_bytes: 0 };
+            let mut answers = Answers { sender, counting, seat, waiting, ready_bytes: 0 };
             let dispatched = pin!(async { drop(dispatched.lock().await) });
             answers.write_while(dispatched).await.is_ok()
         });

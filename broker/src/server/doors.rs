@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::activity::RefusalKind;
 use milena_net::listener::{addresses_of, is_out_of_descriptors};
 use milena_net::{Accepted, Activity, Ended, Memory};
 use milena_protocol::principal::Principal;
@@ -22,6 +23,7 @@ use super::{Entrance, connection, handshake};
 use crate::config::BrokerSettings;
 use crate::handlers::connection_state::ConnectionState;
 use crate::handlers::context::ConnectionInfo;
+use crate::metrics::clients::Connected;
 use crate::node::Node;
 use crate::quotas::rate::Windows;
 
@@ -170,20 +172,30 @@ impl Doors {
                             return connection::pause(delay, stop).await;
                         }
                         if let Some(tls) = node.config.tls.get(&info.listener)
-                            && !handshake::succeeds(tls, &mut accepted, &mut info, &mut stop).await
+                            && !handshake::succeeds(&node, tls, &mut accepted, &mut info, &mut stop).await
                         {
                             return;
                         }
                         connection::run(node, info, accepted, stop).await;
                     });
                 }
-                Err(AddressFull { max }) => REJECTED.line(|note| {
+                Err(AddressFull { max }) => {
+                    let reason = format!("its address has {max} connections, the limit of max.connections.per.ip");
+                    self.node.counters.clients.refuse(
+                        self.node.now(),
+                        &info.state.connected,
+                        RefusalKind::Limit,
+                        &reason,
+                        None,
+                    );
+                    REJECTED.line(|note| {
                     tracing::info!(
                         target: "kafka.network.DataPlaneAcceptor",
                         "Rejected connection from /{}, address already has the configured maximum of {max} connections.{note}",
                         info.peer.ip()
                     );
-                }),
+                });
+                }
             }
         }
         while connections.join_next().await.is_some() {}
@@ -206,6 +218,7 @@ impl Doors {
                     let peer = incoming.peer;
                     let accepted = incoming.open(&self.memory);
                     let (listener, seat) = (Arc::clone(listener), Some(Arc::clone(&accepted.seat)));
+                    let state = ConnectionState::new(Connected::new(&listener, peer, self.node.now()));
                     let endpoint_type = entrance.endpoint_type();
                     let (local, principal) = (accepted.local, Principal::anonymous());
                     let info = ConnectionInfo {
@@ -215,7 +228,7 @@ impl Doors {
                         local,
                         principal,
                         by_token: false,
-                        state: ConnectionState::default(),
+                        state,
                         seat,
                     };
                     return (accepted, info);

@@ -7,9 +7,11 @@ use super::connection::End;
 use super::log;
 use crate::config::TlsListener;
 use crate::handlers::context::ConnectionInfo;
+use crate::node::Node;
 
 /// Whether the connection may go on. With SASL, the certificate gives no principal.
 pub(super) async fn succeeds(
+    node: &Node,
     listener: &TlsListener,
     accepted: &mut Accepted,
     info: &mut ConnectionInfo,
@@ -32,6 +34,6 @@ pub(super) async fn succeeds(
         // Health checks connect and leave.
         Err(_) => return false,
     };
-    log::closed(info.peer, &End::Unauthenticated(refusal));
+    log::closed(node, info, &End::Unauthenticated(refusal));
     false
 }

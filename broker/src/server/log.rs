@@ -4,11 +4,14 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use milena_client::activity::RefusalKind;
 use milena_net::{Ended, FrameError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::connection::End;
+use crate::handlers::context::ConnectionInfo;
+use crate::node::Node;
 
 /// So many lines of one kind are written within [`WINDOW`]; further ones are counted.
 const LINES_MAX: u32 = 20;
@@ -54,8 +57,23 @@ impl Limited {
     }
 }
 
-/// Tells why a connection was closed by us.
-pub(super) fn closed(peer: SocketAddr, end: &End) {
+/// Logs why this node has closed a connection, and remembers it as a refusal.
+pub(super) fn closed(node: &Node, info: &ConnectionInfo, end: &End) {
+    let (kind, reason) = match end {
+        End::Quiet => return,
+        End::Size(error) => (RefusalKind::Protocol, format!("{error}{}", protocol(error))),
+        End::Said(reason) => (RefusalKind::Protocol, reason.clone()),
+        End::Unauthenticated(reason) => (RefusalKind::Authentication, reason.clone()),
+        End::Told(Ended::Stalled) => {
+            (RefusalKind::Limit, "it stalled and held memory that others waited for".to_owned())
+        }
+        End::Told(Ended::MadeRoom) => (RefusalKind::Limit, "max.connections is exceeded".to_owned()),
+    };
+    node.counters.clients.refuse(node.now(), &info.state.connected, kind, &reason, None);
+    write_line(info.peer, end);
+}
+
+fn write_line(peer: SocketAddr, end: &End) {
     static SIZE: Limited = Limited::new();
     static SAID: Limited = Limited::new();
     static FAILED: Limited = Limited::new();

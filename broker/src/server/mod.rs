@@ -2,6 +2,7 @@
 
 mod authentication;
 mod connection;
+mod counting;
 mod doors;
 mod handshake;
 mod log;
@@ -115,6 +116,7 @@ async fn accept_all(
     stop: watch::Receiver<bool>,
 ) {
     let memory = Memory::new(room);
+    node.counters.memory.get_or_init(|| Arc::clone(&memory));
     let names: Vec<Arc<str>> = listeners.iter().map(|listener| Arc::clone(&listener.name)).collect();
     let doors = Doors::new(&node, &memory, &names, connections_max);
     let changes = node.live.changes();

@@ -24,7 +24,7 @@ use super::registration::advertised;
 use crate::config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use crate::server::BoundListener;
 use note::{Note, NoteFile};
-use presence::Presence;
+pub(super) use presence::Presence;
 
 const LOG: &str = "kafka.zookeeper.ZooKeeperClient";
 /// ZooKeeper ends a session up to one `tickTime` after its timeout. That is 2 or 3 seconds.

@@ -209,6 +209,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
             Ok(chunk) => {
                 let (name, now) = (&partition.topic_partition, node.clock.monotonic());
                 node.replication_quotas.leader.record(name, chunk.len(), now);
+                node.replicas.host().traffic.replication_bytes_out.add(chunk.len() as u64);
                 row.response.records = vec![chunk];
             }
             Err(error) => {

@@ -39,6 +39,11 @@ impl Partition {
         self.core.lock().lags()
     }
 
+    /// How many committed records this follower lacks.
+    pub fn lag(&self) -> i64 {
+        self.core.lock().lag()
+    }
+
     /// Lets a follower tell its leader how far it has compacted.
     pub fn tell_of_cleaning(&self) {
         self.host.following.ask(self);
@@ -114,6 +119,7 @@ impl Partition {
         let result = self.write(|| log.append_replicated(replicated, now)).await;
         match &result {
             Ok(info) => {
+                self.host.traffic.replication_bytes_in.add(info.bytes as u64);
                 self.note_room();
                 if info.segment_rolled {
                     self.request_commit();

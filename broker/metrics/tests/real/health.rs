@@ -1,0 +1,61 @@
+//! The health checks, and mistakes in our own keys.
+
+use std::net::TcpListener;
+
+use milena_test_nodes::{Nodes, Voters};
+
+use crate::{get, open_ports, scrape, until_says};
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_node_lives_before_it_is_ready_and_says_when_it_may_stop() {
+    let mut nodes = Nodes::new(3, Voters::Fixed);
+    let fourth = nodes.add_broker();
+    let ports = open_ports(&mut nodes);
+    nodes.launch(1);
+    until_says(&ports[&1], "/healthz", 200, "ok");
+    until_says(&ports[&1], "/readyz", 503, "starting");
+    assert_eq!(scrape(&ports[&1])["kafka_server_kafkaserver_brokerstate"] as i32, 1);
+
+    nodes.start_all();
+    until_says(&ports[&1], "/v1/ready/", 200, "ok");
+    nodes.run("topics --create --topic orders --replica-assignment 1:2:4");
+    nodes.run("topics --create --topic single --replica-assignment 3");
+    ports.values().for_each(|port| until_says(port, "/safe-to-stop", 200, "ok"));
+
+    nodes.kill(fourth);
+    until_says(&ports[&1], "/safe-to-stop", 503, "orders-0 and 0 more partitions");
+    until_says(&ports[&3], "/safe-to-stop", 200, "ok");
+    nodes.kill(2);
+    until_says(&ports[&3], "/safe-to-stop", 503, "only 1 of 3 voters");
+
+    nodes.kill(1);
+    for (path, status) in [("/healthz", 200), ("/readyz", 200), ("/safe-to-stop", 503), ("/other", 404)] {
+        assert_eq!(get(&ports[&3], path).unwrap().0, status, "{path}");
+    }
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_mistake_in_our_own_keys_fails_the_start() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    for (properties, reason) in [
+        (&*format!("metrics.listener=http://{}", taken.local_addr().unwrap()), "the metrics cannot listen on"),
+        ("metrics.listener=9404", "expected http://HOST:PORT"),
+        ("metrics.listener=https://127.0.0.1:0", "https needs ssl.keystore"),
+        ("metrics.partitions=some", "expected one of none, dashboard, all"),
+    ] {
+        let mut nodes = Nodes::new(1, Voters::Fixed);
+        nodes.set(1, properties);
+        nodes.launch(1);
+        assert_eq!(nodes.until_ended(1), Some(1));
+        assert!(nodes.log(1).contains(reason) && !nodes.log_dir(1).exists(), "{}", nodes.log(1));
+    }
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_configuration_opens_no_port_unless_it_asks() {
+    let nodes = Nodes::started(1, "");
+    assert!(!nodes.log(1).contains("http://"), "{}", nodes.log(1));
+}

@@ -1,0 +1,140 @@
+//! The requests that Kafka does not have. ApiVersions does not list them.
+//!
+//! Each has only version 0, with header version 1. Each answer has header version 0 and begins with an error code.
+//!
+//! | request | permission | body | answer |
+//! |---|---|---|---|
+//! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_client::activity`) |
+//! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
+
+use std::convert::Infallible;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use kafka_protocol::ResponseError;
+use milena_client::activity::{self, Activity, Connection, TopicRates};
+use milena_metadata::acl::AclOperation::{ClusterAction, Describe};
+use uuid::Uuid;
+
+use super::context::Context;
+use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
+use super::{Reply, encode_with, throttling};
+use crate::brokers::HIGH_WATERMARKS;
+use crate::metrics::traffic::Counted;
+
+/// Key, version and correlation id.
+const BEFORE_CLIENT_ID: usize = 8;
+const CONNECTIONS_MAX: usize = 1000;
+
+/// The name of the request with this key.
+pub(super) fn name(key: i16) -> Option<&'static str> {
+    match key {
+        activity::KEY => Some("DescribeActivity"),
+        HIGH_WATERMARKS => Some("HighWatermarks"),
+        _ => None,
+    }
+}
+
+pub(super) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
+    let Some((client_id, body)) = client_id_and_body(&frame) else {
+        return Reply::Close(format!("invalid header of {}", context.api_name()));
+    };
+    let context = &Context { client_id, ..context };
+    let handler = async {
+        let answer = if context.key == HIGH_WATERMARKS { high_watermarks(context, body) } else { activity(context) };
+        let (code, body) = answer.map_or_else(|error| (error.code(), Vec::new()), |body| (0, body));
+        encode_with(context.head(), body.len(), [code].into_iter().collect(), |frame| {
+            frame.put_i16(code);
+            frame.put_slice(&body);
+            Ok::<(), Infallible>(())
+        })
+    };
+    throttling::charge(context, frame.len(), handler).await
+}
+
+fn client_id_and_body(frame: &[u8]) -> Option<(&str, &[u8])> {
+    let (length, rest) = frame.get(BEFORE_CLIENT_ID..)?.split_first_chunk()?;
+    let (client_id, body) = rest.split_at_checked(i16::from_be_bytes(*length).max(0) as usize)?;
+    Some((str::from_utf8(client_id).ok()?, body))
+}
+
+fn high_watermarks(context: &Context<'_>, mut body: &[u8]) -> Result<Vec<u8>, ResponseError> {
+    OnCluster::listed(ClusterAction).check(context)?;
+    let mut answer = Vec::new();
+    while let (Ok(topic_id), Ok(index)) = (body.try_get_u128(), body.try_get_i32()) {
+        answer.put_i64(context.node.led_high_watermark(Uuid::from_u128(topic_id), index).unwrap_or(-1));
+    }
+    Ok(answer)
+}
+
+fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
+    OnCluster::listed(Describe).check(context)?;
+    let (node, counters) = (context.node, &context.node.counters);
+
+    let mut refusals = counters.clients.refusals();
+    for denied in refusals.iter_mut().filter_map(|refusal| refusal.denied.as_mut()) {
+        let is_visible = match denied.resource_type.as_str() {
+            "Topic" => OnTopic::listed(Describe).allows(context, &denied.name),
+            "Group" => OnGroup::listed(Describe).allows(context, &denied.name),
+            "TransactionalId" => OnTransactionalId::listed(Describe).allows(context, &denied.name),
+            other => other == "Cluster",
+        };
+        if !is_visible {
+            denied.name.clear();
+        }
+    }
+
+    let (connection_count, connections) = connections(context);
+    let history = counters.history.lock().iter().copied().collect();
+    let activity = Activity {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        now_ms: node.now(),
+        started_ms: counters.started,
+        history,
+        topics: topics(context),
+        connection_count,
+        connections,
+        refusals,
+        certificates: node.certificates(),
+    };
+    serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+fn topics(context: &Context<'_>) -> Vec<TopicRates> {
+    let (image, topics) = (context.node.image(), context.node.replicas.host().traffic.topics());
+    let rates = topics.into_iter().filter_map(|(id, meters)| {
+        let [messages_in, bytes_in, bytes_out] =
+            [Counted::MessagesIn, Counted::BytesIn, Counted::BytesOut].map(|counted| meters.of(counted).rates().last);
+        let topic = &image.topics.by_id(id).filter(|_| bytes_in + bytes_out > 0.0)?.name;
+        let rates = || TopicRates { topic: topic.to_string(), messages_in, bytes_in, bytes_out };
+        OnTopic::listed(Describe).allows(context, topic).then(rates)
+    });
+    rates.collect()
+}
+
+/// How many are open, and the busiest.
+fn connections(context: &Context<'_>) -> (usize, Vec<Connection>) {
+    let mut open = context.node.counters.clients.open();
+    open.sort_by_cached_key(|it| std::cmp::Reverse((it.bytes_in.rates().last + it.bytes_out.rates().last) as u64));
+    let busiest = open.iter().take(CONNECTIONS_MAX).map(|it| Connection {
+        peer: it.peer(),
+        port: it.address.port(),
+        opened_ms: it.opened,
+        requests: it.requests.rates().last,
+        bytes_in: it.bytes_in.rates().last,
+        bytes_out: it.bytes_out.rates().last,
+    });
+    (open.len(), busiest.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_that_is_cut_off_is_refused() {
+        let frame = b"MA\0\0\0\0\0\x07\0\x02idbody";
+        assert_eq!(client_id_and_body(frame), Some(("id", &b"body"[..])));
+        assert!((0..12).all(|length| client_id_and_body(&frame[..length]).is_none()));
+        assert_eq!(client_id_and_body(b"MA\0\0\0\0\0\x07\xff\xff"), Some(("", &[][..])));
+    }
+}

@@ -1,0 +1,174 @@
+//! Who is connected, and who was refused.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use milena_client::activity::{Denied, Peer, Refusal, RefusalKind};
+use milena_metrics::Meter;
+use milena_protocol::Timestamp;
+use milena_protocol::principal::Principal;
+use parking_lot::Mutex;
+
+/// Maximum bytes kept of a text that a client has chosen.
+const TEXT_BYTES_MAX: usize = 256;
+const REFUSALS_MAX: usize = 256;
+
+/// Each kind of refusal, with its label.
+pub(crate) const REFUSAL_KINDS: [(RefusalKind, &str); 5] = [
+    (RefusalKind::Authentication, "authentication"),
+    (RefusalKind::Authorization, "authorization"),
+    (RefusalKind::Limit, "limit"),
+    (RefusalKind::Protocol, "protocol"),
+    (RefusalKind::Request, "request"),
+];
+
+/// The clients of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Clients {
+    /// By the address of their memory.
+    open: Mutex<BTreeMap<usize, Arc<Connected>>>,
+    /// The newest first.
+    refusals: Mutex<VecDeque<Refusal>>,
+    /// In the order of [`REFUSAL_KINDS`].
+    pub(crate) refused: [Meter; 5],
+}
+
+/// One connection.
+#[derive(Debug)]
+pub(crate) struct Connected {
+    pub(crate) listener: Arc<str>,
+    pub(crate) address: SocketAddr,
+    pub(crate) opened: Timestamp,
+    principal: Mutex<Option<Principal>>,
+    client_id: OnceLock<Box<str>>,
+    software: OnceLock<[Box<str>; 2]>,
+    pub(crate) requests: Meter,
+    pub(crate) bytes_in: Meter,
+    pub(crate) bytes_out: Meter,
+}
+
+/// Lists a connection as open until it is dropped.
+pub(crate) struct Listed<'a>(&'a Clients, usize);
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        self.0.open.lock().remove(&self.1);
+    }
+}
+
+impl Clients {
+    pub(crate) fn list(&self, connected: &Arc<Connected>) -> Listed<'_> {
+        let key = Arc::as_ptr(connected).addr();
+        self.open.lock().insert(key, Arc::clone(connected));
+        Listed(self, key)
+    }
+
+    pub(crate) fn open(&self) -> Vec<Arc<Connected>> {
+        self.open.lock().values().cloned().collect()
+    }
+
+    /// Remembers a refusal. One that the same client has met before is counted there, so that a retry loop displaces no other.
+    pub(crate) fn refuse(
+        &self,
+        now: Timestamp,
+        who: &Connected,
+        kind: RefusalKind,
+        reason: &str,
+        denied: Option<Denied>,
+    ) {
+        if let Some(index) = REFUSAL_KINDS.iter().position(|(known, _)| *known == kind) {
+            self.refused[index].add(1);
+        }
+        let denied = denied.map(|denied| Denied { name: shortened(&denied.name).into(), ..denied });
+        let mut new =
+            Refusal { time_ms: now, count: 1, peer: who.peer(), kind, reason: shortened(reason).into(), denied };
+
+        let mut refusals = self.refusals.lock();
+        let same = refusals
+            .iter()
+            .position(|old| (&old.reason, &old.denied, &old.peer) == (&new.reason, &new.denied, &new.peer));
+        new.count += same.and_then(|index| refusals.remove(index)).map_or(0, |old| old.count);
+        refusals.truncate(REFUSALS_MAX - 1);
+        refusals.push_front(new);
+    }
+
+    pub(crate) fn refusals(&self) -> Vec<Refusal> {
+        self.refusals.lock().iter().cloned().collect()
+    }
+}
+
+impl Connected {
+    pub(crate) fn new(listener: &Arc<str>, address: SocketAddr, opened: Timestamp) -> Self {
+        Self { listener: Arc::clone(listener), address, opened, ..Self::default() }
+    }
+
+    pub(crate) fn set_principal(&self, principal: &Principal) {
+        *self.principal.lock() = Some(principal.clone());
+    }
+
+    /// Only the first call has an effect.
+    pub(crate) fn set_client_id(&self, client_id: &str) {
+        self.client_id.get_or_init(|| shortened(client_id).into());
+    }
+
+    /// Only the first call has an effect.
+    pub(crate) fn set_software(&self, name: &str, version: &str) {
+        self.software.get_or_init(|| [name, version].map(|text| shortened(text).into()));
+    }
+
+    /// Name and version of the client's library (KIP-511).
+    pub(crate) fn software(&self) -> Option<[&str; 2]> {
+        self.software.get().map(|[name, version]| [&**name, version])
+    }
+
+    pub(crate) fn peer(&self) -> Peer {
+        Peer {
+            host: self.address.ip().to_canonical().to_string(),
+            listener: self.listener.to_string(),
+            principal: self.principal.lock().as_ref().map(|it| shortened(&it.to_string()).into()).unwrap_or_default(),
+            client_id: self.client_id.get().map(ToString::to_string).unwrap_or_default(),
+            software: self.software().map(|words| words.join(" ")).unwrap_or_default(),
+        }
+    }
+}
+
+/// A connection without a socket, for a caller that dispatches frames by itself.
+impl Default for Connected {
+    fn default() -> Self {
+        Self {
+            listener: Arc::default(),
+            address: ([0; 4], 0).into(),
+            opened: 0,
+            principal: Mutex::default(),
+            client_id: OnceLock::new(),
+            software: OnceLock::new(),
+            requests: Meter::default(),
+            bytes_in: Meter::default(),
+            bytes_out: Meter::default(),
+        }
+    }
+}
+
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_refusal_displaces_no_other_and_many_take_bounded_memory() {
+        let (clients, who) = (Clients::default(), Connected::default());
+        let refuse = |reason: &str| clients.refuse(7, &who, RefusalKind::Protocol, reason, None);
+        refuse("rare");
+        (0..1000).for_each(|_| refuse("frequent"));
+        let seen: Vec<_> = clients.refusals().into_iter().map(|it| (it.reason, it.count)).collect();
+        assert_eq!(seen, [("frequent".to_owned(), 1000), ("rare".to_owned(), 1)]);
+
+        (0..1000).for_each(|number| refuse(&format!("{number}{}", "é".repeat(1000))));
+        assert_eq!(clients.refusals().len(), REFUSALS_MAX);
+        assert!(clients.refusals().iter().all(|it| it.reason.len() <= TEXT_BYTES_MAX));
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads the values of one scrape from what the parts publish. It takes no append lock and touches no disk.
+
+mod cluster;
+mod groups;
+mod process;
+mod replicas;
+mod requests;
+
+use std::io::Write;
+use std::sync::Arc;
+
+use milena_metrics::{Scrape, table};
+
+use super::Watched;
+use super::ports::Detail;
+use groups::Groups;
+
+type Out<'a, 'w> = Scrape<'a, &'w mut dyn Write>;
+
+/// Kafka's numbers for the state of a broker.
+const STARTING: i32 = 1;
+const RUNNING: i32 = 3;
+const PENDING_CONTROLLED_SHUTDOWN: i32 = 6;
+
+/// What a scrape has waited for.
+pub(super) struct Facts {
+    watched: Arc<Watched>,
+    detail: Detail,
+    groups: Groups,
+}
+
+impl Facts {
+    pub(super) async fn gather(watched: Arc<Watched>, detail: Detail) -> Self {
+        let groups = match watched.node.get() {
+            Some(node) => Groups::gather(node, detail).await,
+            None => Groups::default(),
+        };
+        Self { watched, detail, groups }
+    }
+
+    pub(super) fn write(&self, out: &mut Out<'_, '_>) {
+        let Self { watched, detail, groups } = self;
+        process::write(out);
+        let Some(node) = watched.node.get() else { return out.put(&table::BROKER_STATE, &[], STARTING) };
+
+        let image = node.image();
+        requests::write(out, node, &watched.sampled);
+        cluster::write(out, node, &watched.sampled, *detail);
+        if node.config.process_roles.broker {
+            out.put(
+                &table::BROKER_STATE,
+                &[],
+                if watched.is_stopping() { PENDING_CONTROLLED_SHUTDOWN } else { RUNNING },
+            );
+            replicas::write(out, node, &image, *detail);
+            replicas::write_log_dirs(out, node, &watched.sampled);
+            groups.write(out, *detail);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The metadata quorum, and the cluster as a controller sees it.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use milena_metadata::PartitionRegistration;
+use milena_metadata::image::MetadataImage;
+use milena_metrics::Value;
+use milena_metrics::table::{self, Metric};
+
+use super::Out;
+use crate::monitoring::ports::{Detail, Partitions};
+use crate::monitoring::sampler::Sampled;
+use crate::node::Node;
+
+/// A series for each partition, from this detail on.
+type OfPartition = (Partitions, &'static Metric, fn(&PartitionRegistration) -> i64);
+
+static OF_PARTITIONS: [OfPartition; 5] = [
+    (Partitions::Dashboard, &table::PARTITION_REPLICAS, |it| it.replicas.len() as i64),
+    (Partitions::Dashboard, &table::PARTITION_IN_SYNC, |it| it.isr.len() as i64),
+    (Partitions::Dashboard, &table::PARTITION_PREFERRED, |it| it.has_preferred_leader().into()),
+    (Partitions::Dashboard, &table::PARTITION_UNDER_REPLICATED, |it| is_under_replicated(it).into()),
+    (Partitions::All, &table::PARTITION_LEADER, |it| it.leader.into()),
+];
+
+/// As in Kafka, a replica that a reassignment adds is not missing yet.
+pub(super) fn is_under_replicated(partition: &PartitionRegistration) -> bool {
+    partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len()
+}
+
+pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled, detail: Detail) {
+    let is_active = write_quorum(out, node, sampled);
+    if !node.config.process_roles.controller {
+        return;
+    }
+
+    let image = node.controller.image();
+    let partitions = || image.topics.iter().flat_map(|topic| topic.partitions.values());
+    out.put(&table::ACTIVE_CONTROLLER, &[], is_active);
+    out.put(&table::OFFLINE_PARTITIONS, &[], partitions().filter(|it| !it.has_leader()).count());
+    out.put(&table::IMBALANCED_PARTITIONS, &[], partitions().filter(|it| !it.has_preferred_leader()).count());
+    out.put(&table::GLOBAL_TOPICS, &[], image.topics.len());
+    out.put(&table::GLOBAL_PARTITIONS, &[], partitions().count());
+    out.put(&table::ACTIVE_BROKERS, &[], image.brokers.alive().count());
+    out.put(&table::FENCED_BROKERS, &[], image.brokers.len() - image.brokers.alive().count());
+    out.put(&table::UNCLEAN_ELECTIONS, &[], node.counters.unclean_elections.rates());
+    if is_active && detail.has_exporter {
+        write_as_exporter(out, &image, detail.partitions);
+    }
+}
+
+/// Returns whether this node is the active controller.
+fn write_quorum(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) -> bool {
+    let (quorum, statistics) = (node.controller.quorum(), node.controller.statistics());
+    let leader = quorum.leader.map_or(-1, |leader| leader.id);
+    let state = match quorum.voters.iter().find(|voter| voter.node.id == node.id) {
+        _ if leader == node.id => "leader",
+        None => "observer",
+        Some(_) if leader < 0 => "unattached",
+        Some(_) => "follower",
+    };
+    let own = quorum.voters.iter().chain(&quorum.observers).find(|member| member.node.id == node.id);
+    let [commits, micros] = [&sampled.commits, &sampled.commit_micros].map(|meter| meter.rates().averages[0]);
+
+    out.put(&table::RAFT_STATE, &[], Value::Text(state));
+    out.put(&table::RAFT_LEADER, &[], leader);
+    out.put(&table::RAFT_VOTE, &[], node.controller.vote().unwrap_or(-1));
+    out.put(&table::RAFT_EPOCH, &[], quorum.leader_epoch);
+    out.put(&table::RAFT_HIGH_WATERMARK, &[], quorum.high_watermark);
+    out.put(&table::RAFT_LOG_END, &[], own.map_or(0, |own| own.log_end_offset).max(quorum.high_watermark));
+    out.put(&table::RAFT_APPEND_RATE, &[], sampled.appended.rates().averages[0]);
+    out.put(&table::RAFT_FETCH_RATE, &[], sampled.fetched.rates().averages[0]);
+    out.put(&table::RAFT_COMMIT_LATENCY, &[], if commits > 0.0 { micros / commits / 1e3 } else { 0.0 });
+    out.put(&table::RAFT_REQUESTS, &[], statistics.requests.load(Relaxed));
+    out.put(&table::RAFT_BYTES_OUT, &[], statistics.outgoing_bytes.load(Relaxed));
+    out.put(&table::RAFT_RESPONSES, &[], statistics.responses.load(Relaxed));
+    out.put(&table::RAFT_BYTES_IN, &[], statistics.incoming_bytes.load(Relaxed));
+    leader == node.id
+}
+
+fn write_as_exporter(out: &mut Out<'_, '_>, image: &MetadataImage, detail: Partitions) {
+    out.put(&table::BROKERS, &[], image.brokers.alive().count());
+    for (id, end_point) in image.brokers.alive().filter_map(|broker| Some((broker.id, broker.end_points.first()?))) {
+        out.put(&table::BROKER_INFO, &[&id.to_string(), &format!("{}:{}", end_point.host, end_point.port)], 1);
+    }
+    for topic in image.topics.iter() {
+        out.put(&table::TOPIC_PARTITIONS, &[&topic.name], topic.partitions.len());
+    }
+
+    for (_, metric, value) in OF_PARTITIONS.iter().filter(|(from, ..)| *from <= detail) {
+        for topic in image.topics.iter() {
+            for (index, partition) in &topic.partitions {
+                out.put(metric, &[&topic.name, &index.to_string()], value(partition));
+            }
+        }
+    }
+}

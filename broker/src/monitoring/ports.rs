@@ -1,0 +1,204 @@
+//! Which ports a configuration asks for: by our own keys, by the JMX exporter's option, or by Strimzi's reporter.
+//!
+//! A mistake in our own keys fails the start. The other two started without a port before, so a mistake there only warns.
+
+use std::fs;
+use std::sync::Arc;
+
+use milena_http::Address;
+use milena_metrics::{Allowlist, Dialect, Rules};
+use milena_tls::{Role, Settings, Tls};
+
+use crate::config::{STRIMZIS_REPORTER, ServerConfig, environment};
+
+const METRICS_LISTENER: &str = "metrics.listener";
+const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";
+
+/// What a node does about ports that no key names.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Defaults {
+    /// It has a configuration.
+    #[default]
+    Closed,
+    /// It has none: it opens them on loopback, and takes free ports if necessary.
+    Loopback,
+}
+
+/// The ports to open.
+pub(crate) struct Ports {
+    pub(super) metrics: Vec<MetricsPort>,
+}
+
+/// One port with metrics and health checks.
+pub(super) struct MetricsPort {
+    pub(super) address: Address,
+    pub(super) origin: Origin,
+    pub(super) dialect: Dialect,
+    pub(super) detail: Detail,
+}
+
+/// What has asked for a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    OwnKey,
+    Default,
+    /// A setting for a Java class.
+    Java,
+}
+
+/// Which series a port serves.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Detail {
+    pub(super) partitions: Partitions,
+    /// Whether it has those of `kafka_exporter`.
+    pub(super) has_exporter: bool,
+}
+
+/// `metrics.partitions`
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Partitions {
+    None,
+    Dashboard,
+    All,
+}
+
+impl Ports {
+    /// Reads the keys and the rules files, and logs what it cannot honour.
+    ///
+    /// # Errors
+    /// One of our own keys is invalid.
+    pub(crate) fn read(
+        config: &ServerConfig,
+        variables: &[(String, String)],
+        defaults: Defaults,
+    ) -> Result<Self, String> {
+        let partitions = [("none", Partitions::None), ("dashboard", Partitions::Dashboard), ("all", Partitions::All)];
+        let partitions = choice(config, "metrics.partitions", &partitions)?;
+        let has_exporter = flag(config, "metrics.exporter.enable")?;
+        let port = |address, origin, dialect| {
+            let is_java = origin == Origin::Java;
+            let partitions = partitions.unwrap_or(if is_java { Partitions::All } else { Partitions::Dashboard });
+            let detail = Detail { partitions, has_exporter: has_exporter.unwrap_or(!is_java) };
+            MetricsPort { address, origin, dialect, detail }
+        };
+
+        let mut metrics = Vec::new();
+        let default = (defaults == Defaults::Loopback).then_some((DEFAULT_METRICS_LISTENER, Origin::Default));
+        if let Some((text, origin)) = value(config, METRICS_LISTENER).map(|text| (text, Origin::OwnKey)).or(default) {
+            let address = text.parse().map_err(|reason: String| invalid(METRICS_LISTENER, text, &reason))?;
+            tls(config, &address, METRICS_LISTENER)?;
+            metrics.push(port(address, origin, Dialect::Default));
+        }
+        for of_java in config.jvm.agents().map(agent).chain(reporter(config)) {
+            match of_java {
+                Ok((address, dialect)) => metrics.push(port(address, Origin::Java, dialect)),
+                Err(reason) => tracing::warn!(target: "milena", "{reason}"),
+            }
+        }
+
+        let jmx = ["JMX_PORT", "KAFKA_JMX_PORT"].into_iter().find(|name| environment::value(variables, name).is_some());
+        if let Some(name) = jmx.filter(|_| metrics.is_empty()) {
+            tracing::warn!(target: "milena", "{name} has no effect: this broker has no JMX; {METRICS_LISTENER} serves the metrics");
+        }
+        Ok(Self { metrics })
+    }
+}
+
+/// The port and the rules of the JMX exporter's agent: `[HOST:]PORT:FILE`.
+fn agent((jar, arguments): (&str, &str)) -> Result<(Address, Dialect), String> {
+    let path = jar.to_lowercase();
+    if !(path.contains("jmx") && ["prometheus", "exporter"].iter().any(|word| path.contains(word))) {
+        return Err(format!(
+            "-javaagent:{jar} has no effect: this broker has no JVM; {METRICS_LISTENER} serves the metrics"
+        ));
+    }
+
+    let closed = |reason: String| format!("the port of the JMX exporter stays closed: {reason}");
+    let (address, file) =
+        agent_address(arguments).ok_or_else(|| closed(format!("{arguments} is not [HOST:]PORT:FILE")))?;
+    let text = fs::read(file).map_err(|error| closed(format!("{file}: {error}")))?;
+    let rules = Rules::parse(&String::from_utf8_lossy(&text)).map_err(|reason| closed(format!("{file}: {reason}")))?;
+    Ok((address, Dialect::Rules(rules)))
+}
+
+fn agent_address(arguments: &str) -> Option<(Address, &str)> {
+    let (host, rest) = match arguments.strip_prefix('[') {
+        Some(rest) => rest.split_once("]:")?,
+        None => arguments
+            .split_once(':')
+            .filter(|(first, _)| first.parse::<u16>().is_err())
+            .unwrap_or(("0.0.0.0", arguments)),
+    };
+    let (port, file) = rest.split_once(':')?;
+    Some((Address { secure: false, host: host.to_owned(), port: port.parse().ok()? }, file))
+}
+
+/// The port of Strimzi's Metrics Reporter, if the configuration names it.
+fn reporter(config: &ServerConfig) -> Option<Result<(Address, Dialect), String>> {
+    let own = |key: &str| value(config, &format!("prometheus.metrics.reporter.{key}"));
+    let is_named = value(config, "metric.reporters")?.contains(STRIMZIS_REPORTER);
+    let is_enabled = own("listener.enable").is_none_or(|it| it.eq_ignore_ascii_case("true"));
+    let read = || {
+        let address = own("listener").unwrap_or("http://:8080").parse()?;
+        Ok((address, Dialect::Reporter(Allowlist::new(own("allowlist").unwrap_or(".*"))?)))
+    };
+    let closed = |reason: String| format!("the port of Strimzi's Metrics Reporter stays closed: {reason}");
+    (is_named && is_enabled).then(|| read().map_err(closed))
+}
+
+/// The TLS of the `ssl.*` keys, for an `https` address.
+pub(super) fn tls(config: &ServerConfig, address: &Address, key: &str) -> Result<Option<Arc<Tls>>, String> {
+    if !address.secure {
+        return Ok(None);
+    }
+    let refused = |reason: String| invalid(key, &address.to_string(), &reason);
+    let settings = Settings::read_under(&config.static_config, &config.jvm, Role::Listener);
+    let settings = settings.map_err(|error| refused(error.to_string()))?;
+    if !settings.has_keystore() {
+        return Err(refused("https needs ssl.keystore.location or ssl.keystore.key".to_owned()));
+    }
+
+    let tls = Tls::new(settings);
+    tls.configs().map_err(|error| refused(error.to_string()))?;
+    Ok(Some(Arc::new(tls)))
+}
+
+/// `None` if the key is missing or empty.
+pub(super) fn value<'a>(config: &'a ServerConfig, key: &str) -> Option<&'a str> {
+    config.static_config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+pub(super) fn flag(config: &ServerConfig, key: &str) -> Result<Option<bool>, String> {
+    choice(config, key, &[("true", true), ("false", false)])
+}
+
+fn choice<T: Copy>(config: &ServerConfig, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+    let Some(text) = value(config, key) else { return Ok(None) };
+    let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, chosen)| Some(*chosen));
+    let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+    chosen.ok_or_else(|| invalid(key, text, &format!("expected one of {}", names.join(", "))))
+}
+
+pub(super) fn invalid(key: &str, value: &str, reason: &str) -> String {
+    format!("Invalid value {value} for configuration {key}: {reason}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_agent_takes_a_port_with_or_without_a_host() {
+        for (arguments, expected) in [
+            ("7071:/etc/a:b.yml", Some("http://0.0.0.0:7071 /etc/a:b.yml")),
+            ("10.0.0.1:7071:a.yml", Some("http://10.0.0.1:7071 a.yml")),
+            ("[::1]:7071:a.yml", Some("http://[::1]:7071 a.yml")),
+            ("70710:a.yml", None),
+            ("a.yml", None),
+            ("", None),
+        ] {
+            let found = agent_address(arguments).map(|(address, file)| format!("{address} {file}"));
+            assert_eq!(found.as_deref(), expected, "{arguments}");
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Every five seconds: turns counts into rates, and reads what a scrape must not wait for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use milena_client::activity::Sample;
+use milena_metrics::Meter;
+use milena_storage::disk::Space;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::Watched;
+use crate::metrics::requests::FETCH_FOLLOWER;
+use crate::metrics::traffic::Counted;
+use crate::node::Node;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// A quarter of an hour.
+const SAMPLES_MAX: usize = 180;
+
+/// What only the sampler counts.
+#[derive(Debug, Default)]
+pub(super) struct Sampled {
+    /// Nanoseconds for which an average worker thread was idle.
+    pub(super) idle: Meter,
+    /// Metadata records, as the leader of the quorum and as another member.
+    pub(super) appended: Meter,
+    pub(super) fetched: Meter,
+    pub(super) commits: Meter,
+    pub(super) commit_micros: Meter,
+    /// By the number of the log dir.
+    pub(super) space: Mutex<BTreeMap<usize, Space>>,
+}
+
+/// Runs until the node stops.
+pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port: bool) {
+    let mut asking: BTreeMap<usize, JoinHandle<()>> = BTreeMap::new();
+    let (mut then, mut was_busy, mut offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
+    while !watched.is_stopping() {
+        for log_dir in (0..node.replicas.directories().len()).filter(|_| has_metrics_port) {
+            // A disk that hangs takes only one thread.
+            if asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
+                asking.insert(log_dir, ask_for_space(&node, &watched, log_dir));
+            }
+        }
+        sleep(INTERVAL).await;
+
+        let (now, is_busy, next_offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
+        let (interval, sampled) = (now - then, &watched.sampled);
+        sampled.idle.add(interval.saturating_sub(is_busy.saturating_sub(was_busy)).as_nanos() as u64);
+        let leads = node.controller.quorum().leader.is_some_and(|leader| leader.id == node.id);
+        if leads { &sampled.appended } else { &sampled.fetched }.add((next_offset - offset).max(0) as u64);
+        let statistics = node.controller.statistics();
+        sampled.commits.add(statistics.commits.load(Relaxed) - sampled.commits.count());
+        sampled.commit_micros.add(statistics.commit_micros.load(Relaxed) - sampled.commit_micros.count());
+        for meter in [&sampled.idle, &sampled.appended, &sampled.fetched, &sampled.commits, &sampled.commit_micros] {
+            meter.tick(interval);
+        }
+        (then, was_busy, offset) = (now, is_busy, next_offset);
+
+        let sample = tick(&node, interval);
+        let mut history = node.counters.history.lock();
+        if history.len() == SAMPLES_MAX {
+            history.pop_front();
+        }
+        history.push_back(sample);
+    }
+}
+
+fn ask_for_space(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize) -> JoinHandle<()> {
+    let (node, watched) = (Arc::clone(node), Arc::clone(watched));
+    tokio::task::spawn_blocking(move || match node.replicas.directories().space(log_dir) {
+        Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
+        None => _ = watched.sampled.space.lock().remove(&log_dir),
+    })
+}
+
+/// How long an average worker thread has been busy.
+fn busy(runtime: &Handle) -> Duration {
+    let metrics = runtime.metrics();
+    let all: Duration = (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum();
+    all / metrics.num_workers() as u32
+}
+
+/// Ends an interval for every counter of the node.
+fn tick(node: &Node, interval: Duration) -> Sample {
+    let (counters, traffic) = (&node.counters, &node.replicas.host().traffic);
+    let tick = |meter: &Meter| meter.tick(interval);
+    traffic.topics().iter().flat_map(|(_, meters)| &meters.0).chain(&traffic.total.0).for_each(tick);
+    counters.clients.open().iter().flat_map(|it| [&it.requests, &it.bytes_in, &it.bytes_out]).for_each(tick);
+    [&traffic.replication_bytes_in, &traffic.replication_bytes_out].into_iter().for_each(tick);
+    [&counters.isr_shrinks, &counters.isr_expands, &counters.unclean_elections].into_iter().for_each(tick);
+
+    let [messages_in, bytes_in, bytes_out] = [Counted::MessagesIn, Counted::BytesIn, Counted::BytesOut]
+        .map(|counted| traffic.total.of(counted).rates().last);
+    let mut sample = Sample { time_ms: node.now(), messages_in, bytes_in, bytes_out, ..Sample::default() };
+    for (name, answered) in counters.requests.all() {
+        answered.versions.iter().chain([&answered.without_error]).chain(answered.errors.lock().values()).for_each(tick);
+        let durations = answered.durations.tick();
+        if name != FETCH_FOLLOWER {
+            sample.requests += durations.count() as f64 / interval.as_secs_f64();
+        }
+        if name == "Produce" {
+            (sample.produce_p50_ms, sample.produce_p99_ms) = (durations.quantile_ms(0.5), durations.quantile_ms(0.99));
+        }
+    }
+    sample
+}

@@ -1,0 +1,114 @@
+//! Answers on one port: a scrape, or a health check.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use milena_http::{Bound, Chunks, Limits, Request, Response, Server};
+use milena_metrics::{Dialect, Scrape};
+use tokio::sync::Mutex;
+
+use super::collect::Facts;
+use super::ports::{self, Detail, MetricsPort, Origin};
+use super::{Watched, health};
+use crate::config::ServerConfig;
+
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const CHUNK_BYTES: usize = 64 * 1024;
+
+struct Port {
+    watched: Arc<Watched>,
+    /// Its lock allows one scrape at a time.
+    dialect: Arc<Mutex<Dialect>>,
+    detail: Detail,
+    /// Java's exporters answer at every path.
+    is_java: bool,
+}
+
+/// `None` if a port that a Java setting names stays closed.
+pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watched>) -> Result<Option<Server>, String> {
+    let MetricsPort { mut address, origin, dialect, detail } = port;
+    let is_java = origin == Origin::Java;
+    let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, is_java });
+    let served = ports::tls(config, &address, "metrics.listener").and_then(|tls| {
+        let bound = Bound::new(&address.host, address.port, tls);
+        let bound = bound
+            .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });
+        let served = bound
+            .and_then(|it| it.serve("metrics", Limits::default(), || move |request| Arc::clone(&port).answer(request)));
+        served.map_err(|error| format!("the metrics cannot listen on {address}: {error}"))
+    });
+
+    match served {
+        Ok(server) => {
+            address.port = server.address().port();
+            tracing::info!(target: "milena", "Metrics: {address}/metrics");
+            Ok(Some(server))
+        }
+        Err(reason) if origin == Origin::OwnKey => Err(reason),
+        Err(reason) => {
+            tracing::warn!(target: "milena", "{reason}");
+            Ok(None)
+        }
+    }
+}
+
+impl Port {
+    async fn answer(self: Arc<Self>, request: Request) -> Response {
+        if !["GET", "HEAD"].contains(&request.method.as_str()) {
+            return Response::text(405, "only GET is served\n").with_header("allow", "GET, HEAD");
+        }
+        let verdict = match request.path.trim_end_matches('/') {
+            "/healthz" | "/-/healthy" => health::makes_progress(&self.watched).await,
+            "/readyz" | "/v1/ready" => health::serving(&self.watched).map(drop),
+            "/safe-to-stop" => health::is_safe_to_stop(&self.watched).await,
+            path if path == "/metrics" || self.is_java => return self.scrape(&request).await,
+            _ => return Response::text(404, "this port serves /metrics, /healthz, /readyz and /safe-to-stop\n"),
+        };
+        verdict.map_or_else(|reason| Response::text(503, reason + "\n"), |()| Response::text(200, "ok\n"))
+    }
+
+    async fn scrape(&self, request: &Request) -> Response {
+        let mut dialect = Arc::clone(&self.dialect).lock_owned().await;
+        // On the broker's runtime, which owns the connections to other brokers.
+        let Ok(facts) = self.watched.runtime.spawn(Facts::gather(Arc::clone(&self.watched), self.detail)).await else {
+            return Response::text(503, "the node is stopping\n");
+        };
+
+        let is_zipped = request.header("accept-encoding").is_some_and(|accepted| accepted.contains("gzip"));
+        let (response, chunks) = Response::streamed(TEXT_FORMAT);
+        // On a thread of its own, so that health checks are answered meanwhile. An error says that the scraper has left.
+        tokio::task::spawn_blocking(move || {
+            let mut body = BufWriter::with_capacity(CHUNK_BYTES, Body(chunks));
+            let mut write = |out: &mut dyn Write| {
+                let mut scrape = Scrape::new(&mut dialect, out);
+                facts.write(&mut scrape);
+                scrape.finish().map(drop)
+            };
+            if is_zipped {
+                let mut zipped = GzEncoder::new(&mut body, Compression::fast());
+                write(&mut zipped)?;
+                zipped.finish()?;
+            } else {
+                write(&mut body)?;
+            }
+            body.flush()
+        });
+        if is_zipped { response.with_header("content-encoding", "gzip") } else { response }
+    }
+}
+
+struct Body(Chunks);
+
+impl Write for Body {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        self.0.blocking_send(chunk.to_vec()).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
