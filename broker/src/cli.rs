@@ -89,6 +89,10 @@ enum Command {
     Health,
     /// Start several brokers on this machine, to try a cluster
     Cluster(cluster::Arguments),
+    /// Find out why a client cannot connect, and what is wrong with a cluster
+    Doctor(milena_doctor::Arguments),
+    /// Serve the web console for a cluster
+    Console(milena_console::Arguments),
     /// Give the partitions of a cluster more replicas
     Replicate(Replicate),
     /// Spread replicas and leaders evenly over the brokers, such as after new ones have started
@@ -158,6 +162,8 @@ pub fn run(
         Some(Command::Zookeeper(arguments)) => zookeeper::start(&arguments),
         Some(Command::ZookeeperStop(_)) => zookeeper::stop(),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
+        Some(Command::Doctor(arguments)) => milena_doctor::run(&arguments, tools::client_properties),
+        Some(Command::Console(arguments)) => milena_console::run(&arguments, tools::client_properties),
         Some(Command::Replicate(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Rebalance(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Decommission(arguments)) => arguments.run(tools::client_properties),

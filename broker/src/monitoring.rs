@@ -1,10 +1,11 @@
 //! The ports for operators: metrics, health checks and the console.
 //!
 //! They belong to the process, not to the [`Broker`](crate::Broker): health checks are answered during its start and its stop.
-//! A failure here never ends a node that runs.
 
 mod collect;
+mod console;
 pub(crate) mod health;
+mod keys;
 mod ports;
 mod sampler;
 mod serving;
@@ -12,18 +13,24 @@ mod serving;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use milena_console::Console;
 use milena_http::Server;
 use tokio::runtime::Handle;
 
 use crate::config::ServerConfig;
 use crate::node::Node;
-pub(crate) use ports::{Defaults, Ports};
+use console::ConsolePort;
+pub(crate) use keys::Defaults;
+pub(crate) use ports::Ports;
 use sampler::Sampled;
 
 /// The open ports. Dropping this closes them.
 pub(crate) struct Monitoring {
     watched: Arc<Watched>,
     servers: Vec<Server>,
+    /// The console opens when the broker serves.
+    console_port: Option<ConsolePort>,
+    console: Option<Console>,
 }
 
 /// The node, as far as it has come.
@@ -40,25 +47,35 @@ impl Monitoring {
     ///
     /// # Errors
     /// A port that our own keys name cannot be opened.
-    pub(crate) fn open(ports: &mut Ports, config: &ServerConfig) -> Result<Self, String> {
+    pub(crate) fn open(ports: Ports, config: &ServerConfig) -> Result<Self, String> {
         let watched = Arc::new(Watched {
             runtime: Handle::current(),
             node: OnceLock::new(),
             is_stopping: false.into(),
             sampled: Sampled::default(),
         });
-        let opened = ports.metrics.drain(..).filter_map(|port| serving::open(port, config, &watched).transpose());
-        Ok(Self { servers: opened.collect::<Result<_, _>>()?, watched })
+        let opened = ports.metrics.into_iter().filter_map(|port| serving::open(port, config, &watched).transpose());
+        Ok(Self { servers: opened.collect::<Result<_, _>>()?, watched, console_port: ports.console, console: None })
     }
 
     /// The node serves from now on.
-    pub(crate) fn watch(&self, node: &Arc<Node>) {
+    ///
+    /// # Errors
+    /// The port of the console cannot be opened.
+    pub(crate) fn watch(&mut self, node: &Arc<Node>) -> Result<(), String> {
         self.watched.node.get_or_init(|| Arc::clone(node));
         tokio::spawn(sampler::run(Arc::clone(node), Arc::clone(&self.watched), !self.servers.is_empty()));
+
+        self.console = self.console_port.take().map(|port| port.open(node)).transpose()?;
+        if let Some(console) = &self.console {
+            tracing::info!(target: "milena", "Console: {}", console.url());
+        }
+        Ok(())
     }
 
     /// The node's stop begins.
-    pub(crate) fn stopping(&self) {
+    pub(crate) fn stopping(&mut self) {
+        self.console = None;
         self.watched.is_stopping.store(true, Ordering::Relaxed);
     }
 }

@@ -18,9 +18,12 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{daemon, fail, say, signals::Signals};
-use crate::config;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The ports of a node, each by the text that stands before its host in the node's file.
+const PORTS: [&str; 4] = [BROKER, "CONTROLLER://", "metrics.listener=", "console.listener="];
+const BROKER: &str = "PLAINTEXT://";
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -38,7 +41,8 @@ pub(super) struct Arguments {
 /// One of the brokers.
 struct Node {
     id: u16,
-    address: String,
+    /// In the order of [`PORTS`].
+    ports: [u16; 4],
     file: PathBuf,
     output: PathBuf,
     process: Child,
@@ -87,15 +91,14 @@ async fn serve(arguments: &Arguments) -> io::Result<ExitCode> {
 fn start(arguments: &Arguments) -> io::Result<(Vec<Node>, Vec<io::PipeReader>)> {
     let count = usize::from(arguments.nodes);
     let ports = choose_ports(arguments)?;
-    let (brokers, controllers) = ports.split_at(count);
-    let voters = (1..).zip(controllers).map(|(id, port): (u16, _)| format!("{id}@localhost:{port}"));
+    let voters = (1..).zip(&ports).map(|(id, [_, port, ..]): (u16, _)| format!("{id}@localhost:{port}"));
     let voters = voters.collect::<Vec<_>>().join(",");
     let (mut nodes, mut pipes) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    for (id, (broker, controller)) in (1..).zip(brokers.iter().zip(controllers)) {
+    for (id, ports) in (1..).zip(ports) {
         let file = file_of(arguments, id);
         let output = arguments.dir.join(format!("node-{id}.log"));
         let data = std::path::absolute(arguments.dir.join(format!("node-{id}")))?;
-        fs::write(&file, properties(id, &voters, *broker, *controller, &data))?;
+        fs::write(&file, properties(id, &voters, ports, &data))?;
         let (ready, to_say_so) = io::pipe()?;
         let stdout = File::create(&output)?;
         let process = Command::new(std::env::current_exe()?)
@@ -107,7 +110,7 @@ fn start(arguments: &Arguments) -> io::Result<(Vec<Node>, Vec<io::PipeReader>)> 
             // Ctrl-C reaches this command alone, which then stops them in order.
             .process_group(0)
             .spawn()?;
-        nodes.push(Node { id, address: format!("localhost:{broker}"), file, output, process });
+        nodes.push(Node { id, ports, file, output, process });
         pipes.push(ready);
     }
     Ok((nodes, pipes))
@@ -117,13 +120,13 @@ fn file_of(arguments: &Arguments, id: u16) -> PathBuf {
     arguments.dir.join(format!("node-{id}.properties"))
 }
 
-/// The ports of all brokers, then those of all controllers. All are held until the last one is found, so that they differ.
-fn choose_ports(arguments: &Arguments) -> io::Result<Vec<u16>> {
+/// The ports of each node. All are held until the last one is found, so that they differ.
+fn choose_ports(arguments: &Arguments) -> io::Result<Vec<[u16; 4]>> {
     let bind = |port| TcpListener::bind(("127.0.0.1", port));
     let mut sockets = Vec::new();
-    for listener in ["PLAINTEXT", "CONTROLLER"] {
+    for listener in PORTS {
         for id in 1..=arguments.nodes {
-            sockets.push(if let Some(first) = arguments.port.filter(|_| listener == "PLAINTEXT") {
+            sockets.push(if let Some(first) = arguments.port.filter(|_| listener == BROKER) {
                 let refuse = |reason: String| io::Error::other(format!("--port {first}: node {id} {reason}"));
                 let port =
                     first.checked_add(id - 1).ok_or_else(|| refuse("would need a port above 65535".to_owned()))?;
@@ -140,17 +143,20 @@ fn choose_ports(arguments: &Arguments) -> io::Result<Vec<u16>> {
     }
 
     let sockets = sockets.into_iter().map(|socket| socket.map_or_else(|| bind(0), Ok));
-    sockets.collect::<io::Result<Vec<_>>>()?.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
+    let sockets = sockets.collect::<io::Result<Vec<_>>>()?;
+    let ports = sockets.iter().map(|socket| Ok(socket.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
+    let count = usize::from(arguments.nodes);
+    Ok((0..count).map(|node| std::array::from_fn(|kind| ports[kind * count + node])).collect())
 }
 
 /// Reads a listener's port from the properties file that the previous start wrote.
 fn former_port(file: &Path, listener: &str) -> Option<u16> {
-    let keys = config::properties::parse(&fs::read(file).ok()?).ok()?;
-    let address = keys.get("listeners")?.split(',').find_map(|address| address.strip_prefix(listener))?;
+    let text = fs::read_to_string(file).ok()?;
+    let address = text.split_once(listener)?.1.split([',', '\n']).next()?.trim_end();
     address.rsplit(':').next()?.parse().ok()
 }
 
-fn properties(id: u16, voters: &str, broker: u16, controller: u16, data: &Path) -> String {
+fn properties(id: u16, voters: &str, [broker, controller, metrics, console]: [u16; 4], data: &Path) -> String {
     // One node may be lost if there are three.
     let nodes = voters.split(',').count();
     let (replicas, in_sync) = (&nodes.min(3).to_string(), if nodes < 3 { "1" } else { "2" });
@@ -169,6 +175,8 @@ fn properties(id: u16, voters: &str, broker: u16, controller: u16, data: &Path) 
         ("transaction.state.log.replication.factor", replicas),
         ("min.insync.replicas", in_sync),
         ("transaction.state.log.min.isr", in_sync),
+        ("metrics.listener", &format!("http://127.0.0.1:{metrics}")),
+        ("console.listener", &format!("http://127.0.0.1:{console}")),
     ] {
         // A String takes everything.
         let _ = writeln!(text, "{key}={value}");
@@ -177,11 +185,15 @@ fn properties(id: u16, voters: &str, broker: u16, controller: u16, data: &Path) 
 }
 
 fn introduce(nodes: &[Node]) {
-    let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
-    say(&format!("Bootstrap servers: {}", addresses.join(",")));
-    for Node { id, address, output, process, .. } in nodes {
-        say(&format!("Node {id}: {address}, process id {}, prints to {}", process.id(), output.display()));
+    let list = |start: &str, kind: usize, end: &str| -> Vec<String> {
+        nodes.iter().map(|node| format!("{start}:{}{end}", node.ports[kind])).collect()
+    };
+    say(&format!("Bootstrap servers: {}", list("localhost", 0, "").join(",")));
+    for Node { id, ports: [port, ..], output, process, .. } in nodes {
+        say(&format!("Node {id}: localhost:{port}, process id {}, prints to {}", process.id(), output.display()));
     }
+    say(&format!("Metrics: {}", list("http://127.0.0.1", 2, "/metrics").join(" ")));
+    say(&format!("Console, on any node: {}", list("http://127.0.0.1", 3, "/").join(" ")));
     say("Ctrl-C stops all of them.");
 }
 
@@ -226,13 +238,13 @@ mod tests {
         let taken = socket.local_addr().unwrap().port();
         let former = choose_ports(&arguments(1, None)).unwrap();
         let file = file_of(&arguments(1, None), 1);
-        fs::write(&file, properties(1, "", former[0], former[1], dir.path())).unwrap();
+        fs::write(&file, properties(1, "", former[0], dir.path())).unwrap();
         assert_eq!(choose_ports(&arguments(1, None)).unwrap(), former);
 
-        fs::write(&file, properties(1, "", taken, former[1], dir.path())).unwrap();
+        fs::write(&file, properties(1, "", [taken, former[0][1], 0, 0], dir.path())).unwrap();
         let ports = choose_ports(&arguments(2, None)).unwrap();
-        assert!(ports[0] != taken && ports[2] == former[1], "{ports:?}");
-        assert_eq!(choose_ports(&arguments(1, Some(former[0]))).unwrap(), former);
+        assert!(ports[0][0] != taken && ports[0][1] == former[0][1], "{ports:?}");
+        assert_eq!(choose_ports(&arguments(1, Some(former[0][0]))).unwrap()[0][..2], former[0][..2]);
         let refused = choose_ports(&arguments(1, Some(taken))).unwrap_err().to_string();
         assert!(refused.contains(&format!("node 1 cannot use port {taken}")), "{refused}");
     }

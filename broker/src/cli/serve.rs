@@ -74,8 +74,7 @@ async fn serve(
     }
     lifecycle::registered_signal_handlers();
     lifecycle::starting(node_id, roles);
-    let mut ports = Ports::read(&config, variables, extras.ports)?;
-    let monitoring = Monitoring::open(&mut ports, &config)?;
+    let mut monitoring = Monitoring::open(Ports::read(&config, variables, extras.ports)?, &config)?;
 
     // Recovery blocks its thread, and signals must be heard meanwhile: they end the process at once, since nothing has
     // been acknowledged yet.
@@ -94,7 +93,10 @@ async fn serve(
         }
     };
     let broker = started.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    monitoring.watch(broker.node());
+    if let Err(reason) = monitoring.watch(broker.node()) {
+        Box::pin(broker.shutdown()).await;
+        return Err(reason);
+    }
     let node_id = broker.node().id;
     let ended = async {
         match early {

@@ -28,9 +28,7 @@ pub struct Sources {
 impl Sources {
     /// Whether they set no key.
     pub fn is_empty(&self) -> bool {
-        self.file.is_none()
-            && self.overrides.is_empty()
-            && environment::keys(&self.environment).into_iter().next().is_none()
+        self.file.is_none() && self.overrides.is_empty() && environment::keys(&self.environment).next().is_none()
     }
 }
 

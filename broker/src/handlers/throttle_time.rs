@@ -76,7 +76,7 @@ mod tests {
             let head = Head { key: key as i16, version, correlation_id: 7 };
             match (with_throttle_time(encode(head, &answer(0)), head, 1234), encode(head, &answer(1234))) {
                 (Reply::Answer(written, _), Reply::Answer(encoded, _)) => {
-                    assert_eq!(written, encoded, "{key:?} v{version}")
+                    assert_eq!(written, encoded, "{key:?} v{version}");
                 }
                 _ => panic!("{key:?} v{version} cannot be encoded"),
             }

@@ -3,30 +3,21 @@
 //! A mistake in our own keys fails the start. The other two started without a port before, so a mistake there only warns.
 
 use std::fs;
-use std::sync::Arc;
 
 use milena_http::Address;
 use milena_metrics::{Allowlist, Dialect, Rules};
-use milena_tls::{Role, Settings, Tls};
 
+use super::console::ConsolePort;
+use super::keys::{Defaults, choice, flag, invalid, tls, value};
 use crate::config::{STRIMZIS_REPORTER, ServerConfig, environment};
 
 const METRICS_LISTENER: &str = "metrics.listener";
 const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";
 
-/// What a node does about ports that no key names.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Defaults {
-    /// It has a configuration.
-    #[default]
-    Closed,
-    /// It has none: it opens them on loopback, and takes free ports if necessary.
-    Loopback,
-}
-
 /// The ports to open.
 pub(crate) struct Ports {
     pub(super) metrics: Vec<MetricsPort>,
+    pub(super) console: Option<ConsolePort>,
 }
 
 /// One port with metrics and health checks.
@@ -100,7 +91,7 @@ impl Ports {
         if let Some(name) = jmx.filter(|_| metrics.is_empty()) {
             tracing::warn!(target: "milena", "{name} has no effect: this broker has no JMX; {METRICS_LISTENER} serves the metrics");
         }
-        Ok(Self { metrics })
+        Ok(Self { metrics, console: ConsolePort::read(config, defaults)? })
     }
 }
 
@@ -144,43 +135,6 @@ fn reporter(config: &ServerConfig) -> Option<Result<(Address, Dialect), String>>
     };
     let closed = |reason: String| format!("the port of Strimzi's Metrics Reporter stays closed: {reason}");
     (is_named && is_enabled).then(|| read().map_err(closed))
-}
-
-/// The TLS of the `ssl.*` keys, for an `https` address.
-pub(super) fn tls(config: &ServerConfig, address: &Address, key: &str) -> Result<Option<Arc<Tls>>, String> {
-    if !address.secure {
-        return Ok(None);
-    }
-    let refused = |reason: String| invalid(key, &address.to_string(), &reason);
-    let settings = Settings::read_under(&config.static_config, &config.jvm, Role::Listener);
-    let settings = settings.map_err(|error| refused(error.to_string()))?;
-    if !settings.has_keystore() {
-        return Err(refused("https needs ssl.keystore.location or ssl.keystore.key".to_owned()));
-    }
-
-    let tls = Tls::new(settings);
-    tls.configs().map_err(|error| refused(error.to_string()))?;
-    Ok(Some(Arc::new(tls)))
-}
-
-/// `None` if the key is missing or empty.
-pub(super) fn value<'a>(config: &'a ServerConfig, key: &str) -> Option<&'a str> {
-    config.static_config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
-}
-
-pub(super) fn flag(config: &ServerConfig, key: &str) -> Result<Option<bool>, String> {
-    choice(config, key, &[("true", true), ("false", false)])
-}
-
-fn choice<T: Copy>(config: &ServerConfig, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
-    let Some(text) = value(config, key) else { return Ok(None) };
-    let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, chosen)| Some(*chosen));
-    let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-    chosen.ok_or_else(|| invalid(key, text, &format!("expected one of {}", names.join(", "))))
-}
-
-pub(super) fn invalid(key: &str, value: &str, reason: &str) -> String {
-    format!("Invalid value {value} for configuration {key}: {reason}")
 }
 
 #[cfg(test)]

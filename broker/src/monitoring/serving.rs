@@ -10,8 +10,8 @@ use milena_metrics::{Dialect, Scrape};
 use tokio::sync::Mutex;
 
 use super::collect::Facts;
-use super::ports::{self, Detail, MetricsPort, Origin};
-use super::{Watched, health};
+use super::ports::{Detail, MetricsPort, Origin};
+use super::{Watched, health, keys};
 use crate::config::ServerConfig;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -31,7 +31,7 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
     let MetricsPort { mut address, origin, dialect, detail } = port;
     let is_java = origin == Origin::Java;
     let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, is_java });
-    let served = ports::tls(config, &address, "metrics.listener").and_then(|tls| {
+    let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
         let bound = Bound::new(&address.host, address.port, tls);
         let bound = bound
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });

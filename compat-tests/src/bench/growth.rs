@@ -1,4 +1,4 @@
-//! W31 and W34: steps that give a broker many producers or groups. Each ends when the broker has done its part.
+//! W31, W34 and W35: steps that give a broker many producers or groups. Each ends when the broker has done its part.
 
 use std::{
     thread::{scope, sleep},
@@ -7,7 +7,10 @@ use std::{
 
 use clap::ValueEnum;
 use kafka_protocol::{
-    messages::{ConsumerGroupHeartbeatRequest, ListGroupsRequest},
+    messages::{
+        ConsumerGroupHeartbeatRequest, ListGroupsRequest, OffsetCommitRequest,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+    },
     protocol::Request,
 };
 use uuid::Uuid;
@@ -44,6 +47,8 @@ pub(super) enum Step {
     Join,
     /// These members leave, and their groups expire.
     Expire,
+    /// Groups without members commit offsets for ten partitions each.
+    Commit,
 }
 
 /// Takes the step `plan.count` times.
@@ -68,6 +73,7 @@ pub(super) fn run(step: Step, plan: &Plan) -> Outcome {
             (0..500).try_for_each(|index| until_coordinated(&plan.broker, &format!("group-{index}")))?;
             beat_in_all_groups(plan, &request)
         }
+        Step::Commit => commit_in_all_groups(plan),
         Step::Expire => {
             beat_in_all_groups(plan, &ConsumerGroupHeartbeatRequest::default().with_member_epoch(-1))?;
             until_no_group_is_left(&plan.broker)
@@ -84,6 +90,20 @@ fn old_producers(plan: &Plan) -> Outcome {
     };
     let leader = route::to_leaders(&plan.broker, &plan.topic)?.pop().ok_or("no leader")?;
     send_all(leader, 7, plan.count, request, |answer| answer.responses[0].partition_responses[0].error_code)
+}
+
+fn commit_in_all_groups(plan: &Plan) -> Outcome {
+    (0..500).try_for_each(|index| until_coordinated(&plan.broker, &format!("group-{index}")))?;
+    let request = |index: u32| {
+        let row = |row| OffsetCommitRequestPartition::default().with_partition_index((index % 100 * 10 + row) as i32);
+        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(&plan.topic));
+        OffsetCommitRequest::default()
+            .with_group_id(text(&format!("group-{index}")).into())
+            .with_topics(vec![topic.with_partitions((0..10).map(row).collect())])
+    };
+    send_all(Connection::open(&plan.broker)?, 7, plan.count, request, |answer| {
+        answer.topics[0].partitions[0].error_code
+    })
 }
 
 fn beat_in_all_groups(plan: &Plan, request: &ConsumerGroupHeartbeatRequest) -> Outcome {

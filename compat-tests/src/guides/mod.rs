@@ -15,8 +15,8 @@ use std::{
 use crate::{Outcome, cluster::Tools, logged_errors::LoggedErrors, print_line, side_by_side};
 use page::Page;
 
-const GUIDES: [&str; 5] =
-    ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "../security", "../cluster"];
+const GUIDES: [&str; 6] =
+    ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "see-and-steer", "../security", "../cluster"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] = &[("cluster", &["The log of orders-0 is missing"])];
 const TIMEOUT_SECONDS: &str = "300";

@@ -1,4 +1,4 @@
-//! W30 to W34: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them.
+//! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -15,12 +15,13 @@ use crate::shell::{Outcome, say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 5] = [
+pub(crate) const ALL: [(&str, &str, Measure); 6] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
     ("W33", "one more topic beside 1,000 and 10,000", one_more_topic),
     ("W34", "ten waves of groups that come and expire", waves_of_groups),
+    ("W35", "metrics and console pages of 10,000 partitions and 1,000 groups", super::monitoring::run),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.
@@ -42,12 +43,12 @@ pub(crate) struct Growth<'a> {
 }
 
 impl Growth<'_> {
-    fn start(&self, nodes: usize) -> Outcome<Vec<Broker>> {
+    pub(super) fn start(&self, nodes: usize) -> Outcome<Vec<Broker>> {
         Broker::start_cluster(self.program, &self.runs.dir.join(format!("{:?}", self.contender)), nodes)
     }
 
     /// The CPU seconds of all nodes for a unit of work, in each round. `work` returns its units.
-    fn cpu_per_unit(&self, nodes: &[Broker], mut work: impl FnMut() -> Outcome<f64>) -> Outcome<Vec<f64>> {
+    pub(super) fn cpu_per_unit(&self, nodes: &[Broker], mut work: impl FnMut() -> Outcome<f64>) -> Outcome<Vec<f64>> {
         let cpu = || nodes.iter().map(|node| measure::cpu_of(node.pid())).sum::<Outcome<Duration>>();
         let round = |_| {
             let before = cpu()?;
@@ -58,7 +59,7 @@ impl Growth<'_> {
     }
 
     /// Records the rounds of each size, and their ratio to those of the first size.
-    fn record(&mut self, name: &'static str, unit: &'static str, sizes: &[(&'static str, Vec<f64>)]) {
+    pub(super) fn record(&mut self, name: &'static str, unit: &'static str, sizes: &[(&'static str, Vec<f64>)]) {
         let mut add = |workload, unit, value| {
             self.runs.report.add(self.contender, None, Metric { workload, name, unit }, value);
         };

@@ -12,6 +12,7 @@ mod coordinators;
 mod growth;
 mod machine;
 mod measure;
+mod monitoring;
 mod pinned;
 mod replication;
 mod report;
@@ -52,7 +53,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`). W30 to W34 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`). W30 to W35 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.

@@ -19,7 +19,9 @@ impl Tools {
 
         download(as_root("apt-get").args(["update", "-qq"]))?;
         download(Command::new("apt-get").args(["download", "-qq", "prometheus"]).current_dir(&root))?;
-        run(Command::new("sh").args(["-c", "for it in *.deb; do dpkg-deb -x $it . && rm $it || exit; done"]).current_dir(&root))?;
+        run(Command::new("sh")
+            .args(["-c", "for it in *.deb; do dpkg-deb -x $it . && rm $it || exit; done"])
+            .current_dir(&root))?;
         Ok(fs::write(root.join("complete"), "")?)
     }
 }

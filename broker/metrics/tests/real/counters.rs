@@ -21,8 +21,8 @@ fn counters_equal_what_the_clients_did_and_every_query_has_data() {
     nodes.run("console-consumer --topic orders --group shop --from-beginning --max-messages 3000");
 
     let of_orders = |name: &str| format!("sum({name}{{topic='orders'}})");
-    let [records_in, bytes_in, bytes_out] =
-        ["messagesin", "bytesin", "bytesout"].map(|name| of_orders(&format!("kafka_server_brokertopicmetrics_{name}_total")));
+    let [records_in, bytes_in, bytes_out] = ["messagesin", "bytesin", "bytesout"]
+        .map(|name| of_orders(&format!("kafka_server_brokertopicmetrics_{name}_total")));
     prometheus.until(&format!("{records_in} == 3000"));
     prometheus.until(&format!("{bytes_in} > 300000 and {bytes_in} == {bytes_out}"));
     prometheus.until(&format!("3 * {bytes_in} == {}", of_orders("kafka_log_log_size")));
@@ -43,7 +43,8 @@ fn counters_equal_what_the_clients_did_and_every_query_has_data() {
     }
     let dashboard: Value = serde_json::from_str(include_str!("../../../../docs/monitoring/dashboard.json")).unwrap();
     for panel in dashboard["panels"].as_array().unwrap() {
-        let query = panel["targets"][0]["expr"].as_str().unwrap().replace("$job", "milena").replace("$__rate_interval", "5m");
+        let query =
+            panel["targets"][0]["expr"].as_str().unwrap().replace("$job", "milena").replace("$__rate_interval", "5m");
         // A quantile needs an event between two scrapes.
         until(&query, || prometheus.query(&query).pop().ok_or_else(|| produce(&nodes, "synced", 1)).ok());
     }

@@ -21,7 +21,8 @@ impl Drop for Node {
 /// Starts the stopped node of `nodes` with an agent, and returns what it has logged.
 fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Node, String) {
     let log = nodes.dir().join("with-agent.log");
-    let option = format!("-Xmx1g -javaagent:/missing/jmx_prometheus_javaagent-1.0.1.jar=127.0.0.1:{port}:{}", rules.display());
+    let option =
+        format!("-Xmx1g -javaagent:/missing/jmx_prometheus_javaagent-1.0.1.jar=127.0.0.1:{port}:{}", rules.display());
     let mut command = milena();
     command.arg(nodes.log_dir(1).with_extension("properties")).env("KAFKA_OPTS", option);
     let node = Node(command.stdout(File::create(&log).expect("the log opens")).spawn().expect("the node starts"));

@@ -34,7 +34,8 @@ fn scrape(address: &str) -> BTreeMap<String, f64> {
     let (_, text) = get(address, "/metrics").expect("the port is open");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let series = lines.clone().filter_map(|line| line.rsplit_once(' '));
-    let series: BTreeMap<_, _> = series.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect();
+    let series: BTreeMap<_, _> =
+        series.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect();
     assert_eq!(series.len(), lines.count(), "no series is there twice: {text}");
     series
 }

@@ -43,8 +43,10 @@ impl Prometheus {
 
     /// The values of a query that are numbers.
     pub(crate) fn query(&self, query: &str) -> Vec<f64> {
-        let path = format!("/api/v1/query?query={}", form_urlencoded::byte_serialize(query.as_bytes()).collect::<String>());
-        let (status, text) = until("Prometheus answers", || get(&self.address, &path).filter(|(status, _)| *status != 503));
+        let path =
+            format!("/api/v1/query?query={}", form_urlencoded::byte_serialize(query.as_bytes()).collect::<String>());
+        let (status, text) =
+            until("Prometheus answers", || get(&self.address, &path).filter(|(status, _)| *status != 503));
         assert_eq!(status, 200, "{query}: {text}");
         let answer: Value = serde_json::from_str(&text).expect("the answer is JSON");
         let values = answer["data"]["result"].as_array().into_iter().flatten();

@@ -99,16 +99,16 @@ fn rows<'a>(node: &Node, image: &'a MetadataImage) -> Vec<Row<'a>> {
     rows.collect()
 }
 
-fn write_sums(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, rows: &[Row<'_>]) {
-    let count = |counts: fn(&Row<'_>) -> bool| rows.iter().filter(|row| counts(row)).count();
+fn write_sums<'a>(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, rows: &[Row<'a>]) {
+    let count = |counts: fn(&Row<'a>) -> bool| rows.iter().filter(|row| counts(row)).count();
     let assigned = image.topics.iter().flat_map(|topic| topic.partitions.values());
     let assigned = assigned.filter(|partition| partition.replicas.contains(&node.id)).count();
     out.put(&table::PARTITION_COUNT, &[], assigned);
     out.put(&table::OFFLINE_REPLICA_COUNT, &[], assigned.saturating_sub(rows.len()));
     out.put(&table::LEADER_COUNT, &[], count(|row| row.led.is_some()));
     out.put(&table::UNDER_REPLICATED_COUNT, &[], count(|row| row.led.is_some_and(is_under_replicated)));
-    out.put(&table::UNDER_MIN_ISR_COUNT, &[], count(|row| row.is_under_min_isr()));
-    out.put(&table::AT_MIN_ISR_COUNT, &[], count(|row| row.is_at_min_isr()));
+    out.put(&table::UNDER_MIN_ISR_COUNT, &[], count(Row::is_under_min_isr));
+    out.put(&table::AT_MIN_ISR_COUNT, &[], count(Row::is_at_min_isr));
     out.put(&table::REASSIGNING_COUNT, &[], count(|row| row.led.is_some_and(PartitionRegistration::is_reassigning)));
     out.put(&table::ISR_SHRINKS, &[], node.counters.isr_shrinks.rates());
     out.put(&table::ISR_EXPANDS, &[], node.counters.isr_expands.rates());

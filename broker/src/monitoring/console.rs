@@ -1,0 +1,145 @@
+//! The built-in console: its keys, and the listener through which it is a client of this cluster.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use milena_client::{Address, Settings};
+use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection};
+use milena_tls::Tls;
+
+use super::keys::{self, Defaults, flag, invalid, value};
+use crate::config::{Listener, ServerConfig, of_listener};
+use crate::node::Node;
+
+const LISTENER: &str = "console.listener";
+const LISTENER_NAME: &str = "console.listener.name";
+
+/// The keys that the console takes from its listener. It never gets the node's certificate or password.
+const TRUST: [&str; 3] = ["ssl.truststore.", "ssl.endpoint.identification.algorithm", "ssl.enabled.protocols"];
+
+/// A console whose configuration is checked.
+pub(super) struct ConsolePort {
+    keys: Keys,
+    tls: Option<Arc<Tls>>,
+    protection: Protection,
+    listener_name: String,
+    settings: Settings,
+    is_default: bool,
+}
+
+impl ConsolePort {
+    /// `None` if the node has no console.
+    pub(super) fn read(config: &ServerConfig, defaults: Defaults) -> Result<Option<Self>, String> {
+        let is_default = defaults == Defaults::Loopback;
+        let Some(address) = value(config, LISTENER).or(is_default.then_some(DEFAULT_LISTENER)) else { return Ok(None) };
+        let text = |key| value(config, key).unwrap_or_default().to_owned();
+        let keys = Keys {
+            listener: address.to_owned(),
+            url: text("console.url"),
+            anonymous_access: text("console.anonymous.access"),
+            read_only: flag(config, "console.read.only")?.unwrap_or(false),
+        };
+
+        let needs_login = is_secured(config);
+        let listener = choose_listener(config, needs_login)?;
+        let mut own = of_listener(&config.static_config, &listener.name);
+        let protection = if needs_login {
+            let enabled = own.get("sasl.enabled.mechanisms").filter(|_| listener.protocol.uses_sasl());
+            Protection::Login {
+                mechanisms: enabled.iter().flat_map(|it| it.split(',')).map(|it| it.trim().to_owned()).collect(),
+            }
+        } else {
+            Protection::Open
+        };
+        milena_console::check(&keys, &protection)?;
+
+        own.retain(|key, _| TRUST.iter().any(|start| key.starts_with(start)));
+        own.extend(listener.protocol.uses_tls().then(|| ("security.protocol".to_owned(), "SSL".to_owned())));
+        let settings = Settings::read(&own)
+            .map_err(|error| format!("the console cannot use {}: {}", listener.name, error.message))?;
+        let tls = keys::tls(
+            config,
+            &address.parse().map_err(|reason: String| invalid(LISTENER, address, &reason))?,
+            LISTENER,
+        )?;
+        Ok(Some(Self { keys, tls, protection, listener_name: listener.name.clone(), settings, is_default }))
+    }
+
+    /// Opens the port. The console connects to the address that this broker has registered.
+    pub(super) fn open(mut self, node: &Arc<Node>) -> Result<Console, String> {
+        let mut opened = self.start(node);
+        if self.is_default && opened.is_err() {
+            "http://127.0.0.1:0".clone_into(&mut self.keys.listener);
+            opened = self.start(node);
+        }
+        opened.map_err(|error| format!("the console cannot listen on {}: {error}", self.keys.listener))
+    }
+
+    fn start(&self, node: &Arc<Node>) -> io::Result<Console> {
+        let image = node.image();
+        let own = image.brokers.get(node.id).and_then(|broker| broker.end_point(&self.listener_name));
+        let own = own.ok_or_else(|| io::Error::other(format!("{} is not advertised", self.listener_name)))?;
+
+        let node = Arc::clone(node);
+        let has_host_acl = move |principal: &str| {
+            node.image().acls.iter().any(|acl| &*acl.host != "*" && [principal, "User:*"].contains(&&*acl.principal))
+        };
+        let cluster = Cluster {
+            bootstrap: vec![Address { host: own.host.to_string(), port: own.port }],
+            settings: self.settings.clone(),
+            protection: self.protection.clone(),
+            has_host_acl: Box::new(has_host_acl),
+        };
+        milena_console::start(&self.keys, self.tls.clone(), cluster)
+    }
+}
+
+/// Whether the node has SASL, client certificates or an authorizer anywhere.
+fn is_secured(config: &ServerConfig) -> bool {
+    let asks_for_certificates = |keys: BTreeMap<String, String>| {
+        keys.get("ssl.client.auth").is_some_and(|wish| !wish.trim().eq_ignore_ascii_case("none"))
+    };
+    let mut with_tls = config.listeners.iter().chain(&config.controller_listeners).filter(|it| it.protocol.uses_tls());
+    config.authorizer.is_some()
+        || config.sasl_listeners().next().is_some()
+        || with_tls.any(|listener| asks_for_certificates(of_listener(&config.static_config, &listener.name)))
+}
+
+/// The named listener. Otherwise one with SASL for a login, and preferably that of the brokers: this host reaches it.
+fn choose_listener(config: &ServerConfig, needs_login: bool) -> Result<&Listener, String> {
+    if let Some(name) = value(config, LISTENER_NAME) {
+        let named = config.listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
+        return named.ok_or_else(|| invalid(LISTENER_NAME, name, "this broker has no such listener"));
+    }
+    let rank = |it: &&Listener| (needs_login && !it.protocol.uses_sasl(), it.name != config.inter_broker_listener_name);
+    config.listeners.iter().min_by_key(rank).ok_or_else(|| format!("{LISTENER} needs a node with the broker role"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(lines: &str) -> Result<ConsolePort, String> {
+        let base = "console.listener=http://127.0.0.1:0 listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9094";
+        let properties = base.split(' ').chain(lines.split(' ')).filter_map(|line| line.split_once('='));
+        ConsolePort::read(&ServerConfig::from_properties(properties).unwrap(), Defaults::Closed).map(Option::unwrap)
+    }
+
+    #[test]
+    fn a_secured_node_never_gets_a_console_through_an_open_listener() {
+        let port = read("sasl.enabled.mechanisms=SCRAM-SHA-256").unwrap();
+        assert_eq!(port.listener_name, "SASL_PLAINTEXT");
+        assert!(matches!(port.protection, Protection::Login { mechanisms } if mechanisms == ["SCRAM-SHA-256"]));
+
+        for lines in [
+            "sasl.enabled.mechanisms=SCRAM-SHA-256 console.listener.name=plaintext",
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            "listeners=PLAINTEXT://:9092 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "listeners=PLAINTEXT://:9092,SSL://:9094 ssl.keystore.location=a listener.name.ssl.ssl.client.auth=requested",
+        ] {
+            assert!(read(lines).is_err_and(|reason| reason.contains("--command-config")), "{lines}");
+        }
+        assert!(matches!(read("listeners=PLAINTEXT://:9092").unwrap().protection, Protection::Open));
+    }
+}
