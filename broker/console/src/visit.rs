@@ -1,7 +1,7 @@
 //! One request that has passed the gate, as pages see it.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::{BTreeMap, VecDeque},
     rc::Rc,
     time::Instant,
@@ -21,6 +21,8 @@ pub(crate) struct Account {
     pub(crate) pool: Pool,
     /// The doctor's last report.
     pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
+    /// Whether the doctor is at work.
+    pub(crate) is_examined: Cell<bool>,
     /// Times and lags of the groups that were looked at.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
     /// The plan that the user has last been shown.
@@ -45,6 +47,7 @@ impl Account {
         Self {
             pool,
             report: RefCell::default(),
+            is_examined: Cell::default(),
             lags: RefCell::default(),
             plan: RefCell::default(),
             rebalance: RefCell::default(),

@@ -52,7 +52,7 @@ pub(super) fn value(config: &Config) -> Markup {
             Some(value) => code { (Text(value)) },
             None => span.faint { @if config.is_sensitive { "hidden" } @else { "not set" } },
         }
-        @if let Some(meaning) = meaning { " " span.faint { (meaning) } }
+        @if let Some(meaning) = meaning { span.faint { " · " (meaning) } }
     }
 }
 

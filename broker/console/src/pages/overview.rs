@@ -10,6 +10,7 @@ use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::activity::{Activity, Sample};
 use milena_doctor::{Report, Severity};
+use tokio::{task::spawn_local, time::timeout};
 
 use super::{Outcome, brokers::Nodes, live};
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
     visit::Visit,
 };
 
-const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// The time between two samples of a broker.
 const SAMPLE_MS: i64 = 5000;
 
@@ -45,7 +46,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let (tone, verdict) = match (problems.iter().find(|(_, number, _)| *number > 0), &report) {
         (Some((tone, _, verdict)), _) => (*tone, verdict.as_str()),
         (None, Some(report)) if report.skipped.is_empty() => ("good", "All is well"),
-        (None, Some(_)) => ("good", "No problem in what you may see"),
+        (None, Some(_)) => ("good", "No problem found"),
         (None, None) => ("plain", "Checking…"),
     };
 
@@ -66,17 +67,20 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Overview", content))
 }
 
+/// The doctor's last report. A new one is made in the background, because a dead broker can delay it.
 async fn report(visit: &Visit<'_>) -> Option<Rc<Report>> {
-    let known = visit.account.report.borrow().clone().filter(|(made, _)| made.elapsed() < REPORT_AGE_MAX);
-    if known.is_some() || !visit.wants_all() {
-        return known.map(|(_, report)| report);
+    let younger_than = |age| visit.account.report.borrow().clone().filter(|(made, _)| made.elapsed() < age);
+    if younger_than(REPORT_INTERVAL).is_none() && visit.wants_all() && !visit.account.is_examined.replace(true) {
+        let (account, servers) = (Rc::clone(&visit.account), visit.servers.to_owned());
+        let examination = spawn_local(async move {
+            let mut report = Box::pin(milena_doctor::examine(&mut account.pool.impatient_client())).await;
+            report.name_servers(&servers);
+            account.report.replace(Some((Instant::now(), Rc::new(report))));
+            account.is_examined.set(false);
+        });
+        _ = timeout(Duration::from_secs(1), examination).await;
     }
-
-    let mut report = Box::pin(milena_doctor::examine(&mut visit.pool().impatient_client())).await;
-    report.name_servers(visit.servers);
-    let report = Rc::new(report);
-    visit.account.report.replace(Some((Instant::now(), Rc::clone(&report))));
-    Some(report)
+    younger_than(REPORT_INTERVAL * 3).map(|(_, report)| report)
 }
 
 fn findings(report: &Report) -> Markup {

@@ -59,7 +59,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                 nav.switch { @for (value, label) in [("", "Auto"), ("text", "Text"), ("hex", "Hex")] {
                     a href=(to("record", &[("format", value)])) aria-current=[(format == value).then_some("true")] data-swap { (label) }
                 } }
-                a href=(to("record", &[])) { (text::time(timestamp)) " UTC" }
+                span.faint { (text::time(timestamp)) " UTC" }
+                a href=(to("record", &[])) { "Link" }
                 @match marker {
                     Some(marker) => (view::badge("plain", marker)),
                     None => (view::action(visit, "small", "Send again", &to("send-again", &[]))),

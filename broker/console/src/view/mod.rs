@@ -84,7 +84,13 @@ pub(crate) fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) ->
 }
 
 pub(crate) fn command(line: &str) -> Markup {
-    html! { .command { code { (Lines(line)) } button.with-script type="button" data-copy { "Copy" } } }
+    html! {
+        .command {
+            // A line must not break at the dashes of an option.
+            code { @for word in line.split_inclusive(' ') { span { (Lines(word)) } } }
+            button.with-script type="button" data-copy { "Copy" }
+        }
+    }
 }
 
 /// A table, or `otherwise` if it has no rows. A column whose name begins with `>` holds numbers.
