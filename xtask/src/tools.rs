@@ -39,6 +39,8 @@ const PYTHON_CODECS: [&str; 4] = ["lz4==4.4.5", "python-snappy==0.7.3", "cramjam
 const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.2";
 
 const KAFKAJS_VERSION: &str = "2.2.4";
+/// Checks the types in the console's script.
+const TYPESCRIPT_VERSION: &str = "5.9.3";
 
 const TELEGRAF: &str = "github.com/influxdata/telegraf/cmd/telegraf@v1.37.2";
 /// Only the plugins that the tests use: a full Telegraf takes ten times as long to build.
@@ -63,6 +65,7 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["default-jdk-headless"], present: || is_installed("javac") },
     DebianPackage { names: &["maven"], present: || is_installed("mvn") },
     DebianPackage { names: &["kcat"], present: || is_installed("kcat") },
+    DebianPackage { names: &["chromium"], present: || is_installed("chromium") },
     DebianPackage { names: &["rsyslog"], present: || is_installed("rsyslogd") },
     DebianPackage { names: &["rsyslog-kafka"], present: || has_file("/usr/lib", "rsyslog/omkafka.so") },
     DebianPackage { names: &["strace"], present: || is_installed("strace") },
@@ -128,7 +131,8 @@ impl Tools {
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
         tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
-        tools.install_kafkajs()?;
+        tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
+        tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
         tools.install_telegraf()?;
         tools.install_for_containers()?;
         tools.install_cargo_deny()?;
@@ -203,15 +207,15 @@ impl Tools {
         Ok(())
     }
 
-    fn install_kafkajs(&self) -> Outcome {
-        let dir = self.dir.join(format!("kafkajs-{KAFKAJS_VERSION}"));
+    fn install_npm(&self, package: &str, version: &str) -> Outcome {
+        let dir = self.dir.join(format!("{package}-{version}"));
         if dir.join("package-lock.json").exists() {
             return Ok(());
         }
-        say(&format!("npm: kafkajs into {}", dir.display()));
+        say(&format!("npm: {package} into {}", dir.display()));
         let mut npm = Command::new("npm");
         npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"]).arg(&dir);
-        download(npm.arg(format!("kafkajs@{KAFKAJS_VERSION}")))
+        download(npm.arg(format!("{package}@{version}")))
     }
 
     fn install_telegraf(&self) -> Outcome {

@@ -211,7 +211,8 @@ document.addEventListener("input", ({ target }) => {
 document.addEventListener(
   "toggle",
   ({ target }) => {
-    if (target instanceof HTMLDetailsElement && target.open && target.dataset.load) showRecord(target, target.dataset.load);
+    const url = target instanceof HTMLDetailsElement && target.open && target.dataset.load;
+    if (url) showRecord(target, url);
   },
   true,
 );

@@ -3,8 +3,8 @@
 //! Every read and every action is a Kafka request with the user's own credentials, so the authorizer and the quotas
 //! apply. [`start`] runs the console inside a broker, and [`run`] as the command `milena console`.
 //!
-//! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then asks `kafka` for facts through
-//! the user's `pool`, and renders them with `view` and `form`. All links are relative, so any path prefix works.
+//! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then asks `kafka` for facts
+//! through the user's `pool`, and renders them with `view` and `form`. Links are relative, so any path prefix works.
 //!
 //! Absent: anything of the broker, files, and resources of other servers.
 
@@ -44,8 +44,8 @@ pub struct Cluster {
     pub settings: Settings,
     /// Whether users must log in.
     pub protection: Protection,
-    /// Tells whether an ACL with a host applies to a principal. Such a user is refused, because brokers see the console's
-    /// address and not the browser's.
+    /// Tells whether an ACL with a host applies to a principal. Such a user is refused, because brokers see the
+    /// console's address and not the browser's.
     pub has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
 }
 

@@ -114,7 +114,7 @@ impl Visit<'_> {
         link(self.route, &pairs)
     }
 
-    /// Logs an action before it begins: the browser may leave before its end. `action` must contain no secret and no record.
+    /// Logs an action before it begins: the browser may leave before its end. The text must have no secret or record.
     pub(crate) fn announce(&self, action: &str) {
         tracing::info!(target: LOGGER, "{} asks to {}", self.who(), Text(action));
         self.account.report.take();

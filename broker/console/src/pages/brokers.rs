@@ -75,7 +75,13 @@ impl Nodes {
         let is_silent = matches!(self.log_dirs.get(&id), Some(Err(error)) if view::status_of(error) == 502);
         html! {
             tr id={ "node-" (id) } {
-                td { @if layout.brokers.contains_key(&id) { a.name href=(broker_link(id)) { "Node " (id) } } @else { "Node " (id) } }
+                td {
+                    @if layout.brokers.contains_key(&id) {
+                        a.name href=(broker_link(id)) { "Node " (id) }
+                    } @else {
+                        "Node " (id)
+                    }
+                }
                 td { @match self.registered.get(&id) {
                     Some(true) if is_silent => (badge("warn", "no answer")),
                     Some(true) => (badge("good", "up")),
@@ -129,8 +135,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     layout.brokers.retain(|other, _| *other == id);
 
     let title = format!("Node {id}");
+    let address = html! { code { (Text(&layout.brokers[&id].address.to_string())) } };
     let top = html! {
-        (heading(Some(("./brokers", "Brokers")), &title, html! { code { (Text(&layout.brokers[&id].address.to_string())) } }))
+        (heading(Some(("./brokers", "Brokers")), &title, address))
         (view::tabs(visit, &broker_link(id), &[("", "Log dirs"), ("configs", "Configs")]))
     };
     if visit.text("tab") == "configs" {

@@ -21,6 +21,8 @@ use crate::{
     visit::Visit,
 };
 
+const TABS: [(&str, &str); 3] =
+    [("", "Connected"), ("refusals", "Recent refusals"), ("transactions", "Open transactions")];
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 const TRANSACTIONS_PER_BROKER_MAX: usize = 1000;
 
@@ -33,7 +35,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
     let content = html! {
         (heading(None, "Clients", html! {}))
-        (view::tabs(visit, "./clients", &[("", "Connected"), ("refusals", "Recent refusals"), ("transactions", "Open transactions")]))
+        (view::tabs(visit, "./clients", &TABS))
         (view::filter(visit, "Filter", html! {}))
         (list)
     };
@@ -71,10 +73,8 @@ fn connections(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
     let rows = html! {
         @for ([client_id, software, principal, host, listener], connections) in shown { tr {
             @let sum = |value: fn(&Connection) -> f64| connections.iter().map(|it| value(it)).sum::<f64>();
-            td.wrap.name { (Text(client_id)) }
-            td.wrap { (Text(software)) }
-            td.wrap { (Text(principal)) }
-            td { code { (Text(host)) } " " (badge("plain", Text(listener))) }
+            td.wrap { span.name { (Text(client_id)) } small { (Text(software)) } }
+            td.wrap { (Text(principal)) small { (Text(host)) " on " (Text(listener)) } }
             td.number { (count(connections.len())) }
             td.number { (rate(sum(|it| it.requests))) }
             td.number { (byte_rate(sum(|it| it.bytes_in))) }
@@ -82,7 +82,7 @@ fn connections(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
             td.number { (age(connections.iter().map(|it| it.opened_ms).min().unwrap_or_default())) }
         } }
     };
-    let columns = ["Client id", "Software", "Principal", "From", ">Connections", ">Requests", ">In", ">Out", ">Since"];
+    let columns = ["Client id", "Principal", ">Connections", ">Requests", ">In", ">Out", ">Since"];
     html! {
         (view::table(&columns, rows, view::empty("No client matches", ""))) (pager)
         @if unlisted > 0 { .pager { span { (count(unlisted)) " quieter connections are not listed" } } }
@@ -108,7 +108,7 @@ fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
                 RefusalKind::Request => "request",
             })) }
             td.wrap { (Text(&refusal.reason)) }
-            td.wrap { (Text(&refusal.peer.client_id)) " " span.faint { (Text(&refusal.peer.principal)) } }
+            td.wrap { (Text(&refusal.peer.client_id)) small { (Text(&refusal.peer.principal)) } }
             td { code { (Text(&refusal.peer.host)) } }
             td.number { (id) }
             td.number { (count(refusal.count)) }

@@ -23,11 +23,14 @@ pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic
     };
     let rows = html! {
         @for config in configs.iter().filter(|config| view::is_wanted(visit, &[&config.name])) { tr {
-            td.config { details id=(config.name.as_str()) { summary { (Text(&config.name)) } p { (documentation(config)) } } }
+            td.config {
+                details id=(config.name.as_str()) { summary { (Text(&config.name)) } p { (documentation(config)) } }
+            }
             td.wrap { (value(config)) }
             td { (badge(if config.config_source == DEFAULT_SOURCE { "plain" } else { "accent" }, source(config))) }
             td.number { @if let Some(name) = topic {
-                (view::action(visit, "small", "Edit", &link("configure-topic", &[("name", name), ("key", &config.name)])))
+                @let form = link("configure-topic", &[("name", name), ("key", &config.name)]);
+                (view::action(visit, "small", "Edit", &form))
             } }
         } }
     };

@@ -123,7 +123,8 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     form.require("", !is_active(&group.group_state), ACTIVE);
     form.effect(html! {
         p.notice.bad {
-            "This deletes " (counted(offsets, "committed offset")) ". Consumers of this group will start where auto.offset.reset says."
+            "This deletes " (counted(offsets, "committed offset")) ". "
+            "Consumers of this group will start where auto.offset.reset says."
         }
     });
     form.confirm(id);

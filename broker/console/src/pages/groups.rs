@@ -95,7 +95,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             td.number { (partition) }
             td.number { @if let Some(position) = it.committed {
                 @let at = position.offset.to_string();
-                a href=(link("topic", &[("name", topic), ("partition", &partition), ("from", "offset"), ("at", &at)])) { (count(position.offset)) }
+                @let place = [("name", &**topic), ("partition", &partition), ("from", "offset"), ("at", &at)];
+                a href=(link("topic", &place)) { (count(position.offset)) }
             } }
             td.number { (cell(visit, it.end.map(count))) }
             td.number { (cell(visit, it.lag().map(|lag| count(lag.max(0))))) }
@@ -108,6 +109,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         } }
     };
 
+    let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
     let total = groups::lag(&committed, &ends);
     let to = |route| link(route, &[("id", id)]);
     let actions = html! {
@@ -123,7 +125,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             (view::figure("Members", count(group.members.len())))
             (view::figure("Partitions", count(progress.len())))
             (view::figure("Assignor", Text(if group.assignor.is_empty() { "–" } else { &group.assignor })))
-            (view::figure("Coordinator", described.as_ref().map_or("–".to_owned(), |it| format!("Node {}", it.coordinator))))
+            (view::figure("Coordinator", cell(visit, coordinator)))
         }
         (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount))
         (view::card("Partitions", html! { (table) (pager) }))

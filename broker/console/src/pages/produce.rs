@@ -60,7 +60,8 @@ pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
     form.require("", stored.marker.is_none(), "A marker cannot be sent.");
     let start = |bytes: &Option<Vec<u8>>| bytes.as_deref().map_or_else(|| "null".to_owned(), snippet);
     form.effect(html! {
-        p { "The key, the value and the headers keep their bytes. The key chooses the partition, and the timestamp is new." }
+        p { "The key, the value and the headers keep their bytes. "
+            "The key chooses the partition, and the timestamp is new." }
         pre.payload { (Text(&start(&content.key))) "\n" (Text(&start(&content.value))) }
     });
 

@@ -40,7 +40,9 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     let none = view::empty("No replica is moving", "A rebalance spreads replicas and leaders evenly over the brokers.");
     html! {
         @match visit.account.rebalance.borrow().as_ref() {
-            Some(Rebalance::Running { done, all }) => p.notice { "Rebalancing: " (count(*done)) " of " (count(*all)) " moves are done." },
+            Some(Rebalance::Running { done, all }) => p.notice {
+                "Rebalancing: " (count(*done)) " of " (count(*all)) " moves are done."
+            },
             Some(Rebalance::Ended(Ok(notes))) => p.notice.good { "The rebalance has finished. " (Lines(notes)) },
             Some(Rebalance::Ended(Err(reason))) => p.notice.bad { "The rebalance has stopped: " (Lines(reason)) },
             None => {},

@@ -57,7 +57,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         .detail {
             .toolbar {
                 nav.switch { @for (value, label) in [("", "Auto"), ("text", "Text"), ("hex", "Hex")] {
-                    a href=(to("record", &[("format", value)])) aria-current=[(format == value).then_some("true")] data-swap { (label) }
+                    @let current = (format == value).then_some("true");
+                    a href=(to("record", &[("format", value)])) aria-current=[current] data-swap {
+                        (label)
+                    }
                 } }
                 span.faint { (text::time(timestamp)) " UTC" }
                 a href=(to("record", &[])) { "Link" }

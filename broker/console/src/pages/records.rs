@@ -110,17 +110,25 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     html! {
         (controls(visit, None))
         @if let Some((index, error)) = failures.first_key_value().filter(|_| !rows.is_empty()) {
-            p.notice.warn { (count(failures.len())) " of the partitions cannot be read. Partition " (index) ": " (Lines(&error.message)) }
+            p.notice.warn {
+                (count(failures.len())) " of the partitions cannot be read. "
+                "Partition " (index) ": " (Lines(&error.message))
+            }
         }
         section.card.records {
             header {
                 span.faint.progress { (count(searched)) " of " (count(all)) " offsets read" }
                 @if let Some(tail) = tail {
-                    button.button.small.with-script type="button" aria-pressed="false" data-tail=(tail) data-rest=(query.future()) { "Live" }
+                    button.button.small.with-script type="button" aria-pressed="false"
+                        data-tail=(tail) data-rest=(query.future()) { "Live" }
                 }
                 a.button.small href=(other("./export")) download { "Export" }
             }
-            .head { span { "Time (UTC)" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" } }
+            .head {
+                span {
+                    "Time (UTC)"
+                } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
+            }
             .rows { @for it in &rows { (row(topic, it)) } }
             @if rows.is_empty() { (none) }
             nav.pager {
@@ -144,7 +152,9 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         .rows data-rest=(write_ranges(&rest)) {
             @for it in &found.rows { (row(&topic, it)) }
-            @if !found.left.is_empty() { p.gap { "Records arrive faster than they are shown. Some are left out here." } }
+            @if !found.left.is_empty() {
+                p.gap { "Records arrive faster than they are shown. Some are left out here." }
+            }
         }
     };
     Ok(view::html(200, rows))
@@ -190,7 +200,7 @@ async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: C
 }
 
 fn write_line(lines: &mut String, Entry { partition, record, .. }: &Entry<'_>) {
-    let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
+    let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| plain_text(bytes).ok_or(bytes)) {
         None => format!(r#""{name}":null"#),
         Some(Ok(text)) => format!(r#""{name}":{}"#, Value::from(text)),
         Some(Err(bytes)) => format!(r#""{name}Base64":"{}""#, STANDARD.encode(bytes)),
@@ -203,6 +213,11 @@ fn write_line(lines: &mut String, Entry { partition, record, .. }: &Entry<'_>) {
         lines.extend([start, &field("key", Some(header.key)), ",", &field("value", header.value), "}"]);
     }
     lines.push_str("]}\n");
+}
+
+/// JSON would make a control character six times as long.
+fn plain_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|_| bytes.iter().all(|byte| *byte >= b' ' || byte.is_ascii_whitespace()))
 }
 
 pub(super) fn attachment(name: &str) -> String {
@@ -221,7 +236,8 @@ fn controls(visit: &Visit<'_>, problem: Option<&(&str, String)>) -> Markup {
         let problem = problem.filter(|(at_fault, _)| *at_fault == name);
         html! {
             label.control.(name) {
-                input name=(name) value=(visit.text(name)) placeholder=(placeholder) aria-label=(placeholder) aria-invalid=[problem.map(|_| "true")];
+                input name=(name) value=(visit.text(name)) placeholder=(placeholder) aria-label=(placeholder)
+                    aria-invalid=[problem.map(|_| "true")];
                 @if let Some((_, problem)) = problem { span.problem role="alert" { (Lines(problem)) } }
             }
         }

@@ -17,7 +17,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let list = |title: &str, route: &str, parameter: &str, mut names: Vec<&str>| -> Markup {
         names.retain(|name| view::is_wanted(visit, &[name]));
         let (shown, more) = view::first(&names);
-        let rows = html! { @for name in shown { tr { td.wrap { a.name href=(link(route, &[(parameter, name)])) { (Text(name)) } } } } };
+        let rows = html! {
+            @for name in shown { tr { td.wrap { a.name href=(link(route, &[(parameter, name)])) { (Text(name)) } } } }
+        };
         view::card("", html! { (view::table(&[title], rows, view::empty(&format!("No {route} matches"), ""))) (more) })
     };
     let content = html! {

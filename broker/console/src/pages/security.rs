@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use milena_client::Error;
 use milena_metadata::acl::{PatternType, Permission};
 
-use super::{Outcome, still};
+use super::{Outcome, live};
 use crate::{
     kafka::security::{self, Entity, Quota},
     view::{
@@ -30,7 +30,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         (view::filter(visit, "Filter", html! {}))
         (view::card("", list.unwrap_or_else(|error| view::failure(&error))))
     };
-    Ok(still(visit, "Security", content))
+    Ok(live(visit, "Security", content))
 }
 
 async fn users(visit: &Visit<'_>) -> Result<Markup, Error> {
@@ -40,11 +40,14 @@ async fn users(visit: &Visit<'_>) -> Result<Markup, Error> {
     let (shown, pager) = view::paged(visit, &users);
     let rows = html! {
         @for (name, mechanisms) in shown { tr {
-            td.wrap { a.name href=(link("security", &[("tab", "acls"), ("q", &format!("User:{name}"))])) { (Text(name)) } }
+            td.wrap {
+                a.name href=(link("security", &[("tab", "acls"), ("q", &format!("User:{name}"))])) { (Text(name)) }
+            }
             td { @for mechanism in mechanisms { (badge("plain", mechanism.name())) " " } }
             td.number {
                 @let mechanism = mechanisms.first().map_or("", |mechanism| mechanism.name());
-                (action(visit, "small", "Set password", &link("set-user", &[("user", name), ("mechanism", mechanism)]))) " "
+                @let form = link("set-user", &[("user", name), ("mechanism", mechanism)]);
+                (action(visit, "small", "Set password", &form)) " "
                 (action(visit, "small risky", "Delete", &link("delete-user", &[("user", name)])))
             }
         } }

@@ -53,7 +53,9 @@ pub(super) async fn delete_user(visit: &Visit<'_>) -> Outcome {
     let (user, mechanisms) = found.ok_or_else(|| missing("There is no such user."))?;
 
     let mut form = Form::new(visit, format!("Delete {user}"), USERS);
-    form.effect(html! { p.notice.bad { (Text(&user)) " can no longer log in with SCRAM. Open connections, ACLs and quotas stay." } });
+    form.effect(html! {
+        p.notice.bad { (Text(&user)) " can no longer log in with SCRAM. Open connections, ACLs and quotas stay." }
+    });
     form.confirm(&user);
     let names: Vec<&str> = mechanisms.iter().map(|mechanism| mechanism.name()).collect();
     form.command("configs", &["--alter", "--user", &user, "--delete-config", &names.join(",")]);
@@ -168,7 +170,9 @@ pub(super) async fn set_quota(visit: &Visit<'_>) -> Outcome {
         entity.extend((!name.is_empty()).then(|| (kind.to_owned(), Some(name).filter(|name| name != DEFAULT_ENTITY))));
     }
     form.require("user", !entity.is_empty(), "Enter a user, a client id or an address.");
-    let key = pick(&mut form, "key", "Quota", &QuotaKind::ALL, QuotaKind::key).key();
+    let mut kinds = QuotaKind::ALL;
+    kinds.sort_by_key(|kind| !kind.key().ends_with("byte_rate"));
+    let key = pick(&mut form, "key", "Quota", &kinds, QuotaKind::key).key();
     let limit = form.required("limit", "Limit", "").parse::<f64>().ok().filter(|it| it.is_finite() && *it > 0.0);
     form.hint("For each broker and second.");
     form.require("limit", limit.is_some(), "Enter a number above 0.");
@@ -192,7 +196,9 @@ pub(super) async fn delete_quota(visit: &Visit<'_>) -> Outcome {
     let (entity, key): (Entity, _) = (ENTITY_KINDS.into_iter().filter_map(part).collect(), visit.text("key"));
 
     let mut form = Form::new(visit, "Delete a quota", QUOTAS);
-    form.effect(html! { p.notice.bad { (Text(&entity_name(&entity))) " loses its own " (Text(key)) ". A default may apply instead." } });
+    form.effect(html! {
+        p.notice.bad { (Text(&entity_name(&entity))) " loses its own " (Text(key)) ". A default may apply instead." }
+    });
     form.confirm(key);
     quota_command(&mut form, &entity, ["--delete-config", key]);
 

@@ -37,7 +37,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         "partitions" => live(visit, name, html! { (top) (Box::pin(partitions(visit, &layout, &topic)).await) }),
         "configs" => {
             let configs = kafka::configs::of_topic(visit.pool(), name).await;
-            still(visit, name, html! { (top) (configs::list(visit, configs, Some(name))) })
+            live(visit, name, html! { (top) (configs::list(visit, configs, Some(name))) })
         }
         _ => still(visit, name, html! { (top) (Box::pin(records::list(visit, &topic)).await) }),
     })
@@ -51,22 +51,28 @@ async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup
     let (sizes, starts, ends, rates) = if visit.wants_all() { slow.await } else { Default::default() };
     let rates = rates.map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
     let records = |index: &i32| Some(i128::from(*ends.get(index)?) - i128::from(*starts.get(index)?));
+    let size = |index: &i32| Some(*sizes.get(&topic.name)?.get(index)? as f64);
     let cell = |value: Option<String>| view::cell(visit, value);
 
     let all: Vec<_> = topic.partitions.iter().collect();
     let (shown, pager) = view::paged(visit, &all);
     let rows = html! {
         @for (index, partition) in shown { tr {
-            td { a.name href=(link("topic", &[("name", &topic.name), ("partition", &index.to_string())])) { "Partition " (index) } }
+            @let records_link = link("topic", &[("name", &topic.name), ("partition", &index.to_string())]);
+            td { a.name href=(records_link) { "Partition " (index) } }
             td { @match partition.leader { Some(id) => { "Node " (id) }, None => (badge("bad", "offline")), } }
             td { @for id in &partition.replicas {
-                @if partition.in_sync_replicas.contains(id) { (badge("plain", id)) } @else { (badge("warn", format!("{id} out of sync"))) }
+                @if partition.in_sync_replicas.contains(id) {
+                    (badge("plain", id))
+                } @else {
+                    (badge("warn", format!("node {id} is out of sync")))
+                }
                 " "
             } }
             td.number { (cell(starts.get(index).copied().map(count))) }
             td.number { (cell(ends.get(index).copied().map(count))) }
             td.number { (cell(records(index).map(count))) }
-            td.number { (cell(sizes.get(&topic.name).and_then(|sizes| sizes.get(index)).map(|size| bytes(*size as f64)))) }
+            td.number { (cell(size(index).map(bytes))) }
         } }
     };
     let columns = ["Partition", "Leader", "Replicas", ">First offset", ">Next offset", ">Records", ">Size"];

@@ -98,7 +98,8 @@ pub(super) async fn add_partitions(visit: &Visit<'_>) -> Outcome {
     form.require("total", total.is_some(), "Enter a number.");
     let total = total.unwrap_or(now);
     form.effect(html! {
-        p.notice.warn { "The topic has " (counted(now, "partition")) ". Partitions cannot be removed, and most keys will go to another partition than before." }
+        p.notice.warn { "The topic has " (counted(now, "partition")) ". "
+            "Partitions cannot be removed, and most keys will go to another partition than before." }
     });
     form.command("topics", &["--alter", "--topic", name, "--partitions", &total.to_string()]);
 
@@ -133,7 +134,9 @@ pub(super) async fn delete_records(visit: &Visit<'_>) -> Outcome {
     let all = cuts.iter().map(lost).fold(0, i64::saturating_add);
     let listed: Vec<_> = cuts.iter().collect();
     let (shown, more) = view::first(&listed);
-    let rows = html! { @for cut in shown { tr { td { (cut.0) } td.number { (count(*cut.1)) } td.number { (count(lost(*cut))) } } } };
+    let rows = html! {
+        @for cut in shown { tr { td { (cut.0) } td.number { (count(*cut.1)) } td.number { (count(lost(*cut))) } } }
+    };
     if form.is_valid() {
         form.effect(html! {
             p.notice.bad { "This deletes " (counted(all, "record")) " for good." }

@@ -53,7 +53,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         @for topic in topics { tr id={ "topic-" (topic.name) } {
             @let rates = rates.as_ref().map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
-            td.wrap { a.name href=(link("topic", &[("name", &topic.name)])) { (Text(&topic.name)) } " " (health(topic)) }
+            td.wrap {
+                a.name href=(link("topic", &[("name", &topic.name)])) { (Text(&topic.name)) } " " (health(topic))
+            }
             td.number { (count(topic.partitions.len())) }
             td.number { (topic.replication_factor()) }
             td.number { (cell(visit, records(topic, &starts, &ends).map(count))) }
@@ -70,8 +72,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
 
     let columns = ["Topic", ">Partitions", ">Replicas", ">Records", ">Size", ">Records in", ">In", ">Out"];
+    let kinds = [("", "Without internal topics"), ("all", "All topics"), ("unwell", "With problems")];
     let choices = html! {
-        (view::select(visit, "kind", &[("", "Without internal topics"), ("all", "All topics"), ("unwell", "With problems")]))
+        (view::select(visit, "kind", &kinds))
         (view::select(visit, "sort", &[("", "By name"), ("size", "Largest first"), ("rate", "Busiest first")]))
     };
     let content = html! {

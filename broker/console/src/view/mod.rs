@@ -100,7 +100,9 @@ pub(crate) fn table(columns: &[&str], rows: Markup, otherwise: Markup) -> Markup
     }
     html! {
         .scroll { table {
-            thead { tr { @for name in columns { th.number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
+            thead {
+                tr { @for name in columns { th.number[name.starts_with('>')] { (name.trim_start_matches('>')) } } }
+            }
             tbody { (rows) }
         } }
     }

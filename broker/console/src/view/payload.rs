@@ -128,8 +128,8 @@ mod tests {
     #[test]
     fn json_is_indented_and_keeps_its_digits() {
         let text = r#" {"id" :12345678901234567890123,"a\"\\":[1.10, { },"é,<"],"id":null} "#;
-        let expected = "{\n  \"id\": 12345678901234567890123,\n  \"a\\\"\\\\\": [\n    1.10,\n    {},\n    \"é,&lt;\"\n  ],\n  \
-                        \"id\": null\n}";
+        let expected = "{\n  \"id\": 12345678901234567890123,\n  \"a\\\"\\\\\": [\n    1.10,\n    {},\n    \
+                        \"é,&lt;\"\n  ],\n  \"id\": null\n}";
         assert_eq!(shown(text.as_bytes(), ""), expected);
         assert_eq!(shown(text.as_bytes(), "text"), text.trim().replace('<', "&lt;"));
         assert_eq!(shown(b"{\"cut\":", ""), "{\"cut\":");

@@ -14,7 +14,8 @@ use crate::setup::Running;
 
 /// Chromium reads descriptor 3 and writes descriptor 4. It resolves no name, so it reaches only 127.0.0.1.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
-    --no-proxy-server --disable-background-networking --disable-component-update --window-size=1400,1000 \
+    --no-proxy-server --disable-background-networking --disable-component-update --window-size=1000,700 \
+    --force-prefers-reduced-motion --renderer-process-limit=1 --disable-extensions --disable-breakpad \
     --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --remote-debugging-pipe --user-data-dir=\"$0\" \
     3<&0 4>&1 </dev/null >/dev/null 2>&1";
 

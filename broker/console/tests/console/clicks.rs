@@ -75,6 +75,7 @@ fn topics(nodes: &Nodes, browser: &mut Browser) {
     assert_eq!(browser.evaluate("document.activeElement.value"), "absent");
     browser.fill("main [name=q]", "ord");
     browser.follow("td a", "orders");
+    nodes.run("topics --create --topic retry --partitions 1");
 
     browser.follow(".tabs a", "Configs");
     act(browser, "Edit", &[("value", "88888888")]);
@@ -100,7 +101,6 @@ fn records(nodes: &Nodes, browser: &mut Browser) {
     browser.click(".switch a", "Hex");
     browser.wait_for_text(".payload", "7b 22 69 64");
 
-    nodes.run("topics --create --topic retry --partitions 1");
     act(browser, "Send again", &[("target", "retry")]);
     assert_eq!(consume(nodes, "retry"), format!("0 first {value} source=console\n"));
 

@@ -24,8 +24,12 @@ pub(crate) struct Answer {
 impl Http {
     /// Has the `Host` and the `Origin` of the console's own pages.
     pub(crate) fn to(console: &Console) -> Self {
-        let host = format!("127.0.0.1:{}", console.port());
-        Self { port: console.port(), headers: Vec::new() }.with("host", &host).with("origin", &format!("http://{host}"))
+        Self::at(console.port())
+    }
+
+    pub(crate) fn at(port: u16) -> Self {
+        let host = format!("127.0.0.1:{port}");
+        Self { port, headers: Vec::new() }.with("host", &host).with("origin", &format!("http://{host}"))
     }
 
     /// Replaces a header. An empty value removes it.

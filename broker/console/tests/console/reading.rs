@@ -75,15 +75,16 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     produce(&nodes, "-t t -p 0", b"a:survivor");
     let console = open_console(&nodes, &keys());
     let http = Http::to(&console);
-    http.get("topic?name=t").expect(200, "survivor");
+    until("the record is there", || http.get("topic?name=t").body.contains("survivor").then_some(()));
 
     nodes.stop(3);
     until("the broker is down", || http.get("").body.contains("1 partition offline").then_some(()));
     until("the coordinator has moved", || (http.get("group?id=readers").status == 200).then_some(()));
     http.get("topic?name=t").expect(200, "survivor");
     http.get("topic?name=t").expect(200, "Partition 1: No leader");
-    http.get("topics?all=1&kind=unwell").expect(200, "1 offline");
-    http.get("brokers?all=1").expect(200, ">down<");
+    for (view, text) in [("topics?all=1&kind=unwell", "1 offline"), ("brokers?all=1", ">down<")] {
+        until(text, || http.get(view).body.contains(text).then_some(()));
+    }
     http.get("export?name=t").expect(502, "No leader");
     for view in views().iter().filter(|view| !view.starts_with("rebalance")) {
         assert!(http.get(view).status < 500, "{view}");

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, ErrorKind, Write},
+    net::TcpStream,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -13,7 +14,7 @@ use std::{
 use clap::Parser;
 use milena_client::Settings;
 use milena_console::{Console, Keys, Protection, start};
-use milena_test_nodes::Nodes;
+use milena_test_nodes::{Nodes, free_port, until};
 use milena_tls::Tls;
 
 use crate::{
@@ -175,6 +176,31 @@ fn a_session_ends_with_its_password_a_host_acl_or_a_logout() {
     let refused = (0..30).map(|_| http.log_in("admin", "wrong")).find(|answer| answer.status != 401);
     refused.unwrap().expect(429, "Too many");
     http.log_in("admin", PASSWORD).expect(429, "Too many");
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn the_built_in_console_of_a_secured_node_needs_a_login_and_refuses_host_acls() {
+    let (mut nodes, port) = (Secured::start(1).nodes, free_port());
+    nodes.set(1, &format!("console.listener=http://127.0.0.1:{port}\nconsole.listener.name=USERS"));
+    nodes.restart(1);
+    until("the console listens", || TcpStream::connect(("127.0.0.1", port)).ok());
+    let http = Http::at(port);
+
+    // The node also has an open listener, on which everything is allowed.
+    http.get("topics").expect(401, "Log in");
+    let [admin, nobody] = ["admin", "nobody"].map(|user| http.after(&http.log_in(user, PASSWORD)));
+    nobody.act("create-topic", &[("topic", "t")]).expect(403, "Authorization failed");
+    admin.act("create-topic", &[("topic", "t")]).expect(303, "");
+    until("the log has it", || nodes.log(1).contains("User admin at 127.0.0.1 asks to create topic t").then_some(()));
+
+    nodes.run("acls --add --allow-principal User:nobody --allow-host 127.0.0.1 --operation Read --topic t");
+    until("the session ends", || (nobody.get("topics").status == 403).then_some(()));
+    http.log_in("nobody", PASSWORD).expect(403, "ACL with a host");
+    admin.get("topics").expect(200, "");
+
+    nodes.run("acls --add --deny-principal User:* --deny-host 192.0.2.1 --operation Read --topic t");
+    until("the ACL for all users applies", || (admin.get("topics").status == 403).then_some(()));
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub(crate) fn open_console(nodes: &Nodes, keys: &Keys) -> Console {
     milena_console::start(keys, None, cluster(&nodes.bootstrap(), Protection::Open)).unwrap()
 }
 
-/// Nodes with an authorizer and a SASL listener. `admin` and `nobody` have [`PASSWORD`]; only the first has permissions.
+/// Nodes with an authorizer and a SASL listener. `admin` and `nobody` have [`PASSWORD`]; only `admin` has rights.
 /// The tests' own commands use the open listener, whose anonymous user may do everything.
 pub(crate) struct Secured {
     pub(crate) nodes: Nodes,
@@ -42,7 +42,8 @@ impl Secured {
              connection.failed.authentication.delay.ms=0
              sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN
              listener.name.users.scram-sha-512.{module}.scram.ScramLoginModule required;
-             listener.name.users.plain.{module}.plain.PlainLoginModule required user_admin={PASSWORD} user_nobody={PASSWORD};"
+             listener.name.users.plain.{module}.plain.PlainLoginModule required \
+             user_admin={PASSWORD} user_nobody={PASSWORD};"
         ));
         let addresses: Vec<_> = (1..=count).map(|id| nodes.add_listener(id, "USERS", "SASL_PLAINTEXT")).collect();
         nodes.start_all();
