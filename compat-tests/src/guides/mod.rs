@@ -18,7 +18,8 @@ use page::Page;
 const GUIDES: [&str; 6] =
     ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "see-and-steer", "../security", "../cluster"];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
-const ERRORS: &[(&str, &[&str])] = &[("cluster", &["The log of orders-0 is missing"])];
+const ERRORS: &[(&str, &[&str])] =
+    &[("cluster", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says.
