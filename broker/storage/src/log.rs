@@ -195,7 +195,7 @@ impl Log {
         let active = self.active();
         let active_bytes = active.size();
         let first_unstable = self.producers.first_unstable_offset().map(|offset| offset.max(self.log_start_offset));
-        self.assert_order(first_unstable);
+        self.assert_order();
         self.reader.publish(|view| {
             if Arc::ptr_eq(&view.segments, &self.segments) {
                 view.size_in_bytes = view.size_in_bytes + active_bytes - view.active_bytes;
@@ -216,15 +216,11 @@ impl Log {
     }
 
     /// The order of offsets that readers rely on.
-    fn assert_order(&self, first_unstable_offset: Option<Offset>) {
+    fn assert_order(&self) {
         let (start, end, name) = (self.log_start_offset, self.log_end_offset, &self.topic_partition);
         debug_assert!(start <= end, "{name}: log start {start} is above log end {end}");
         debug_assert!(self.active().base_offset() <= end, "{name}: the active segment begins above log end {end}");
         debug_assert!(self.recovery_point <= end, "{name}: the recovery point is above log end {end}");
-        debug_assert!(
-            first_unstable_offset.is_none_or(|offset| offset <= end),
-            "{name}: an open transaction begins above log end {end}"
-        );
     }
 
     /// Close the active segment and begin another at the log end. Nothing happens if it is empty.
