@@ -21,8 +21,8 @@ use crate::{
     throttle::throttled,
 };
 
-/// A voter counts as down if the leader has not heard from it for this time.
-const VOTER_SILENCE_MS: i64 = 10_000;
+/// How long the other voters have to show that they are alive.
+const VOTER_PATIENCE: Duration = Duration::from_secs(5);
 const SETTLING: Duration = Duration::from_secs(10);
 const BROKER_ID_NOT_REGISTERED: i16 = 102;
 const VOTER_NOT_FOUND: i16 = 127;
@@ -47,11 +47,8 @@ pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) ->
         )));
     }
 
-    let described = client.operation("describeMetadataQuorum", async |client| {
-        Ok((quorum::describe(client).await?.topics, client.api_versions(To::Any).await?.finalized_features))
-    });
-    let (topics, features) = described.await?;
-    let voters: Vec<_> = topics.into_iter().flat_map(|it| it.partitions).flat_map(|it| it.current_voters).collect();
+    let versions = client.operation("describeFeatures", async |client| client.api_versions(To::Any).await).await?;
+    let (voters, features) = (voters(client).await?, versions.finalized_features);
     let vote = voters.iter().find(|voter| voter.replica_id.0 == id).map(|voter| voter.replica_directory_id);
     if state.is_none() && vote.is_none() {
         return Err(refusal(format!("The cluster has no broker or voter {id}.")));
@@ -65,7 +62,7 @@ pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) ->
                  milena features --bootstrap-server HOST:PORT upgrade --feature kraft.version=1"
             )));
         }
-        check_majority(layout, &voters, id)?;
+        await_majority(client, id).await?;
     }
     plan.throttled_topics = throttled(client).await?.listed;
     Ok(Decommission { id, plan, state, vote })
@@ -110,6 +107,7 @@ impl Decommission {
         assert!(self.is_drained(), "the broker has no replicas");
         let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
         if let Some(directory_id) = self.vote {
+            await_majority(client, self.id).await?;
             brokers::remove_voter(client, self.id, directory_id).await.or_else(unless(VOTER_NOT_FOUND))?;
         }
         if self.state.is_some() {
@@ -157,13 +155,31 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-/// Refuses if the other voters could not form a majority.
-fn check_majority(layout: &Layout, voters: &[ReplicaState], id: i32) -> Result<(), Error> {
-    let newest = voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
-    let is_down = |voter: &&ReplicaState| {
-        newest.saturating_sub(voter.last_fetch_timestamp) > VOTER_SILENCE_MS
-            || layout.broker(voter.replica_id.0).is_some_and(|broker| broker.state == State::Down)
-    };
+async fn voters(client: &mut Client) -> Result<Vec<ReplicaState>, Error> {
+    let described = client.operation("describeMetadataQuorum", async |client| quorum::describe(client).await).await?;
+    Ok(described.topics.into_iter().flat_map(|it| it.partitions).flat_map(|it| it.current_voters).collect())
+}
+
+/// Waits until the leader hears from a majority of the other voters. What it has heard before does not count: a voter
+/// may have died a moment ago.
+async fn await_majority(client: &mut Client, id: i32) -> Result<(), Error> {
+    let give_up = Instant::now() + VOTER_PATIENCE;
+    let mut since = None;
+    loop {
+        let voters = voters(client).await?;
+        // The leader's own timestamp is its clock. An answer without the leader has none.
+        since = since.or(voters.iter().map(|voter| voter.last_fetch_timestamp).max().filter(|now| *now >= 0));
+        match check_majority(&voters, id, since.unwrap_or(i64::MAX)) {
+            Err(_) if voters.len() > 1 && Instant::now() < give_up => sleep(VOTER_PATIENCE / 25).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Refuses unless a majority of the other voters was heard after `since`.
+fn check_majority(voters: &[ReplicaState], id: i32, since: i64) -> Result<(), Error> {
+    // Timestamps are rounded, so one of the same event may differ by a millisecond.
+    let is_down = |voter: &&ReplicaState| voter.last_fetch_timestamp <= since.saturating_add(1);
     let others: Vec<&ReplicaState> = voters.iter().filter(|voter| voter.replica_id.0 != id).collect();
     let down: Vec<i32> = others.iter().copied().filter(is_down).map(|voter| voter.replica_id.0).collect();
 
@@ -189,11 +205,11 @@ mod tests {
             let voter = |(id, at): (i32, &i64)| {
                 ReplicaState::default().with_replica_id(id.into()).with_last_fetch_timestamp(*at)
             };
-            check_majority(&Layout::default(), &(1..).zip(heard).map(voter).collect::<Vec<_>>(), id).is_ok()
+            check_majority(&(1..).zip(heard).map(voter).collect::<Vec<_>>(), id, 48_000).is_ok()
         };
         assert!(check(&[50_000, 49_000, 50_000], 1));
         assert!(check(&[50_000, 50_000, -1], 3));
-        assert!(!check(&[50_000, 50_000, 30_000], 1));
+        assert!(!check(&[50_000, 50_000, 47_900], 1));
         assert!(check(&[50_000, 50_000, 50_000, -1], 1));
         assert!(!check(&[50_000], 1));
     }

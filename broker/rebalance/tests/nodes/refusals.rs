@@ -1,6 +1,6 @@
 //! A command that refuses says why, and changes nothing.
 
-use milena_test_nodes::{Nodes, free_port, milena, run, until};
+use milena_test_nodes::{Nodes, Voters, free_port, milena, run, until};
 
 use crate::{ANY_DISK, are_in_sync, metadata, until_all_see};
 
@@ -95,4 +95,21 @@ fn a_server_that_does_not_answer_is_named_at_once() {
         let ran = run(milena().args(["replicate", "--replication-factor", "3", "--bootstrap-server", server]));
         assert!(ran.code == Some(1) && ran.stderr.contains(server) && ran.stderr.contains(reason), "{ran:?}");
     }
+}
+
+/// A voter that had died a moment ago counted as alive, and the command removed the quorum's majority.
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn decommission_does_not_count_a_controller_that_has_just_died() {
+    let mut nodes = Nodes::new(3, Voters::Changeable);
+    for id in nodes.ids() {
+        nodes.set(id, &format!("process.roles=controller\nlisteners=CONTROLLER://{}", nodes.controller_address(id)));
+    }
+    nodes.add_broker();
+    nodes.start_all();
+    nodes.run("decommission 2 --dry-run");
+
+    nodes.kill(1);
+    check(&nodes, "decommission 2 --yes", "Without node 2 the quorum would have no majority.");
+    nodes.run("topics --create --topic afterwards --replication-factor 1");
 }
