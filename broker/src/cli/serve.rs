@@ -139,7 +139,8 @@ async fn announce(broker: &Broker, place: Place, variables: &[(String, String)],
         lifecycle::unfenced(node.id);
     }
     note_addresses_as_reached(&node.config);
-    lifecycle::started(node.id, roles, broker.addresses());
+    let is_secured = node.config.listeners.first().is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl());
+    lifecycle::started(node.id, roles, broker.addresses(), is_secured);
     health::notify_systemd(variables);
     if place == Place::Background {
         daemon::ready();

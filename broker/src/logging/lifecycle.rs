@@ -83,7 +83,7 @@ pub fn warn_of_default_replication_factor(factor: i16, brokers: usize) {
 }
 
 /// Every listener accepts; the last lines of a start, and what a person may type next.
-pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr]) {
+pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_secured: bool) {
     for address in addresses {
         info!(target: "kafka.network.DataPlaneAcceptor", "Awaiting socket connections on {address}.");
     }
@@ -103,9 +103,10 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr]) {
         } else {
             SocketAddr::new(at.ip(), 0).to_string().trim_end_matches(":0").to_owned()
         };
+        let file = if is_secured { " --command-config FILE" } else { "" };
         info!(
             target: "milena",
-            "Ready. Next: milena topics --bootstrap-server {host}:{port} --create --topic first, or kcat -b {host}:{port} -L",
+            "Ready. Next: milena topics --bootstrap-server {host}:{port}{file} --create --topic first, or kcat -b {host}:{port} -L",
             port = at.port()
         );
     }
