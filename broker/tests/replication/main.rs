@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 mod aged;
-#[expect(dead_code, reason = "each test file uses another part of the client")]
+#[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
 mod coordinators;

@@ -1,10 +1,5 @@
 //! `milena cluster` starts a cluster that outlives one of its brokers, and stops all of it.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use client::{Client, PATIENCE};
+use crate::client::{Client, PATIENCE};
 
 fn pid(text: &str) -> Pid {
     Pid::from_raw(text.parse().unwrap()).unwrap()

@@ -1,8 +1,6 @@
 //! Broker configs while the broker runs: how they are described, altered, and take effect. The answers in `data` are
 //! those of Apache Kafka 4.3.1.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use milena::config::{
     AlterOperation, Alteration, BrokerScope, ConfigEntry, InvalidAlteration, LiveConfig, ServerConfig, describe_broker,
     describe_default_broker, validate_broker_alter,
@@ -105,7 +103,7 @@ fn broker_configs_are_described_as_kafka_does() {
     let ours: Vec<String> =
         own.iter().map(|entry| shown("1", entry)).chain(default.iter().map(|entry| shown("", entry))).collect();
     let kafkas: Vec<&str> =
-        include_str!("data/describe_broker.txt").lines().filter(|line| !line.starts_with('#')).collect();
+        include_str!("../data/describe_broker.txt").lines().filter(|line| !line.starts_with('#')).collect();
     for (ours, kafkas) in ours.iter().zip(&kafkas) {
         if kafkas.contains("broker.heartbeat.interval.ms") {
             assert_eq!(*ours, kafkas.replace("2000", "500"), "a default of our own");

@@ -1,10 +1,5 @@
 //! Three brokers as one cluster, over real sockets.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -25,7 +20,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
-use client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, PATIENCE, topic_name};
 
 const PARTITIONS: i32 = 6;
 const TRANSACTION: i8 = 1;

@@ -1,7 +1,5 @@
 //! The log dirs of a secured cluster of format version 2 open whole. `tests/data/format-2` says what is in them.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::process::{Child, Command};

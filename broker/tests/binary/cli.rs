@@ -1,8 +1,6 @@
 //! The binary as scripts see it: what it prints where, and its exit codes. The texts are those of `kafka-storage.sh`
 //! 4.3.1 unless said otherwise.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::{
     io::{BufRead as _, BufReader, Read as _},
     net::TcpListener,
@@ -547,7 +545,7 @@ fn check_tells_where_values_come_from_and_starts_nothing() {
 #[test]
 fn the_sample_configuration_has_no_fault_with_or_without_its_examples() {
     let dir = tempfile::tempdir().unwrap();
-    let sample = include_str!("../../config/server.properties");
+    let sample = include_str!("../../../config/server.properties");
     let enabled = sample
         .lines()
         .map(|line| line.strip_prefix('#').filter(|rest| rest.starts_with(char::is_lowercase)).unwrap_or(line));

@@ -1,10 +1,5 @@
 //! Brokers that find each other by `controller.quorum.bootstrap.servers`, formatted as a guide for Kafka says (KIP-853).
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::{net::TcpListener, path::PathBuf, process::Command, time::Duration};
 
 use kafka_protocol::messages::add_raft_voter_request::Listener;
@@ -21,7 +16,7 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 use uuid::Uuid;
 
-use client::{Client, PATIENCE};
+use crate::client::{Client, PATIENCE};
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 

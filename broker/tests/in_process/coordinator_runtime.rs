@@ -1,7 +1,5 @@
 //! What the runtime promises to every coordinator, shown with the smallest shard there is: sums by name.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

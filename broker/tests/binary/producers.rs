@@ -1,7 +1,5 @@
 //! The producer tools lose no input that Kafka's tools would deliver. If a record fails, they print the reason.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::{Child, Command, Output, Stdio};

@@ -1,10 +1,5 @@
 //! SASL in a whole broker: what it reads at its start, and its limits. `compat run --only sasl/` compares the answers.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "other tests use the rest")]
-mod client;
-
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -12,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, PATIENCE};
+use crate::client::{Client, PATIENCE};
 use kafka_protocol::messages::{
     ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -23,8 +18,8 @@ use milena_metadata::MetadataImage;
 use parking_lot::Mutex;
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
-const JWKS: &str = include_str!("../../compat-tests/oauth/jwks.json");
-const TOKENS: &str = include_str!("../../compat-tests/oauth/tokens.txt");
+const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
+const TOKENS: &str = include_str!("../../../compat-tests/oauth/tokens.txt");
 const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
 
 /// A node with one SASL listener, and a JAAS file that `KAFKA_OPTS` names.

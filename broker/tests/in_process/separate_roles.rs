@@ -1,10 +1,5 @@
 //! Three controllers and two brokers, each a node of its own, over real sockets.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, ToSocketAddrs};
 use std::time::Duration;
@@ -24,7 +19,7 @@ use milena::{Broker, StartError};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
-use client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, PATIENCE, topic_name};
 
 /// The addresses of a cluster and a place for its data.
 struct Cluster {

@@ -1,10 +1,5 @@
 //! Clients of a broker whose disks fail, fill up or rot, on simulated disks: what they are told, and what goes on.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -30,7 +25,7 @@ use milena_storage::SimDisk;
 use milena_storage::disk::{Crash, DirEntry, Disk, DiskFile, DiskLock, Fault, Metadata, Open, Space};
 use tokio::runtime::Runtime;
 
-use client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, PATIENCE, topic_name};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;

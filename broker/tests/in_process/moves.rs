@@ -1,10 +1,5 @@
 //! Partitions move between the log dirs of a broker, on a simulated disk: what clients are told, and what restarts, deletions and failing disks do to a move.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test file uses another part of the client")]
-mod client;
-
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,7 +21,7 @@ use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
 use tokio::runtime::Runtime;
 
-use client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, PATIENCE, topic_name};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
@@ -104,7 +99,7 @@ impl Client {
     }
 
     /// Base offset.
-    fn produce(&mut self, topic: &str) -> i64 {
+    fn append_value(&mut self, topic: &str) -> i64 {
         let mut builder = BatchBuilder::new();
         builder.append(1_000, None, Some(b"value"), []);
         let batch = builder.build().unwrap().freeze();
@@ -119,7 +114,7 @@ impl Client {
     }
 
     /// Base offsets of the batches from 0 on.
-    fn fetch(&mut self, topic: &str) -> Vec<i64> {
+    fn base_offsets(&mut self, topic: &str) -> Vec<i64> {
         let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
@@ -157,7 +152,7 @@ fn leftovers(disk: &SimDisk) -> usize {
 fn under_way(client: &mut Client) {
     client.create_topic("t", 1, &[]);
     for offset in 0..3 {
-        assert_eq!(client.produce("t"), offset);
+        assert_eq!(client.append_value("t"), offset);
     }
     assert_eq!(client.replicas(), [replica("/one", false, 0)]);
     client.limit_moves(Some(1));
@@ -170,7 +165,7 @@ fn a_restart_goes_on_with_a_move() {
     let disk = SimDisk::new(1);
     let (broker, mut client) = start(&disk);
     under_way(&mut client);
-    assert_eq!(client.produce("t"), 3);
+    assert_eq!(client.append_value("t"), 3);
     assert_eq!(client.replicas(), [replica("/one", false, 0), replica("/two", true, 1)]);
     broker.stop();
 
@@ -178,15 +173,15 @@ fn a_restart_goes_on_with_a_move() {
     eventually(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
     client.limit_moves(None);
     eventually(&vec![replica("/two", false, 0)], || client.replicas());
-    assert_eq!(client.produce("t"), 4);
-    assert_eq!(client.fetch("t"), [0, 1, 2, 3, 4]);
+    assert_eq!(client.append_value("t"), 4);
+    assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     eventually(&0, || leftovers(&disk));
     broker.stop();
 
     let (broker, mut client) = start(&disk);
     assert_eq!(client.replicas(), [replica("/two", false, 0)]);
-    assert_eq!(client.fetch("t"), [0, 1, 2, 3, 4]);
-    assert_eq!(client.produce("t"), 5);
+    assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
+    assert_eq!(client.append_value("t"), 5);
     broker.stop();
 }
 
@@ -204,7 +199,7 @@ fn a_move_can_be_cancelled_or_end_elsewhere() {
     eventually(&vec![replica("/one", false, 0), replica("/three", true, 0)], || client.replicas());
     client.limit_moves(None);
     eventually(&vec![replica("/three", false, 0)], || client.replicas());
-    assert_eq!(client.fetch("t"), [0, 1, 2]);
+    assert_eq!(client.base_offsets("t"), [0, 1, 2]);
     eventually(&0, || leftovers(&disk));
     broker.stop();
 }
@@ -218,7 +213,7 @@ fn a_topic_that_is_deleted_while_it_moves_leaves_nothing() {
     eventually(&Vec::new(), || client.replicas());
     eventually(&0, || leftovers(&disk));
     client.create_topic("t", 1, &[]);
-    assert_eq!(client.produce("t"), 0);
+    assert_eq!(client.append_value("t"), 0);
     broker.stop();
 }
 
@@ -230,16 +225,16 @@ fn a_log_dir_that_fails_ends_the_moves_to_it() {
     client.limit_moves(Some(2));
     let of_a_config = disk.operations() - before;
     under_way(&mut client);
-    assert_eq!(client.produce("t"), 3);
+    assert_eq!(client.append_value("t"), 3);
     // The first operation after the change of the limit is the copier's.
     disk.fail_after(of_a_config, Fault::Broken);
     client.limit_moves(Some(i64::MAX));
     eventually(&vec![replica("/one", false, 0)], || client.replicas());
-    assert_eq!(client.produce("t"), 4);
-    assert_eq!(client.fetch("t"), [0, 1, 2, 3, 4]);
+    assert_eq!(client.append_value("t"), 4);
+    assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     assert_eq!(client.alter_log_dir("t", "/two"), KAFKA_STORAGE_ERROR);
     assert_eq!(client.alter_log_dir("t", "/three"), 0);
     eventually(&vec![replica("/three", false, 0)], || client.replicas());
-    assert_eq!(client.fetch("t"), [0, 1, 2, 3, 4]);
+    assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     broker.stop();
 }

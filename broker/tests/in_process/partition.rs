@@ -1,7 +1,5 @@
 //! A partition whose leader changes: acknowledgements, the high watermark, truncation and the next start.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,5 @@
 //! What clients from before Kafka 2.1 ask, in versions that Kafka 4 refuses, byte by byte over a socket.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -34,7 +32,7 @@ const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Message sets that Kafka's own classes wrote, by the codec and the magic in their names.
 fn golden_set(name: &str) -> Bytes {
-    let file = include_str!("../../protocol/tests/golden/message_sets.txt");
+    let file = include_str!("../../../protocol/tests/golden/message_sets.txt");
     let line = file.lines().find(|line| line.split('|').nth(1) == Some(name)).expect("the name is in the file");
     let digits: Vec<u8> =
         line.split('|').nth(2).unwrap().chars().map(|digit| digit.to_digit(16).unwrap() as u8).collect();

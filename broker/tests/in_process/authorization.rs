@@ -1,7 +1,5 @@
 //! The table of permissions against the recordings of Apache Kafka and against its page; settings; a controller's start.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::fmt::Write as _;
 use std::fs;
 use std::net::TcpListener;
@@ -67,7 +65,7 @@ fn cve_2026_41115_the_page_names_the_permissions_that_are_checked() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         fs::write(&path, format!("{text}{table}")).unwrap();
     } else {
-        assert_eq!(written, table, "run UPDATE_DOCS=1 cargo test -p milena --test authorization");
+        assert_eq!(written, table, "run UPDATE_DOCS=1 cargo test -p milena --test in_process authorization");
     }
 }
 
