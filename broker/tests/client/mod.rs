@@ -1,25 +1,25 @@
-//! A client over a raw socket, for tests that choose the bytes and the order of their requests. Each test file adds the requests of its own.
+//! The client of all test programs: a raw socket, so that a test chooses the bytes and the order of its requests.
+//!
+//! This file sends and receives frames. `requests` has common requests, and a test file may add its own.
 
-use std::io::{self, Read as _, Write as _};
+mod requests;
+
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    DescribeQuorumRequest, DescribeQuorumResponse, RequestHeader, ResponseHeader, TopicName,
-};
+use kafka_protocol::messages::{ApiKey, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use milena_protocol::api;
 
 /// How long to wait for an answer before the test fails: far longer than any takes.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
 pub(crate) struct Client {
     pub(crate) socket: TcpStream,
-    correlation_id: i32,
+    /// The correlation id of the last request.
+    pub(crate) correlation_id: i32,
 }
 
 impl Client {
@@ -40,17 +40,18 @@ impl Client {
 
     /// To a broker that may be gone.
     pub(crate) fn try_to_send<T: Encodable>(&mut self, key: ApiKey, version: i16, request: &T) -> io::Result<()> {
+        self.try_to_send_body(key as i16, version, &encoded(request, version))
+    }
+
+    /// Sends a header and any bytes after it.
+    pub(crate) fn try_to_send_body(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<()> {
         self.correlation_id += 1;
-        let header = RequestHeader::default()
-            .with_request_api_key(key as i16)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id);
-        let mut frame = BytesMut::from(&[0; 4][..]);
-        header.encode(&mut frame, key.request_header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
-        let length = u32::try_from(frame.len() - 4).unwrap();
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.socket.write_all(&frame)
+        self.socket.write_all(&numbered_frame(key, version, self.correlation_id, body))
+    }
+
+    /// Sends any bytes. The broker may close the connection before it has read them all.
+    pub(crate) fn offer(&mut self, bytes: &[u8]) {
+        unless_closed(self.socket.write_all(bytes));
     }
 
     pub(crate) fn receive<T: Decodable>(&mut self, key: ApiKey, version: i16) -> T {
@@ -59,59 +60,78 @@ impl Client {
 
     /// For an answer of a broker that may be gone.
     pub(crate) fn try_to_receive<T: Decodable>(&mut self, key: ApiKey, version: i16) -> io::Result<T> {
-        let mut length = [0; 4];
-        self.socket.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.socket.read_exact(&mut frame)?;
-        let mut frame = Bytes::from(frame);
+        let mut frame = self.try_to_receive_bytes()?;
         ResponseHeader::decode(&mut frame, key.response_header_version(version)).unwrap();
         Ok(T::decode(&mut frame, version).unwrap())
     }
 
-    pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-        assert_eq!(self.try_to_create_topic(name, partitions, configs), 0);
+    /// The next answer with its header.
+    pub(crate) fn receive_bytes(&mut self) -> Bytes {
+        self.try_to_receive_bytes().unwrap()
     }
 
-    /// Returns the error code.
-    pub(crate) fn try_to_create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> i16 {
-        let config = |(key, value): &(&str, &str)| {
-            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
-        };
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(partitions)
-            .with_replication_factor(1)
-            .with_configs(configs.iter().map(config).collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        self.send(ApiKey::CreateTopics, 7, &request);
-        let response: CreateTopicsResponse = self.receive(ApiKey::CreateTopics, 7);
-        response.topics[0].error_code
+    /// The next answer with its header; `None` if the broker closes the connection. A timeout fails the test.
+    pub(crate) fn receive_unless_closed(&mut self) -> Option<Bytes> {
+        unless_closed(self.try_to_receive_bytes())
     }
 
-    /// The metadata quorum as its leader describes it; `None` without an answer.
-    pub(crate) fn describe_quorum(&mut self) -> Option<DescribeQuorumResponse> {
-        let partition = PartitionData::default().with_partition_index(0);
-        let topic =
-            TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(vec![partition]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        self.try_to_send(ApiKey::DescribeQuorum, 2, &request).ok()?;
-        self.try_to_receive(ApiKey::DescribeQuorum, 2).ok()
+    /// Waits for a byte or the end of the connection, and returns whether it was the end.
+    pub(crate) fn is_closed(&mut self) -> bool {
+        match self.socket.peek(&mut [0; 1]) {
+            Ok(bytes) => bytes == 0,
+            Err(error) => {
+                assert_eq!(error.kind(), ErrorKind::ConnectionReset, "neither a word nor the end: {error}");
+                true
+            }
+        }
     }
 
-    /// Returns the error code.
-    pub(crate) fn delete_topic(&mut self, name: &str) -> i16 {
-        let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        self.send(ApiKey::DeleteTopics, 6, &request);
-        let response: DeleteTopicsResponse = self.receive(ApiKey::DeleteTopics, 6);
-        response.responses[0].error_code
+    fn try_to_receive_bytes(&mut self) -> io::Result<Bytes> {
+        let mut length = [0; 4];
+        self.socket.read_exact(&mut length)?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        self.socket.read_exact(&mut frame)?;
+        Ok(frame.into())
     }
 }
 
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
+/// A whole request with the correlation id 7.
+pub(crate) fn frame(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
+    numbered_frame(key, version, 7, body)
+}
+
+pub(crate) fn encoded(request: &impl Encodable, version: i16) -> Bytes {
+    let mut body = BytesMut::new();
+    request.encode(&mut body, version).unwrap();
+    body.freeze()
 }
 
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
+}
+
+pub(crate) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// The header is written by hand, because tests also send keys and versions that do not exist.
+fn numbered_frame(key: i16, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
+    let mut frame = vec![0; 4];
+    frame.extend(key.to_be_bytes());
+    frame.extend(version.to_be_bytes());
+    frame.extend(correlation_id.to_be_bytes());
+    frame.extend([0, 1, b't']);
+    if api::request_header_version(key, version) >= 2 {
+        frame.push(0);
+    }
+    frame.extend(body);
+
+    let length = u32::try_from(frame.len() - 4).unwrap();
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame
+}
+
+fn unless_closed<T>(result: io::Result<T>) -> Option<T> {
+    let closed = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
+    result.inspect_err(|error| assert!(closed.contains(&error.kind()), "neither an answer nor the end: {error}")).ok()
 }

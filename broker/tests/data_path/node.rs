@@ -6,13 +6,8 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    ApiKey, FetchRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ProduceRequest,
-    ProduceResponse,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceRequest, ProduceResponse};
 use milena_protocol::records::BatchBuilder;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -115,20 +110,6 @@ impl Drop for Running {
 }
 
 impl Client {
-    /// Sets a dynamic config of this broker. Answers the error code.
-    pub(crate) fn set_broker_config(&mut self, key: &str, value: &str) -> i16 {
-        let text = |text: &str| StrBytes::from_string(text.to_owned());
-        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_resource_name(text("1"))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.send(ApiKey::IncrementalAlterConfigs, 1, &request);
-        let response: IncrementalAlterConfigsResponse = self.receive(ApiKey::IncrementalAlterConfigs, 1);
-        response.responses[0].error_code
-    }
-
     /// Error code and base offset.
     pub(crate) fn produce(&mut self, topic: &str, partition: i32, records: Bytes) -> (i16, i64) {
         self.send_produce(topic, partition, records);

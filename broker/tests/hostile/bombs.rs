@@ -7,7 +7,8 @@ use milena_protocol::legacy::{Magic, MessageSetBuilder};
 use milena_protocol::record_batch::{BatchHeader, recompute_crc};
 use milena_protocol::records::BatchBuilder;
 
-use crate::harness::{MIB, TOPIC, Target, encoded, memory_of, name};
+use crate::client::{encoded, topic_name};
+use crate::harness::{MIB, TOPIC, Target, memory_of};
 
 const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -120,7 +121,7 @@ fn a_message_set_nested_deeply_is_refused() {
         // The value of the only message inside is a set; what matters is the wrapper's codec bit inside a wrapper.
         let nested = nest(magic, &set);
         let data = PartitionProduceData::default().with_records(Some(nested.into()));
-        let topic = TopicProduceData::default().with_name(name(TOPIC)).with_partition_data(vec![data]);
+        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
         // Version 2 is version 3 without the transactional id.
         let body = encoded(&request, 3).slice(2..);

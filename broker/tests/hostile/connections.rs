@@ -1,11 +1,12 @@
 //! Bytes that are no requests, and connections that are no clients.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::harness::{MIB, Random, Target, frame, memory_of, receive, send};
+use crate::client::{Client, frame};
+use crate::harness::{MIB, Random, Target, memory_of};
 
 const API_VERSIONS: i16 = ApiKey::ApiVersions as i16;
 
@@ -16,11 +17,11 @@ fn random_bytes_end_the_connection() {
     for _ in 0..300 {
         let length = random.next() as usize % 2000;
         let bytes: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
-        let mut socket = target.connect();
-        send(&mut socket, &bytes);
+        let mut client = target.connect();
+        client.offer(&bytes);
         // What the broker still waits for never comes.
-        _ = socket.shutdown(Shutdown::Write);
-        assert_eq!(receive(&mut socket), None, "{bytes:02x?}");
+        _ = client.socket.shutdown(Shutdown::Write);
+        assert_eq!(client.receive_unless_closed(), None, "{bytes:02x?}");
     }
     target.assert_serves();
 }
@@ -37,10 +38,10 @@ fn random_bytes_in_frames_of_the_right_length_end_the_connection_or_get_an_answe
         if length > 4 {
             frame[4..8].copy_from_slice(&[0, (random.next() % 76) as u8, 0, (random.next() % 14) as u8]);
         }
-        let mut socket = target.connect();
-        send(&mut socket, &frame);
-        _ = socket.shutdown(Shutdown::Write);
-        _ = receive(&mut socket);
+        let mut client = target.connect();
+        client.offer(&frame);
+        _ = client.socket.shutdown(Shutdown::Write);
+        _ = client.receive_unless_closed();
     }
     target.assert_serves();
 }
@@ -88,19 +89,19 @@ fn a_frame_over_socket_request_max_bytes_is_refused_by_its_length_alone() {
 #[test]
 fn frames_that_are_announced_and_never_come_cost_nothing() {
     let target = Target::start();
-    let (sockets, memory) = memory_of(|| {
-        let sockets: Vec<TcpStream> = (0..100)
+    let (clients, memory) = memory_of(|| {
+        let clients: Vec<Client> = (0..100)
             .map(|_| {
-                let mut socket = target.connect();
-                send(&mut socket, &(100 * 1024 * 1024_i32).to_be_bytes());
-                send(&mut socket, &[0; 100]);
-                socket
+                let mut client = target.connect();
+                client.offer(&(100 * 1024 * 1024_i32).to_be_bytes());
+                client.offer(&[0; 100]);
+                client
             })
             .collect();
         target.assert_serves();
-        sockets
+        clients
     });
-    assert!(memory < 32 * MIB, "{memory} bytes for {} announcements of 100 MiB", sockets.len());
+    assert!(memory < 32 * MIB, "{memory} bytes for {} announcements of 100 MiB", clients.len());
     target.assert_serves();
 }
 
@@ -109,10 +110,10 @@ fn a_frame_that_is_cut_off_anywhere_ends_with_the_connection() {
     let target = Target::start();
     let whole = frame(API_VERSIONS, 3, &[2, b'a', 2, b'1', 0]);
     for cut in 0..whole.len() {
-        let mut socket = target.connect();
-        send(&mut socket, &whole[..cut]);
-        socket.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(receive(&mut socket), None, "cut at {cut}");
+        let mut client = target.connect();
+        client.offer(&whole[..cut]);
+        client.socket.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(client.receive_unless_closed(), None, "cut at {cut}");
     }
     target.assert_serves();
 }
@@ -120,62 +121,62 @@ fn a_frame_that_is_cut_off_anywhere_ends_with_the_connection() {
 #[test]
 fn a_request_that_comes_byte_by_byte_is_answered() {
     let target = Target::start();
-    let mut socket = target.connect();
+    let mut client = target.connect();
     for byte in frame(API_VERSIONS, 3, &[2, b'a', 2, b'1', 0]) {
-        socket.write_all(&[byte]).unwrap();
+        client.socket.write_all(&[byte]).unwrap();
         std::thread::yield_now();
     }
-    assert_eq!(receive(&mut socket).expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
+    assert_eq!(client.receive_unless_closed().expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
     target.assert_serves();
 }
 
 #[test]
 fn hundreds_of_connections_that_say_nothing_or_half_a_request_keep_nobody_out() {
     let target = Target::start();
-    let (sockets, memory) = memory_of(|| {
-        let sockets: Vec<TcpStream> = (0..400)
+    let (clients, memory) = memory_of(|| {
+        let clients: Vec<Client> = (0..400)
             .map(|number| {
-                let mut socket = target.connect();
+                let mut client = target.connect();
                 let said = frame(API_VERSIONS, 0, &[]);
-                send(&mut socket, &said[..number % said.len()]);
+                client.offer(&said[..number % said.len()]);
                 if number % 3 == 0 {
                     // Closed in one direction only, and never read.
-                    _ = socket.shutdown(Shutdown::Write);
+                    _ = client.socket.shutdown(Shutdown::Write);
                 }
-                socket
+                client
             })
             .collect();
         target.assert_serves();
-        sockets
+        clients
     });
     // Both ends of each connection are in this process.
-    assert!(memory / sockets.len() < 32 * 1024, "{memory} bytes for {} connections", sockets.len());
+    assert!(memory / clients.len() < 32 * 1024, "{memory} bytes for {} connections", clients.len());
     target.assert_serves();
 }
 
 #[test]
 fn a_peer_that_asks_and_never_reads_takes_bounded_memory() {
     let target = Target::start();
-    let (sockets, memory) = memory_of(|| {
+    let (clients, memory) = memory_of(|| {
         let ask = frame(ApiKey::DescribeConfigs as i16, 1, &describe_all_of_the_brokers_configs());
-        let sockets: Vec<TcpStream> = (0..20)
+        let clients: Vec<Client> = (0..20)
             .map(|_| {
-                let mut socket = target.connect();
+                let mut client = target.connect();
                 // As long as the broker takes requests.
-                socket.set_write_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
+                client.socket.set_write_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
                 for _ in 0..20_000 {
-                    if socket.write_all(&ask).is_err() {
+                    if client.socket.write_all(&ask).is_err() {
                         break;
                     }
                 }
-                socket
+                client
             })
             .collect();
         target.assert_serves();
-        sockets
+        clients
     });
-    assert!(memory < 64 * MIB, "{memory} bytes for {} peers", sockets.len());
-    drop(sockets);
+    assert!(memory < 64 * MIB, "{memory} bytes for {} peers", clients.len());
+    drop(clients);
     target.assert_serves();
 }
 
@@ -187,12 +188,12 @@ fn describe_all_of_the_brokers_configs() -> Vec<u8> {
 #[test]
 fn answers_before_a_broken_frame_are_still_sent() {
     let target = Target::start();
-    let mut socket = target.connect();
+    let mut client = target.connect();
     let good = frame(API_VERSIONS, 0, &[]);
-    send(&mut socket, &[&good[..], &good, &(-5_i32).to_be_bytes()].concat());
+    client.offer(&[&good[..], &good, &(-5_i32).to_be_bytes()].concat());
     for _ in 0..2 {
-        assert_eq!(receive(&mut socket).expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
+        assert_eq!(client.receive_unless_closed().expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
     }
-    assert_eq!(socket.read(&mut [0; 1]).unwrap_or(0), 0);
+    assert_eq!(client.socket.read(&mut [0; 1]).unwrap_or(0), 0);
     target.assert_serves();
 }

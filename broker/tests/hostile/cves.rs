@@ -16,7 +16,8 @@ use milena_protocol::compression::{Codec, Level, compress};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::schema::{self, sample};
 
-use crate::harness::{MIB, TOPIC, Target, frame, memory_of, name, receive, send, uvarint};
+use crate::client::{frame, topic_name};
+use crate::harness::{MIB, TOPIC, Target, memory_of, uvarint};
 
 /// Whoever says in a Fetch that he is a replica could make the leader believe what he has replicated, and lose data. He
 /// is told what a stranger is told, and the high watermark stays.
@@ -27,7 +28,7 @@ fn cve_2018_1288_a_client_that_says_it_is_a_replica_changes_nothing() {
     for version in [4, 11] {
         for replica in [0, 1, 2, i32::MAX] {
             let partition = FetchPartition::default().with_fetch_offset(1_000_000).with_partition_max_bytes(1000);
-            let topic = FetchTopic::default().with_topic(name(TOPIC)).with_partitions(vec![partition]);
+            let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
             let request = FetchRequest::default().with_replica_id(BrokerId(replica)).with_topics(vec![topic]);
             if let Some(mut answer) = target.ask(ApiKey::Fetch, version, &request) {
                 let answer = FetchResponse::decode(&mut answer, version).unwrap();
@@ -170,11 +171,11 @@ fn cve_2026_83525_empty_collections_are_answered_by_every_api() {
             let empty = sample::dense(message, version, 0, 0).bytes;
             let one_without_inner = sample::dense(message, version, 1, 0).bytes;
             for body in [empty, one_without_inner] {
-                let mut socket = target.connect();
-                send(&mut socket, &frame(api.key, version, &body));
+                let mut client = target.connect();
+                client.offer(&frame(api.key, version, &body));
                 // A Produce with acks=0 has no answer.
-                _ = socket.shutdown(Shutdown::Write);
-                _ = receive(&mut socket);
+                _ = client.socket.shutdown(Shutdown::Write);
+                _ = client.receive_unless_closed();
             }
         }
     }

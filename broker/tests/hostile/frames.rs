@@ -9,7 +9,8 @@ use kafka_protocol::messages::ApiKey;
 use milena::handlers::APIS;
 use milena_protocol::schema::{self, sample};
 
-use crate::harness::{MIB, Random, Target, encoded, frame, memory_of, name, receive, send, uvarint};
+use crate::client::{encoded, frame, topic_name};
+use crate::harness::{MIB, Random, Target, memory_of, uvarint};
 
 const CLIENTS: usize = 4;
 /// A Fetch may ask to wait for days; what matters has happened when the others have answered.
@@ -119,9 +120,9 @@ fn unknown_tags_by_the_thousand_are_skipped_as_in_kafka() {
     let target = Target::start();
     for count in [1_u32, 1000, 1200] {
         let tags = (0..count).flat_map(|tag| [uvarint(1000 + tag), vec![40], vec![0x5a; 40]].concat());
-        let mut socket = target.connect();
-        send(&mut socket, &with_tags(&[uvarint(count), tags.collect()].concat()));
-        assert_eq!(receive(&mut socket).expect("an answer")[..6], [0, 0, 0, 7, 0, 0], "{count} tags");
+        let mut client = target.connect();
+        client.offer(&with_tags(&[uvarint(count), tags.collect()].concat()));
+        assert_eq!(client.receive_unless_closed().expect("an answer")[..6], [0, 0, 0, 7, 0, 0], "{count} tags");
     }
     target.assert_serves();
 }
@@ -132,9 +133,9 @@ fn duplicated_tags_and_one_of_megabytes_are_skipped_as_in_kafka() {
     let duplicated = [vec![3], [uvarint(9000), vec![1, 0]].concat().repeat(3)].concat();
     let huge = [vec![1], uvarint(9000), uvarint(5_000_000), vec![0; 5_000_000]].concat();
     for tags in [duplicated, huge] {
-        let mut socket = target.connect();
-        send(&mut socket, &with_tags(&tags));
-        assert_eq!(receive(&mut socket).expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
+        let mut client = target.connect();
+        client.offer(&with_tags(&tags));
+        assert_eq!(client.receive_unless_closed().expect("an answer")[..6], [0, 0, 0, 7, 0, 0]);
     }
     target.assert_serves();
 }
@@ -145,7 +146,7 @@ fn a_request_that_repeats_one_name_many_times_takes_no_quadratic_time() {
     use kafka_protocol::messages::MetadataRequest;
     use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
     let target = Target::start();
-    let topic = MetadataRequestTopic::default().with_name(Some(name("no-such-topic-at-all")));
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name("no-such-topic-at-all")));
     let request =
         MetadataRequest::default().with_topics(Some(vec![topic; 100_000])).with_allow_auto_topic_creation(false);
     let (answer, memory) = memory_of(|| target.ask_with(ApiKey::Metadata as i16, 8, &encoded(&request, 8)));

@@ -1,24 +1,20 @@
 //! A broker in this process, a client that behaves, and what both cost.
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
-use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, ProduceRequest, ProduceResponse, TopicName};
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
+use kafka_protocol::protocol::{Decodable, Encodable};
 use milena::Broker;
 use milena::config::ServerConfig;
 use milena_protocol::api;
 use milena_protocol::records::BatchBuilder;
 use tokio::runtime::Runtime;
 
-/// How long an answer or the end of a connection may take on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(2);
+use crate::client::{Client, encoded, frame, topic_name};
 
 pub(crate) const TOPIC: &str = "well-behaved";
 pub(crate) const MIB: usize = 1 << 20;
@@ -66,9 +62,7 @@ impl Target {
         let address = broker.addresses()[0];
         let panics_before = PANICS.load(Ordering::SeqCst);
         let target = Target { runtime, broker: Some(broker), address, panics_before, _dir: dir, _alone: alone };
-        let topic = CreatableTopic::default().with_name(name(TOPIC)).with_num_partitions(1).with_replication_factor(1);
-        let create = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        target.ask(ApiKey::CreateTopics, 7, &create).expect("an answer");
+        target.connect().create_topic(TOPIC, 1, &[]);
         target
     }
 
@@ -79,18 +73,17 @@ impl Target {
 
     /// As [`Target::ask`] with any body; the answer is without its header.
     pub(crate) fn ask_with(&self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
-        let mut socket = self.connect();
-        send(&mut socket, &frame(key, version, body));
-        let mut answer = receive(&mut socket)?;
+        let mut client = self.connect();
+        client.offer(&frame(key, version, body));
+        let mut answer = client.receive_unless_closed()?;
         let header = if api::response_header_version(key, version) >= 1 { 5 } else { 4 };
         Some(answer.split_off(header))
     }
 
-    pub(crate) fn connect(&self) -> TcpStream {
-        let socket = TcpStream::connect(self.address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket.set_nodelay(true).unwrap();
-        socket
+    pub(crate) fn connect(&self) -> Client {
+        let client = Client::connect(self.address);
+        client.socket.set_nodelay(true).unwrap();
+        client
     }
 
     /// A record is written and acknowledged: whoever else is connected, this client is served.
@@ -105,7 +98,7 @@ impl Target {
     /// Writes records to the topic with acks=1; the partition's error code.
     pub(crate) fn produce(&self, records: Bytes) -> Option<i16> {
         let data = PartitionProduceData::default().with_records(Some(records));
-        let topic = TopicProduceData::default().with_name(name(TOPIC)).with_partition_data(vec![data]);
+        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
         let mut answer = self.ask(ApiKey::Produce, 9, &request)?;
         let answer = ProduceResponse::decode(&mut answer, 9).unwrap();
@@ -114,9 +107,9 @@ impl Target {
 
     /// Whether the broker ends the connection after these bytes, without an answer.
     pub(crate) fn closes_after(&self, bytes: &[u8]) -> bool {
-        let mut socket = self.connect();
-        send(&mut socket, bytes);
-        receive(&mut socket).is_none()
+        let mut client = self.connect();
+        client.offer(bytes);
+        client.receive_unless_closed().is_none()
     }
 }
 
@@ -143,60 +136,6 @@ pub(crate) fn memory_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = status("VmRSS");
     let result = work();
     (result, status("VmHWM").saturating_sub(before))
-}
-
-pub(crate) fn name(text: &str) -> TopicName {
-    TopicName(StrBytes::from_string(text.to_owned()))
-}
-
-pub(crate) fn encoded(request: &impl Encodable, version: i16) -> Bytes {
-    let mut body = BytesMut::new();
-    request.encode(&mut body, version).unwrap();
-    body.freeze()
-}
-
-/// A request's frame with its length.
-pub(crate) fn frame(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
-    let mut frame = vec![0; 4];
-    frame.extend(key.to_be_bytes());
-    frame.extend(version.to_be_bytes());
-    frame.extend(7i32.to_be_bytes());
-    frame.extend([0, 1, b't']);
-    if api::request_header_version(key, version) >= 2 {
-        frame.push(0);
-    }
-    frame.extend(body);
-    let length = frame.len() as u32 - 4;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame
-}
-
-/// Sends; the broker may close before it has read everything.
-pub(crate) fn send(socket: &mut TcpStream, bytes: &[u8]) {
-    if let Err(error) = socket.write_all(bytes) {
-        assert!(matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe), "{error}");
-    }
-}
-
-/// The next answer, correlation id first; `None` at the end of the connection. Neither in time is a failure.
-pub(crate) fn receive(socket: &mut TcpStream) -> Option<Bytes> {
-    let mut length = [0; 4];
-    if !filled(socket.read_exact(&mut length)) {
-        return None;
-    }
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    filled(socket.read_exact(&mut answer)).then(|| answer.into())
-}
-
-fn filled(result: std::io::Result<()>) -> bool {
-    match result {
-        Ok(()) => true,
-        Err(error) => {
-            let ended = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
-            assert!(ended.contains(&error.kind()), "neither an answer nor the end: {error}");
-            false
-        }
-    }
 }
 
 pub(crate) fn uvarint(mut value: u32) -> Vec<u8> {

@@ -6,6 +6,9 @@
 #![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
 
 mod bombs;
+#[expect(dead_code, reason = "each test program uses another part of the client")]
+#[path = "../client/mod.rs"]
+mod client;
 mod connections;
 mod cves;
 mod frames;

@@ -6,22 +6,18 @@ use std::time::Instant;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ProduceRequest,
-    ProduceResponse,
+    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
 use milena::config::ServerConfig;
 use milena_protocol::record_batch::batches;
-use milena_protocol::records::BatchBuilder;
 use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
 use tokio::runtime::Runtime;
 
-use crate::client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, PATIENCE, text, topic_name};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
@@ -53,10 +49,6 @@ impl Running {
     fn stop(self) {
         self.runtime.block_on(self.broker.shutdown());
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 /// Log dir, whether it is the copy of a move, and offset lag.
@@ -98,21 +90,6 @@ impl Client {
         assert_eq!(response.responses[0].error_code, 0);
     }
 
-    /// Base offset.
-    fn append_value(&mut self, topic: &str) -> i64 {
-        let mut builder = BatchBuilder::new();
-        builder.append(1_000, None, Some(b"value"), []);
-        let batch = builder.build().unwrap().freeze();
-        let data = PartitionProduceData::default().with_records(Some(batch));
-        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
-        self.send(ApiKey::Produce, 9, &request);
-        let response: ProduceResponse = self.receive(ApiKey::Produce, 9);
-        let row = &response.responses[0].partition_responses[0];
-        assert_eq!(row.error_code, 0);
-        row.base_offset
-    }
-
     /// Base offsets of the batches from 0 on.
     fn base_offsets(&mut self, topic: &str) -> Vec<i64> {
         let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
@@ -152,7 +129,7 @@ fn leftovers(disk: &SimDisk) -> usize {
 fn under_way(client: &mut Client) {
     client.create_topic("t", 1, &[]);
     for offset in 0..3 {
-        assert_eq!(client.append_value("t"), offset);
+        assert_eq!(client.append("t", b"value"), offset);
     }
     assert_eq!(client.replicas(), [replica("/one", false, 0)]);
     client.limit_moves(Some(1));
@@ -165,7 +142,7 @@ fn a_restart_goes_on_with_a_move() {
     let disk = SimDisk::new(1);
     let (broker, mut client) = start(&disk);
     under_way(&mut client);
-    assert_eq!(client.append_value("t"), 3);
+    assert_eq!(client.append("t", b"value"), 3);
     assert_eq!(client.replicas(), [replica("/one", false, 0), replica("/two", true, 1)]);
     broker.stop();
 
@@ -173,7 +150,7 @@ fn a_restart_goes_on_with_a_move() {
     eventually(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
     client.limit_moves(None);
     eventually(&vec![replica("/two", false, 0)], || client.replicas());
-    assert_eq!(client.append_value("t"), 4);
+    assert_eq!(client.append("t", b"value"), 4);
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     eventually(&0, || leftovers(&disk));
     broker.stop();
@@ -181,7 +158,7 @@ fn a_restart_goes_on_with_a_move() {
     let (broker, mut client) = start(&disk);
     assert_eq!(client.replicas(), [replica("/two", false, 0)]);
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
-    assert_eq!(client.append_value("t"), 5);
+    assert_eq!(client.append("t", b"value"), 5);
     broker.stop();
 }
 
@@ -213,7 +190,7 @@ fn a_topic_that_is_deleted_while_it_moves_leaves_nothing() {
     eventually(&Vec::new(), || client.replicas());
     eventually(&0, || leftovers(&disk));
     client.create_topic("t", 1, &[]);
-    assert_eq!(client.append_value("t"), 0);
+    assert_eq!(client.append("t", b"value"), 0);
     broker.stop();
 }
 
@@ -225,12 +202,12 @@ fn a_log_dir_that_fails_ends_the_moves_to_it() {
     client.limit_moves(Some(2));
     let of_a_config = disk.operations() - before;
     under_way(&mut client);
-    assert_eq!(client.append_value("t"), 3);
+    assert_eq!(client.append("t", b"value"), 3);
     // The first operation after the change of the limit is the copier's.
     disk.fail_after(of_a_config, Fault::Broken);
     client.limit_moves(Some(i64::MAX));
     eventually(&vec![replica("/one", false, 0)], || client.replicas());
-    assert_eq!(client.append_value("t"), 4);
+    assert_eq!(client.append("t", b"value"), 4);
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     assert_eq!(client.alter_log_dir("t", "/two"), KAFKA_STORAGE_ERROR);
     assert_eq!(client.alter_log_dir("t", "/three"), 0);

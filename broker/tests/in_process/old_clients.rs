@@ -1,9 +1,9 @@
 //! What clients from before Kafka 2.1 ask, in versions that Kafka 4 refuses, byte by byte over a socket.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write as _;
+use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena::Broker;
@@ -17,6 +17,8 @@ use milena_protocol::records::{BatchBuilder, records};
 use milena_protocol::schema::{self, sample};
 use milena_protocol::{Codec, Level, guard, legacy};
 
+use crate::client::{Client, PATIENCE};
+
 const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
@@ -25,8 +27,6 @@ const OFFSET_FETCH: i16 = 9;
 const FIND_COORDINATOR: i16 = 10;
 const CREATE_TOPICS: i16 = 19;
 const DESCRIBE_CONFIGS: i16 = 32;
-/// Far longer than any answer takes.
-const PATIENCE: Duration = Duration::from_mins(2);
 /// What an answer may hold of converted records.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -50,46 +50,30 @@ async fn start(dir: &Path) -> Broker {
 }
 
 /// Runs a test's client against a broker of its own.
-async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(Client) -> T + Send + 'static) -> T {
+async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(OldClient) -> T + Send + 'static) -> T {
     let broker = start(dir).await;
     let address = broker.addresses()[0];
-    let result = tokio::task::spawn_blocking(move || test(Client::new(address))).await.unwrap();
+    let result = tokio::task::spawn_blocking(move || test(OldClient::new(address))).await.unwrap();
     broker.shutdown().await;
     result
 }
 
-struct Client {
-    socket: TcpStream,
-    correlation_id: i32,
-}
+/// Writes and reads the old versions by hand, because `kafka-protocol` does not have them.
+struct OldClient(Client);
 
-impl Client {
+impl OldClient {
     fn new(address: SocketAddr) -> Self {
-        let socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        Self { socket, correlation_id: 0 }
+        Self(Client::connect(address))
     }
 
     fn send(&mut self, key: i16, version: i16, body: &[u8]) {
-        self.correlation_id += 1;
-        let mut frame = BytesMut::new();
-        frame.put_u32(body.len() as u32 + 11);
-        frame.put_i16(key);
-        frame.put_i16(version);
-        frame.put_i32(self.correlation_id);
-        frame.put_slice(&[0, 1, b'c']);
-        frame.put_slice(body);
-        self.socket.write_all(&frame).unwrap();
+        self.0.try_to_send_body(key, version, body).unwrap();
     }
 
     /// The answer's body.
     fn receive(&mut self) -> Bytes {
-        let mut length = [0; 4];
-        self.socket.read_exact(&mut length).unwrap();
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.socket.read_exact(&mut frame).unwrap();
-        let mut frame = Bytes::from(frame);
-        assert_eq!(frame.get_i32(), self.correlation_id);
+        let mut frame = self.0.receive_bytes();
+        assert_eq!(frame.get_i32(), self.0.correlation_id);
         frame
     }
 
@@ -453,14 +437,14 @@ async fn an_old_consumer_is_led_over_control_batches_and_waits_behind_them() {
     std::fs::remove_file(dir.path().join(".kafka_cleanshutdown")).unwrap();
 
     with_broker(dir.path(), |mut client| {
-        let address = client.socket.peer_addr().unwrap();
+        let address = client.0.socket.peer_addr().unwrap();
         for version in 0..=3 {
             let [(0, set)] = &client.fetch(version, "t", 100, &[(0, 1)])[..] else { panic!("v{version}") };
             assert_eq!(messages(set).iter().map(|message| message.0).collect::<Vec<_>>(), [200], "v{version}");
             // Only control batches are left: the answer comes empty, but not before its time.
             assert_eq!(client.fetch(version, "t", 100, &[(0, 201)]), [(0, Bytes::new())]);
         }
-        let mut waiting = Client::new(address);
+        let mut waiting = OldClient::new(address);
         waiting.send_fetch(1, "t", 100, 60_000, &[(0, 201)]);
         assert_eq!(client.produce(2, "t", 0, &batch(Codec::None, &[b"last"])), (0, 205));
         let rows = waiting.receive_fetched(1);

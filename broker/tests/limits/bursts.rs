@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use milena_protocol::compression::{Codec, Level};
 use milena_protocol::records::BatchBuilder;
 
-use super::client::{frame, topic_name};
+use super::client::{encoded, frame, topic_name};
 use super::{Broker, Client};
 
 const LIMIT: &str = "ulimit -v 524288";
@@ -21,9 +21,9 @@ const KEPT: &str = "log.retention.ms=-1";
 fn old_consumers_that_never_read_leave_memory_to_others() {
     let broker = Broker::start(LIMIT, &[KEPT]);
     let mut client = broker.connect();
-    client.create_topic("t", 1);
+    client.create_topic("t", 1, &[]);
     for index in 0..6 {
-        assert_eq!(client.produce("t", &vec![b'v'; 900_000]), index);
+        assert_eq!(client.append("t", &vec![b'v'; 900_000]), index);
     }
     let question = old_fetch("t", 6_000_000);
     let mut deaf: Vec<Client> = (0..300).map(|_| broker.connect()).collect();
@@ -31,7 +31,7 @@ fn old_consumers_that_never_read_leave_memory_to_others() {
         client.socket.write_all(&question).unwrap();
     }
     for index in 6..26 {
-        assert_eq!(client.produce("t", b"small"), index);
+        assert_eq!(client.append("t", b"small"), index);
         thread::sleep(Duration::from_millis(200));
     }
     drop(deaf);
@@ -67,11 +67,11 @@ fn segments_question(topic: &str, rows: usize) -> Vec<u8> {
 fn a_question_for_all_segments_many_times_has_a_bounded_answer() {
     let broker = Broker::start(LIMIT, &["log.roll.ms=1", KEPT]);
     let mut client = broker.connect();
-    client.create_topic("t", 1);
+    client.create_topic("t", 1, &[]);
     for index in 0..2_000 {
         let mut builder = BatchBuilder::new();
         builder.append(1_000 + 10 * index, None, Some(b"v"), []);
-        assert_eq!(client.produce_batch("t", builder.build().unwrap().freeze()), index);
+        assert_eq!(client.append_batch("t", builder.build().unwrap().freeze()), index);
     }
     client.socket.write_all(&segments_question("t", 60_000)).unwrap();
     let answer = client.receive_bytes();
@@ -88,15 +88,15 @@ fn timestamps_are_looked_for_in_few_large_batches_at_once() {
     const CONNECTIONS: usize = 16;
     let broker = Broker::start(LIMIT, &[KEPT]);
     let mut client = broker.connect();
-    client.create_topic("t", 1);
+    client.create_topic("t", 1, &[]);
     let mut builder = BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT);
     builder.append(1_000, None, Some(&vec![0; 90_000_000]), []);
-    assert_eq!(client.produce_batch("t", builder.build().unwrap().freeze()), 0);
+    assert_eq!(client.append_batch("t", builder.build().unwrap().freeze()), 0);
 
     let partition = ListOffsetsPartition::default().with_timestamp(500);
     let topic = ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let question = frame(ApiKey::ListOffsets, 1, &request);
+    let question = frame(ApiKey::ListOffsets as i16, 1, &encoded(&request, 1));
     let mut asking: Vec<Client> = (0..CONNECTIONS).map(|_| broker.connect()).collect();
     for client in &mut asking {
         client.socket.write_all(&question).unwrap();

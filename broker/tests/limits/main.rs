@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 mod bursts;
+#[expect(dead_code, reason = "each test program uses another part of the client")]
+#[path = "../client/mod.rs"]
 mod client;
 mod markers;
 mod memory;
@@ -15,12 +17,12 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
 use tempfile::TempDir;
 
-use client::Client;
+use client::{Client, PATIENCE, encoded, frame, text};
 
-/// Far longer than any answer takes.
-const PATIENCE: Duration = Duration::from_mins(2);
 /// What shows that no answer comes.
 const A_WHILE: Duration = Duration::from_millis(300);
 
@@ -65,7 +67,7 @@ impl Broker {
     }
 
     fn connect(&self) -> Client {
-        Client::new(&self.address)
+        Client::connect(&self.address)
     }
 
     /// Kills it and returns what it has said.
@@ -89,6 +91,19 @@ impl Drop for Broker {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// A small question with a large answer: all configs of the broker with their documentation, many times.
+fn large_question(times: usize) -> Vec<u8> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(4)
+        .with_resource_name(text("1"))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource; times])
+        .with_include_synonyms(true)
+        .with_include_documentation(true);
+    frame(ApiKey::DescribeConfigs as i16, 4, &encoded(&request, 4))
 }
 
 /// What is ended when the attack is over.

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::client::{large_question, topic_name};
-use super::{A_WHILE, Broker, Client};
+use super::client::topic_name;
+use super::{A_WHILE, Broker, Client, large_question};
 
 /// Writes a marker into partition 0 of `t`. The other partitions do not exist, and make the request large.
 fn write_marker(client: &mut Client, partitions: i32) {
@@ -24,7 +24,7 @@ fn a_marker_does_not_wait_for_a_client_that_leaves_its_answers_unread() {
     const QUESTIONS: usize = 200;
     let broker = Broker::start("", &["queued.max.request.bytes=20000", "socket.request.max.bytes=20000"]);
     let (mut coordinator, mut slow) = (broker.connect(), broker.connect());
-    coordinator.create_topic("t", 1);
+    coordinator.create_topic("t", 1, &[]);
     slow.socket.write_all(&large_question(2).repeat(QUESTIONS)).unwrap();
 
     // The sockets fill up meanwhile.
@@ -40,7 +40,7 @@ fn a_marker_does_not_wait_for_a_client_that_leaves_its_answers_unread() {
 fn markers_are_written_while_a_stalled_request_holds_all_memory() {
     let broker = Broker::start("", &["queued.max.request.bytes=1000000", "socket.request.max.bytes=1000000"]);
     let (mut coordinator, mut stalled) = (broker.connect(), broker.connect());
-    coordinator.create_topic("t", 1);
+    coordinator.create_topic("t", 1, &[]);
     stalled.socket.write_all(&1_000_000_u32.to_be_bytes()).unwrap();
     stalled.socket.write_all(&vec![0; 100_000]).unwrap();
 
@@ -48,5 +48,5 @@ fn markers_are_written_while_a_stalled_request_holds_all_memory() {
     std::thread::sleep(A_WHILE);
     write_marker(&mut coordinator, 1);
     write_marker(&mut coordinator, 50_000);
-    assert_eq!(coordinator.produce("t", b"behind two markers"), 2);
+    assert_eq!(coordinator.append("t", b"behind two markers"), 2);
 }

@@ -14,8 +14,7 @@ use kafka_protocol::messages::{
     ApiKey, FindCoordinatorRequest, GroupId, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
 };
 
-use super::client::large_question;
-use super::{Broker, Client, Flag, PATIENCE};
+use super::{Broker, Client, Flag, PATIENCE, large_question};
 
 const LIMIT_BYTES: usize = 512 * 1024 * 1024;
 const ANNOUNCED_BYTES: u32 = 100 * 1024 * 1024;
@@ -109,8 +108,8 @@ fn lives_through_all_of_it_in_512_mb() {
     let limit = Limit::find();
     let broker = Broker::start(&limit.shell, &["log.retention.ms=-1"]);
     let mut client = broker.connect();
-    client.create_topic("small", 1);
-    client.create_topic("large", 1);
+    client.create_topic("small", 1, &[]);
+    client.create_topic("large", 1, &[]);
 
     let over = Flag::default();
     // Requests of 100 MiB that never come to their end: a little at once, a lot at once, then drop by drop.
@@ -130,16 +129,16 @@ fn lives_through_all_of_it_in_512_mb() {
     for _ in 0..10 {
         let address = broker.address.clone();
         attacks.push(thread::spawn(move || {
-            let mut client = Client::new(&address);
+            let mut client = Client::connect(&address);
             for index in 0..15 {
-                client.produce("large", &value(index, 900_000));
+                client.append("large", &value(index, 900_000));
             }
         }));
     }
     for index in 0..200 {
         let bytes = if index % 5 == 0 { 40_000 } else { 100 };
-        assert_eq!(client.produce("small", &value(index, bytes)), index);
-        assert!(client.fetch("small", index).iter().any(|(offset, _)| *offset == index));
+        assert_eq!(client.append("small", &value(index, bytes)), index);
+        assert!(client.batches("small", index).iter().any(|(offset, _)| *offset == index));
         thread::sleep(Duration::from_millis(50));
     }
     let large = attacks.split_off(5);
@@ -156,14 +155,14 @@ fn lives_through_all_of_it_in_512_mb() {
     assert!(most < LIMIT_BYTES);
     let mut next = 0;
     while next < 200 {
-        for (offset, batch) in client.fetch("small", next) {
+        for (offset, batch) in client.batches("small", next) {
             assert_eq!(offset, next);
             let expected = value(next, 20);
             assert!(batch.windows(expected.len() - 8).any(|window| window == &expected[..expected.len() - 8]));
             next += 1;
         }
     }
-    assert_eq!(broker.connect().produce("large", b"last"), 150, "all that was acknowledged is there");
+    assert_eq!(broker.connect().append("large", b"last"), 150, "all that was acknowledged is there");
     let said = broker.end();
     assert!(!said.contains("panicked"), "{said}");
 }
@@ -175,7 +174,7 @@ fn an_idle_connection_and_a_stalled_one_cost_little() {
     const EACH_MAX: usize = 24 * 1024;
     let broker = Broker::start("", &[]);
     let mut client = broker.connect();
-    client.create_topic("t", 1);
+    client.create_topic("t", 1, &[]);
     for what in ["idle", "stalled"] {
         let before = broker.status("VmRSS");
         let mut clients: Vec<Client> = (0..CONNECTIONS).map(|_| broker.connect()).collect();

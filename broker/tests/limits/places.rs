@@ -33,8 +33,8 @@ fn one_connection_too_many_of_an_address_is_closed_and_the_others_are_served() {
         }
     };
     three.is_greeted();
-    assert_eq!(three.alter("max.connections.per.ip.overrides", ""), 0);
-    assert_eq!(one.alter("max.connections.per.ip", "0"), 42, "it needs overrides");
+    assert_eq!(three.set_broker_config("max.connections.per.ip.overrides", ""), 0);
+    assert_eq!(one.set_broker_config("max.connections.per.ip", "0"), 42, "it needs overrides");
     let mut four = broker.connect();
     four.greet();
     four.is_greeted();
@@ -52,8 +52,8 @@ fn a_full_broker_lets_the_next_one_in_when_there_is_a_place() {
     let mut two = broker.connect();
     two.greet();
     assert!(two.hears_nothing());
-    assert_eq!(one.alter("max.connections", "0"), 42);
-    assert_eq!(one.alter("max.connections", "2"), 0);
+    assert_eq!(one.set_broker_config("max.connections", "0"), 42);
+    assert_eq!(one.set_broker_config("max.connections", "2"), 0);
     two.is_greeted();
     let mut three = broker.connect();
     three.greet();
@@ -61,8 +61,8 @@ fn a_full_broker_lets_the_next_one_in_when_there_is_a_place() {
     drop(one);
     three.is_greeted();
     // A lower limit closes what is beyond it.
-    assert_eq!(two.alter("listener.name.plaintext.max.connections", "5"), 0);
-    assert_eq!(three.alter("max.connections", "1"), 0);
+    assert_eq!(two.set_broker_config("listener.name.plaintext.max.connections", "5"), 0);
+    assert_eq!(three.set_broker_config("max.connections", "1"), 0);
     assert!(two.is_closed(), "the older of two that are in use");
     three.greet();
     three.is_greeted();
@@ -74,17 +74,17 @@ fn a_full_broker_lets_the_next_one_in_when_there_is_a_place() {
 fn a_flood_of_connections_leaves_descriptors_to_the_logs() {
     let broker = Broker::start("ulimit -n 256", &[]);
     let mut client = broker.connect();
-    client.create_topic("before", 1);
+    client.create_topic("before", 1, &[]);
     // Those that are not let in fill the backlog, and then connecting takes for ever.
     let address = broker.address.parse().unwrap();
     let flood: Vec<_> = (0..200).map_while(|_| TcpStream::connect_timeout(&address, A_WHILE * 10).ok()).collect();
     assert!(flood.len() > 100);
-    client.create_topic("during", 60);
+    client.create_topic("during", 60, &[]);
     for index in 0..20 {
-        assert_eq!(client.produce("during", b"value"), index);
-        assert_eq!(client.produce("before", b"value"), index);
+        assert_eq!(client.append("during", b"value"), index);
+        assert_eq!(client.append("before", b"value"), index);
     }
-    assert_eq!(client.fetch("during", 0).len(), 20);
+    assert_eq!(client.batches("during", 0).len(), 20);
     drop(flood);
     let mut after = broker.connect();
     after.greet();

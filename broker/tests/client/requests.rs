@@ -1,0 +1,120 @@
+//! Common requests.
+
+use bytes::Bytes;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
+    DeleteTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, FetchRequest, FetchResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ProduceRequest, ProduceResponse,
+};
+use milena_protocol::BatchHeader;
+use milena_protocol::records::BatchBuilder;
+
+use super::{Client, text, topic_name};
+
+impl Client {
+    pub(crate) fn greet(&mut self) {
+        self.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default());
+    }
+
+    pub(crate) fn is_greeted(&mut self) {
+        let response: ApiVersionsResponse = self.receive(ApiKey::ApiVersions, 0);
+        assert_eq!(response.error_code, 0);
+    }
+
+    pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
+        assert_eq!(self.try_to_create_topic(name, partitions, configs), 0);
+    }
+
+    /// Returns the error code.
+    pub(crate) fn try_to_create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> i16 {
+        let config = |(key, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(partitions)
+            .with_replication_factor(1)
+            .with_configs(configs.iter().map(config).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        self.send(ApiKey::CreateTopics, 7, &request);
+        let response: CreateTopicsResponse = self.receive(ApiKey::CreateTopics, 7);
+        response.topics[0].error_code
+    }
+
+    /// The metadata quorum as its leader describes it; `None` without an answer.
+    pub(crate) fn describe_quorum(&mut self) -> Option<DescribeQuorumResponse> {
+        let partition = PartitionData::default().with_partition_index(0);
+        let topic =
+            TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(vec![partition]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        self.try_to_send(ApiKey::DescribeQuorum, 2, &request).ok()?;
+        self.try_to_receive(ApiKey::DescribeQuorum, 2).ok()
+    }
+
+    /// Returns the error code.
+    pub(crate) fn delete_topic(&mut self, name: &str) -> i16 {
+        let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
+        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        self.send(ApiKey::DeleteTopics, 6, &request);
+        let response: DeleteTopicsResponse = self.receive(ApiKey::DeleteTopics, 6);
+        response.responses[0].error_code
+    }
+
+    /// Appends one record and returns its offset.
+    pub(crate) fn append(&mut self, topic: &str, value: &[u8]) -> i64 {
+        let mut builder = BatchBuilder::new();
+        builder.append(1_000, None, Some(value), []);
+        self.append_batch(topic, builder.build().unwrap().freeze())
+    }
+
+    /// Appends a batch and returns its offset.
+    pub(crate) fn append_batch(&mut self, topic: &str, records: Bytes) -> i64 {
+        let data = PartitionProduceData::default().with_index(0).with_records(Some(records));
+        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
+        self.send(ApiKey::Produce, 9, &request);
+        let response: ProduceResponse = self.receive(ApiKey::Produce, 9);
+        let row = &response.responses[0].partition_responses[0];
+        assert_eq!(row.error_code, 0);
+        row.base_offset
+    }
+
+    /// The batches from an offset on, by their offsets.
+    pub(crate) fn batches(&mut self, topic: &str, offset: i64) -> Vec<(i64, Bytes)> {
+        let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
+        let request = FetchRequest::default().with_max_wait_ms(0).with_max_bytes(1 << 20).with_topics(vec![topic]);
+        self.send(ApiKey::Fetch, 12, &request);
+        let response: FetchResponse = self.receive(ApiKey::Fetch, 12);
+        let partition = &response.responses[0].partitions[0];
+        assert_eq!(partition.error_code, 0);
+        let mut records = partition.records.clone().unwrap_or_default();
+        let mut batches = Vec::new();
+        while let Ok(header) = BatchHeader::parse(&records) {
+            if header.size_in_bytes() > records.len() {
+                break;
+            }
+            batches.push((header.base_offset, records.split_to(header.size_in_bytes())));
+        }
+        batches
+    }
+
+    /// Sets a config of broker 1 and returns the error code.
+    pub(crate) fn set_broker_config(&mut self, key: &str, value: &str) -> i16 {
+        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(4)
+            .with_resource_name(text("1"))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        self.send(ApiKey::IncrementalAlterConfigs, 1, &request);
+        let response: IncrementalAlterConfigsResponse = self.receive(ApiKey::IncrementalAlterConfigs, 1);
+        response.responses[0].error_code
+    }
+}
