@@ -271,7 +271,9 @@ async fn begin_duties(
         duties.spawn(keep_alive(Arc::clone(node), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
-        warn_of_missing_brokers(node);
+        let image = node.image();
+        let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
+        warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
         duties.spawn(crate::maintenance::run(Arc::clone(node), disk, stopped.clone()));
         duties.spawn(reports::report(Arc::clone(node), stopped.clone()));
     } else if node.config.authorizer.is_some() {
@@ -368,13 +370,12 @@ fn describe_quorum(
 }
 
 /// Groups and transactions wait for ever if their topics cannot be created, and their clients do not say why.
-fn warn_of_missing_brokers(node: &Node) {
-    if node.config.is_one_of_several() {
+fn warn_of_missing_brokers(config: &ServerConfig, brokers: usize, has_topic: impl Fn(&str) -> bool) {
+    if config.is_one_of_several() {
         // The others may be starting as well.
         return;
     }
-    let (image, settings) = (node.image(), node.settings());
-    let brokers = image.brokers.alive().count();
+    let settings = &config.settings;
     lifecycle::warn_of_default_replication_factor(settings.default_replication_factor, brokers);
     for (key, factor, topic, what) in [
         ("offsets.topic", settings.offsets_topic_replication_factor, OFFSETS_TOPIC, "consumer groups"),
@@ -385,7 +386,7 @@ fn warn_of_missing_brokers(node: &Node) {
             "transactions",
         ),
     ] {
-        if usize::try_from(factor).is_ok_and(|factor| factor > brokers) && image.topics.by_name(topic).is_none() {
+        if usize::try_from(factor).is_ok_and(|factor| factor > brokers) && !has_topic(topic) {
             tracing::warn!(
                 target: "kafka.server.KafkaServer",
                 "{key}.replication.factor={factor} needs as many brokers, and there are {brokers} so far: {what} have to wait for them"

@@ -8,7 +8,7 @@ use milena_controller::ControllerConfig;
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
-use super::{StartError, log_dirs, security};
+use super::{StartError, log_dirs, security, warn_of_missing_brokers};
 use crate::config::ServerConfig;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
@@ -23,6 +23,11 @@ pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     if config.process_roles.broker && config.is_one_of_several() {
         security::check_reaches_brokers(&config, &sasl)?;
     }
+
+    // Without the metadata, only this broker and its own partitions are known.
+    let has_topic =
+        |topic: &str| config.log_dirs.iter().any(|dir| disk.metadata(&dir.join(format!("{topic}-0"))).is_ok());
+    warn_of_missing_brokers(&config, 1, has_topic);
     Ok(())
 }
 

@@ -543,6 +543,19 @@ fn check_tells_where_values_come_from_and_starts_nothing() {
 }
 
 #[test]
+fn check_warns_of_a_replication_factor_that_one_broker_cannot_meet() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = "log.dirs=data\ndefault.replication.factor=2\noffsets.topic.replication.factor=3\n";
+    std::fs::write(dir.path().join("a.properties"), file).unwrap();
+    let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let (code, out, _) =
+        outcome(&check.args(["check", "a.properties"]).current_dir(&dir).env_clear().output().unwrap());
+    assert_eq!(code, 0);
+    assert!(out.contains("warning: default.replication.factor=2 is more than the number of brokers"), "{out}");
+    assert!(out.contains("warning: offsets.topic.replication.factor=3 needs as many brokers"), "{out}");
+}
+
+#[test]
 fn the_sample_configuration_has_no_fault_with_or_without_its_examples() {
     let dir = tempfile::tempdir().unwrap();
     let sample = include_str!("../../../config/server.properties");
