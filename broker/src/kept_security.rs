@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use milena_controller::METADATA_DIRECTORY;
 use milena_metadata::MetadataImage;
-use milena_storage::disk::Disk;
+use milena_storage::disk::{Disk, Open};
+use rustix::fs::{Mode, fchmod};
 
 use crate::config::sasl::AT_NEXT_START;
 use crate::config::{ServerConfig, has_effect_only_in_file, is_about_tls, properties};
@@ -45,12 +46,14 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     let kept: Keys = kept.map(|(key, value)| (key.to_string(), value.to_string())).collect();
     let before = read(disk, &path).ok();
     if before.as_ref() == Some(&kept) {
+        // Earlier releases wrote the copy readable for all. An error means that there is no copy.
+        _ = make_private(disk, &path, Open::Read);
         return;
     }
     for key in AT_NEXT_START.into_iter().filter(|key| before.as_ref().and_then(|it| it.get(*key)) != kept.get(*key)) {
         tracing::warn!(target: LOGGER, "The change of the dynamic config {key} takes effect at the next start");
     }
-    if let Err(error) = disk.replace(&path, properties::write(&kept).as_bytes()) {
+    if let Err(error) = write(disk, &path, &kept) {
         tracing::warn!(target: LOGGER, "Cannot write {}, so the next start begins with older configs: {error}", path.display());
     }
 }
@@ -66,4 +69,20 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Keys::new()),
         bytes => properties::parse(&bytes?).map_err(io::Error::other),
     }
+}
+
+/// Only the node's user may read the copy, because it can hold passwords.
+fn write(disk: &dyn Disk, path: &Path, kept: &Keys) -> io::Result<()> {
+    // `Disk::replace` fills this file and renames it.
+    make_private(disk, &path.with_added_extension("tmp"), Open::Create)?;
+    disk.replace(path, properties::write(kept).as_bytes())
+}
+
+fn make_private(disk: &dyn Disk, path: &Path, how: Open) -> io::Result<()> {
+    let file = disk.open(path, how)?;
+    // A simulated disk has no descriptors, and some mounted file systems have no modes.
+    if let Some(Err(error)) = file.descriptor().map(|descriptor| fchmod(descriptor, Mode::RUSR | Mode::WUSR)) {
+        tracing::warn!(target: LOGGER, "Cannot hide {} from other users: {error}", path.display());
+    }
+    Ok(())
 }

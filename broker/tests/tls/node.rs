@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use milena_controller::METADATA_DIRECTORY;
 use tempfile::{NamedTempFile, TempDir};
 
 /// The working directory of nodes and tools.
@@ -81,6 +82,11 @@ impl Node {
             process.kill().unwrap();
             process.wait().unwrap();
         }
+    }
+
+    /// The node's copy of its dynamic configs.
+    pub(crate) fn kept_configs(&self) -> PathBuf {
+        self.dir.path().join("data").join(METADATA_DIRECTORY).join("security.properties")
     }
 
     pub(crate) fn log(&self) -> String {

@@ -1,6 +1,7 @@
 //! What a node knows of its dynamic configs and its users before it has reached the quorum.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 
 use crate::cluster::{SASL, login};
 use crate::node::{ADMIN, MUTUAL, Node, STORES, fails, nodes, until};
@@ -45,6 +46,22 @@ fn a_node_starts_with_its_file_if_a_dynamic_keystore_is_gone() {
     until("the change is kept", || node.check(&[MUTUAL]).unwrap().contains("begins with the TLS of the file"));
     node.start(&[MUTUAL]).serves();
     node.tool(ADMIN, "topics --list").unwrap();
+}
+
+#[test]
+fn only_the_nodes_user_may_read_the_copy_of_the_dynamic_configs() {
+    let [mut node] = nodes();
+    let copy = node.kept_configs();
+    let mode = || fs::metadata(&copy).unwrap().permissions().mode() & 0o777;
+    node.start(&[MUTUAL]).serves();
+    let key = "listener.name.broker.ssl.keystore.location=renewed.pem";
+    node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {key}")).unwrap();
+    until("the change is kept", || copy.exists());
+    assert_eq!(mode(), 0o600);
+
+    fs::set_permissions(&copy, Permissions::from_mode(0o644)).unwrap();
+    node.start(&[MUTUAL]).serves();
+    assert_eq!(mode(), 0o600);
 }
 
 #[test]
