@@ -49,7 +49,7 @@ const DOCUMENTATION: &str = "documentation of the code (cargo doc -D warnings)";
 const TESTS: &str = "build of the tests";
 
 /// The test programs that take longest. They begin first, so that none of them runs alone at the end.
-const LONG_TESTS: [&str; 2] = ["broker: hostile", "xtask: bench"];
+const LONG_TESTS: [&str; 3] = ["broker/console: console", "broker: hostile", "xtask: bench"];
 
 /// Format, lints, the documentation of the code, and the rules of the house.
 pub(crate) fn check() -> Outcome<bool> {

@@ -34,6 +34,8 @@ pub struct Rules {
 #[derive(Debug)]
 struct Rule {
     pattern: Regex,
+    /// Matches whatever `pattern` does, without backtracking.
+    filter: Regex,
     name: Option<String>,
     labels: Vec<(String, String)>,
     value: Option<String>,
@@ -107,7 +109,7 @@ impl Rules {
                 Value::Meter(_) | Value::Durations(..) => unreachable!("an attribute is a number or a text"),
             }
             // Captures cost far more than a match.
-            if rule.pattern.is_match(&text).unwrap_or(false)
+            if rule.filter.is_match(&text).unwrap_or(false)
                 && let Ok(Some(captures)) = rule.pattern.captures(&text)
             {
                 let depends_on_value = captures.iter().skip(1).flatten().any(|group| group.end() > value_start);
@@ -204,6 +206,8 @@ rules:
   labels: {quantile: 0.$3}
 - pattern: BytesInPerSec><>one_minute_rate
   attrNameSnakeCase: true
+- pattern: kafka.(?!server|(net)work)\w+<.*(?<!Start), partition=(.+)><>Value
+  name: size_$2
 - pattern: .*, topic=orders><>Count
   name: never
 "#;
@@ -211,6 +215,7 @@ rules:
             "kafka_server_brokertopicmetrics_bytesin_total{fixed=\"1\",topic=\"orders\"} 50",
             "kafka_server_brokertopicmetrics_one_minute_rate{name=\"BytesInPerSec\"} 10",
             "raft_current_state{current_state=\"leader\"} 1",
+            "size_0 1234",
             "totaltimems_seconds{quantile=\"0.50\"} 0.0025",
         ];
         assert_eq!(lines(file), expected);

@@ -10,6 +10,8 @@ use crate::rules::Rules;
 use crate::table::{Kind, Metric};
 use crate::value::{QUANTILES, Value};
 
+const KEPT_BYTES_MAX: usize = 64 * 1024;
+
 /// Gives Kafka's metrics their names. Metrics without an MBean have the same name in every dialect.
 #[derive(Debug)]
 pub enum Dialect {
@@ -35,7 +37,7 @@ impl Allowlist {
 
 /// One scrape. The series of a metric must follow each other.
 ///
-/// It keeps one metric in memory. With rules it keeps all, because these may give one name to several.
+/// It writes as it goes. With rules it keeps all lines until the end, because rules may give one name to several metrics.
 #[derive(Debug)]
 pub struct Scrape<'a, W> {
     dialect: &'a mut Dialect,
@@ -55,6 +57,14 @@ impl<'a, W: io::Write> Scrape<'a, W> {
     /// Adds a series. `labels` are the values for the metric's first labels: a total has fewer than its parts.
     pub fn put<'v>(&mut self, metric: &'static Metric, labels: &[&str], value: impl Into<Value<'v>>) {
         self.put_value(metric, labels, value.into());
+
+        let is_streamed = !matches!(self.dialect, Dialect::Rules(_)) && self.families.0.len() == 1;
+        if let Some(Family(text)) =
+            self.families.0.values_mut().next().filter(|it| is_streamed && it.0.len() > KEPT_BYTES_MAX)
+        {
+            write(&mut self.out, text);
+            text.clear();
+        }
     }
 
     /// Writes the rest, and returns the writer or its first error.
@@ -131,12 +141,17 @@ impl<'a, W: io::Write> Scrape<'a, W> {
 
     fn flush(&mut self) {
         for Family(text) in std::mem::take(&mut self.families.0).into_values() {
-            if let Ok(out) = &mut self.out
-                && let Err(error) = out.write_all(text.as_bytes())
-            {
-                self.out = Err(error);
-            }
+            write(&mut self.out, &text);
         }
+    }
+}
+
+/// After an error nothing more is written.
+fn write(out: &mut io::Result<impl io::Write>, text: &str) {
+    if let Ok(writer) = out
+        && let Err(error) = writer.write_all(text.as_bytes())
+    {
+        *out = Err(error);
     }
 }
 
@@ -232,6 +247,15 @@ pub(crate) mod tests {
             r#"kafka_consumergroup_members{consumergroup="a\"} 1\n\\"} 2"#,
         ];
         assert_has(&sample(&mut Dialect::Default), &expected);
+    }
+
+    #[test]
+    fn a_large_metric_is_written_in_parts_under_one_head() {
+        let mut dialect = Dialect::Default;
+        let mut scrape = Scrape::new(&mut dialect, Vec::new());
+        (0..10_000).for_each(|index| scrape.put(&table::LOG_SIZE, &["orders", &index.to_string()], 1));
+        assert!(scrape.families.0.values().all(|family| family.0.len() <= KEPT_BYTES_MAX));
+        assert_eq!(String::from_utf8(scrape.finish().unwrap()).unwrap().lines().count(), 10_002);
     }
 
     #[test]

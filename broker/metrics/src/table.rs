@@ -101,13 +101,13 @@ metrics! {
         "Bytes of records sent to consumers.";
     PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalProduceRequestsPerSec" "Count")
-        "Partitions in Produce requests.";
+        "Appends that producers and coordinators have asked for.";
     FAILED_PRODUCE_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedProduceRequestsPerSec" "Count")
         "Partitions whose records were invalid, out of sequence or short of replicas.";
     FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=TotalFetchRequestsPerSec" "Count")
-        "Partitions read for consumers.";
+        "Partitions in Fetch requests.";
     FAILED_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=FailedFetchRequestsPerSec" "Count")
         "Partitions whose storage failed in a Fetch.";

@@ -313,7 +313,6 @@ async fn append(
         return Err(ResponseError::InvalidTopicException.into());
     }
     let partition = hosted(context, topic.id, partition.index)?;
-    partition.count(Counted::ProduceRequests, 1);
     let refusal = match partition.append(records, origin, acks, now).await {
         Ok(appended) => return Ok((appended, partition)),
         Err(failure) => refusal_of(&failure, partition.reader().log_start_offset()),

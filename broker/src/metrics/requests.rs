@@ -15,9 +15,9 @@ const KEYS: usize = 128;
 /// More than the highest version of any API.
 const VERSIONS: usize = 20;
 
-/// The last entry is for the Fetch of followers. An API takes memory from its first request on.
+/// The last two entries are the parts of Fetch. An API takes memory from its first request on.
 #[derive(Debug)]
-pub(crate) struct Requests([OnceLock<Box<Answered>>; KEYS + 1]);
+pub(crate) struct Requests([OnceLock<Box<Answered>>; KEYS + 2]);
 
 /// The answered requests of one API.
 #[derive(Debug, Default)]
@@ -28,49 +28,48 @@ pub(crate) struct Answered {
     pub(crate) durations: Histogram,
 }
 
-/// The name of the Fetch of followers.
-pub(crate) const FETCH_FOLLOWER: &str = "FetchFollower";
+/// As in Kafka, a Fetch counts under its own name, and under one of these without its errors.
+const PARTS_OF_FETCH: [&str; 2] = ["FetchConsumer", "FetchFollower"];
 
 impl Default for Requests {
     fn default() -> Self {
-        Self([const { OnceLock::new() }; KEYS + 1])
+        Self([const { OnceLock::new() }; KEYS + 2])
     }
 }
 
 impl Requests {
-    /// The counters of an API; `None` for a key that Kafka does not have.
-    pub(crate) fn of(&self, key: i16, is_replication: bool) -> Option<&Answered> {
-        let index = usize::try_from(key).ok().filter(|key| *key < KEYS)?;
-        Some(self.0[if is_replication { KEYS } else { index }].get_or_init(Box::default))
+    /// Counts an answered request. A key that Kafka does not have is ignored.
+    pub(crate) fn add(&self, key: i16, version: i16, is_replication: bool, errors: &[(i16, u32)], took: Duration) {
+        let Some(answered) = self.0[..KEYS].get(key as usize) else { return };
+        let answered = answered.get_or_init(Box::default);
+        answered.add(version, took);
+        if key == ApiKey::Fetch as i16 {
+            self.0[KEYS + usize::from(is_replication)].get_or_init(Box::default).add(version, took);
+        }
+
+        if errors.is_empty() {
+            answered.without_error.add(1);
+        }
+        for (code, count) in errors {
+            answered.errors.lock().entry(*code).or_default().add((*count).into());
+        }
     }
 
     /// The APIs that were asked, under Kafka's names for their metrics.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Answered)> {
         self.0.iter().enumerate().filter_map(|(key, answered)| {
-            let name = match key {
-                KEYS => FETCH_FOLLOWER,
-                _ if key == ApiKey::Fetch as usize => "FetchConsumer",
-                _ => api::find(key as i16)?.name,
-            };
+            let name = if key < KEYS { api::find(key as i16)?.name } else { PARTS_OF_FETCH[key - KEYS] };
             Some((name, &**answered.get()?))
         })
     }
 }
 
 impl Answered {
-    pub(crate) fn add(&self, version: i16, errors: &[(i16, u32)], took: Duration) {
+    fn add(&self, version: i16, took: Duration) {
         if let Some(meter) = self.versions.get(version as usize) {
             meter.add(1);
         }
         self.durations.add(took);
-        if errors.is_empty() {
-            return self.without_error.add(1);
-        }
-
-        let mut meters = self.errors.lock();
-        for (code, count) in errors {
-            meters.entry(*code).or_default().add((*count).into());
-        }
     }
 }
 

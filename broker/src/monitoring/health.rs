@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use milena_controller::QuorumStatus;
+use milena_controller::{QuorumReplica, QuorumStatus};
 use milena_metadata::PartitionRegistration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Watched;
 use crate::node::Node;
 
 /// How long a runtime or the active controller may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the other voters have to show that they are alive.
+const VOTER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Whether the runtimes run tasks. A recovery and a missing quorum do not count: a restart helps neither.
 pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
@@ -41,8 +43,7 @@ pub(crate) fn is_unfenced(node: &Node) -> Result<(), &'static str> {
 /// Whether the quorum keeps its majority without this node, and every replicated partition its `min.insync.replicas`.
 pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
     let node = watched.node.get().ok_or("the node is starting")?;
-    let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await;
-    keeps_majority(&quorum, node.id, node.config.quorum.fetch_timeout)?;
+    awaits_majority(node).await?;
 
     let image = node.controller.image();
     let mut needing = image.topics.iter().flat_map(|topic| {
@@ -55,17 +56,46 @@ pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
     })
 }
 
-/// A voter counts if it has had the leader's whole log within `silence_max`.
-fn keeps_majority(quorum: &QuorumStatus, node_id: i32, silence_max: Duration) -> Result<(), String> {
-    // The leader's own timestamp is its clock. It is unknown if the leader has not answered.
-    let leader = quorum.voters.iter().find(|voter| quorum.leader.is_some_and(|leader| leader.id == voter.node.id));
-    let now = leader.map(|leader| leader.last_caught_up_timestamp).filter(|now| *now >= 0);
-    let oldest = now.ok_or("the quorum has no leader")? - silence_max.as_millis() as i64;
+/// Waits until the leader hears from a majority without this node. What it has heard before does not count: the previous node
+/// of a rolling restart may have stopped a moment ago.
+async fn awaits_majority(node: &Node) -> Result<(), String> {
+    let (give_up, mut asked) = (Instant::now() + VOTER_PATIENCE, None);
+    loop {
+        let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await;
+        let since = *asked.get_or_insert(leaders_clock(&quorum).ok_or("the quorum has no leader")?);
+        let behind_max = node.config.quorum.fetch_timeout.as_millis() as i64;
+        // Timestamps are rounded, so one of the same event may differ by a millisecond.
+        let is_left = |voter: &&QuorumReplica| {
+            voter.node.id != node.id
+                && voter.last_fetch_timestamp > since + 1
+                && voter.last_caught_up_timestamp >= since - behind_max
+        };
 
-    let others =
-        quorum.voters.iter().filter(|voter| voter.node.id != node_id && voter.last_caught_up_timestamp >= oldest);
-    let (left, voters) = (others.count(), quorum.voters.len());
-    if left * 2 > voters { Ok(()) } else { Err(format!("only {left} of {voters} voters would be left")) }
+        let (left, voters) = (quorum.voters.iter().filter(is_left).count(), quorum.voters.len());
+        if left * 2 > voters {
+            return Ok(());
+        }
+        if Instant::now() >= give_up {
+            return Err(format!("only {left} of {voters} voters would be left"));
+        }
+        sleep(VOTER_PATIENCE / 30).await;
+    }
+}
+
+/// The time of the answer; `None` unless it is the leader's.
+fn leaders_clock(quorum: &QuorumStatus) -> Option<i64> {
+    let leader = quorum.voters.iter().find(|voter| quorum.leader.is_some_and(|leader| leader.id == voter.node.id));
+    leader.map(|leader| leader.last_fetch_timestamp).filter(|now| *now >= 0)
+}
+
+/// Whether this node leads the quorum, and has heard from a majority within one and a half fetch timeouts. Kafka's leader
+/// resigns after that time; ours only stops deciding.
+pub(super) fn is_active_controller(node: &Node, own_view: &QuorumStatus) -> bool {
+    let silence_max = node.config.quorum.fetch_timeout.as_millis() as i64 * 3 / 2;
+    leaders_clock(own_view).is_some_and(|now| {
+        let heard = own_view.voters.iter().filter(|voter| voter.last_fetch_timestamp >= now - silence_max);
+        heard.count() * 2 > own_view.voters.len()
+    })
 }
 
 fn needs(partition: &PartitionRegistration, node_id: i32, min_in_sync: usize) -> bool {

@@ -14,7 +14,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::Watched;
-use crate::metrics::requests::FETCH_FOLLOWER;
 use crate::metrics::traffic::Counted;
 use crate::node::Node;
 
@@ -101,7 +100,7 @@ fn tick(node: &Node, interval: Duration) -> Sample {
     for (name, answered) in counters.requests.all() {
         answered.versions.iter().chain([&answered.without_error]).chain(answered.errors.lock().values()).for_each(tick);
         let durations = answered.durations.tick();
-        if name != FETCH_FOLLOWER {
+        if !["Fetch", "FetchFollower"].contains(&name) {
             sample.requests += durations.count() as f64 / interval.as_secs_f64();
         }
         if name == "Produce" {

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -31,12 +32,14 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
     let MetricsPort { mut address, origin, dialect, detail } = port;
     let is_java = origin == Origin::Java;
     let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, is_java });
+    // A scraper that stalls keeps the others waiting.
+    let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
     let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
         let bound = Bound::new(&address.host, address.port, tls);
         let bound = bound
             .or_else(|error| if origin == Origin::Default { Bound::new(&address.host, 0, None) } else { Err(error) });
-        let served = bound
-            .and_then(|it| it.serve("metrics", Limits::default(), || move |request| Arc::clone(&port).answer(request)));
+        let served =
+            bound.and_then(|it| it.serve("metrics", limits, || move |request| Arc::clone(&port).answer(request)));
         served.map_err(|error| format!("the metrics cannot listen on {address}: {error}"))
     });
 

@@ -299,6 +299,7 @@ impl Partition {
         acks: i16,
         now: Timestamp,
     ) -> Result<Appended, AppendFailure> {
+        self.count(Counted::ProduceRequests, 1);
         // Without the append lock, so that other producers can append at the same time. Errors of the batch are answered
         // after those of the partition, by `Log::append_prepared`.
         let prepared =

@@ -60,9 +60,8 @@ impl Counting {
 
     pub(super) fn sent(&self, Received { key, version, at }: Received, outcome: &Outcome, bytes: usize) {
         self.connected.bytes_out.add(bytes as u64);
-        if let Some(answered) = self.counters.requests.of(key, outcome.is_replication) {
-            answered.add(version, &outcome.errors, self.counters.clock.monotonic().saturating_sub(at));
-        }
+        let took = self.counters.clock.monotonic().saturating_sub(at);
+        self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, took);
 
         for (code, _) in outcome.errors.iter().filter(|(code, _)| REFUSED.iter().any(|error| error.code() == *code)) {
             let api = api::find(key).map_or("A request", |api| api.name);

@@ -50,6 +50,9 @@ fn rule(rule: &Yaml) -> Result<Rule, String> {
     };
     Ok(Rule {
         pattern: Regex::new(&pattern).map_err(|error| error.to_string())?,
+        filter: Regex::new(&without_lookarounds(&pattern))
+            .or_else(|_| Regex::new(""))
+            .map_err(|error| error.to_string())?,
         name: text(&rule["name"]),
         labels: labels.filter_map(|(key, value)| text(key).zip(text(value))).collect(),
         value: text(&rule["value"]).filter(|value| !value.is_empty()),
@@ -58,6 +61,23 @@ fn rule(rule: &Yaml) -> Result<Rule, String> {
         help: text(&rule["help"]),
         has_snake_case: is_true(&rule["attrNameSnakeCase"]),
     })
+}
+
+/// Leaves out `(?=…)`, `(?!…)`, `(?<=…)` and `(?<!…)`. Each only narrows a pattern, and makes it many times slower.
+fn without_lookarounds(pattern: &str) -> String {
+    let (mut kept, mut depth, mut is_escaped, mut is_in_class) = (String::new(), 0, false, false);
+    for (at, char) in pattern.char_indices() {
+        let is_syntax = !is_escaped && !is_in_class;
+        let opens = is_syntax && ["(?=", "(?!", "(?<=", "(?<!"].iter().any(|start| pattern[at..].starts_with(start));
+        if depth == 0 && !opens {
+            kept.push(char);
+        } else if is_syntax {
+            depth += i32::from(char == '(') - i32::from(char == ')');
+        }
+        is_in_class = if is_escaped { is_in_class } else { char == '[' || is_in_class && char != ']' };
+        is_escaped = !is_escaped && char == '\\';
+    }
+    kept
 }
 
 fn objects(file: &Yaml, keys: &[&str]) -> Result<Vec<ObjectPattern>, String> {

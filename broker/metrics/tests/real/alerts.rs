@@ -92,8 +92,9 @@ fn a_real_fault_makes_each_alert_fire() {
     fs::write(disk.0.join("filler"), vec![1; free - 6_000_000]).unwrap();
     until_firing(&["LogDirOffline", "DiskAlmostFull"]);
 
-    nodes.kill(2);
-    nodes.kill(3);
+    // The leader survives: it has lost its majority, and nobody has told it.
+    let leader = prometheus.query("max(kafka_server_raftmetrics_current_leader)")[0] as i32;
+    (1..=3).filter(|id| *id != leader).for_each(|id| nodes.kill(id));
     until_firing(&["NoActiveController"]);
     let all = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: Milena"));
     assert_eq!(fired, all.collect());

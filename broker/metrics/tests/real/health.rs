@@ -27,6 +27,7 @@ fn a_node_lives_before_it_is_ready_and_says_when_it_may_stop() {
     until_says(&ports[&1], "/safe-to-stop", 503, "orders-0 and 0 more partitions");
     until_says(&ports[&3], "/safe-to-stop", 200, "ok");
     nodes.kill(2);
+    assert_eq!(get(&ports[&3], "/safe-to-stop").unwrap().0, 503, "at once");
     until_says(&ports[&3], "/safe-to-stop", 503, "only 1 of 3 voters");
 
     nodes.kill(1);

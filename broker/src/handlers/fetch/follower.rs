@@ -27,6 +27,7 @@ use super::{Reply, empty_response, respond};
 use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
 use crate::fetch::read::checked;
 use crate::fetch::session::INITIAL_EPOCH;
+use crate::metrics::traffic::Counted;
 use crate::node::Node;
 use crate::replica::followers::{FollowerSession, Waiting};
 use crate::replica::partition::{Found, Partition, PartitionError};
@@ -127,6 +128,7 @@ async fn ask(
         Ok(partition) => partition,
         Err(refusal) => return Some(Row::new(topic_id, index, fetch.leader_epoch, code_of_refusal(refusal).code())),
     };
+    partition.count(Counted::FetchRequests, 1);
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
             let has_readers = asked.unknown_tagged_fields.contains_key(&HAS_READERS);

@@ -8,6 +8,7 @@ use milena_metrics::Value;
 use milena_metrics::table::{self, Metric};
 
 use super::Out;
+use crate::monitoring::health::is_active_controller;
 use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
 use crate::node::Node;
@@ -52,9 +53,10 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled, detai
 /// Returns whether this node is the active controller.
 fn write_quorum(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) -> bool {
     let (quorum, statistics) = (node.controller.quorum(), node.controller.statistics());
-    let leader = quorum.leader.map_or(-1, |leader| leader.id);
+    let is_active = is_active_controller(node, &quorum);
+    let leader = quorum.leader.map(|leader| leader.id).filter(|id| *id != node.id || is_active).unwrap_or(-1);
     let state = match quorum.voters.iter().find(|voter| voter.node.id == node.id) {
-        _ if leader == node.id => "leader",
+        _ if is_active => "leader",
         None => "observer",
         Some(_) if leader < 0 => "unattached",
         Some(_) => "follower",
@@ -75,7 +77,7 @@ fn write_quorum(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) -> bool {
     out.put(&table::RAFT_BYTES_OUT, &[], statistics.outgoing_bytes.load(Relaxed));
     out.put(&table::RAFT_RESPONSES, &[], statistics.responses.load(Relaxed));
     out.put(&table::RAFT_BYTES_IN, &[], statistics.incoming_bytes.load(Relaxed));
-    leader == node.id
+    is_active
 }
 
 fn write_as_exporter(out: &mut Out<'_, '_>, image: &MetadataImage, detail: Partitions) {

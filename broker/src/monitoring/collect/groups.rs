@@ -23,6 +23,8 @@ use crate::node::Node;
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Clients choose the names of groups. Further groups get no series.
 const SERIES_MAX: usize = 100_000;
+/// A series counts once more for each so many bytes of its group's name.
+const NAME_BYTES: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Groups {
@@ -41,12 +43,13 @@ impl Groups {
         }
 
         // Small groups first, so that one huge group displaces no other.
-        all.sort_by_key(|group| group.offsets.len());
+        let weight = |group: &GroupSummary| 1 + group.name.len() / NAME_BYTES;
+        all.sort_by_key(|group| (1 + group.offsets.len()) * weight(group));
         let (mut shown, mut all_series, mut dropped_series) = (0, 0, 0);
         for group in &all {
             let of_partitions = if detail.partitions == Partitions::None { 0 } else { 2 * group.offsets.len() };
             let series = 1 + by_topic(group).count() + of_partitions;
-            all_series += series;
+            all_series += series * weight(group);
             if all_series <= SERIES_MAX { shown += 1 } else { dropped_series += series }
         }
         let high_watermarks = high_watermarks(node, &node.image(), &all[..shown]).await;

@@ -154,7 +154,12 @@ pub(super) fn write_log_dirs(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampl
     }
 
     for log_dir in 0..directories.len() {
-        out.put(&table::UNCLEANABLE, &[&path(log_dir)], uncleanable.get(&log_dir).copied().unwrap_or(0));
+        // JMX quotes a value with such characters, and the exporter keeps the quotes.
+        out.put(
+            &table::UNCLEANABLE,
+            &[&format!("\"{}\"", path(log_dir))],
+            uncleanable.get(&log_dir).copied().unwrap_or(0),
+        );
     }
     out.put(&table::CLEANER_PAUSE, &[], node.now() - cleaner.time_of_last_run.load(Relaxed).max(node.counters.started));
     for (metric, value) in [

@@ -23,7 +23,9 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) {
     for (api, answered) in counters.requests.all() {
         // Copied: writing may wait for the scraper, and requests take this lock.
         let errors: Vec<_> = answered.errors.lock().iter().map(|(code, meter)| (*code, meter.rates())).collect();
-        for (code, rates) in [(0, answered.without_error.rates())].into_iter().chain(errors) {
+        for (code, rates) in
+            [(0, answered.without_error.rates())].into_iter().chain(errors).filter(|(_, it)| it.count > 0)
+        {
             out.put(&table::ERRORS, &[api, &error_name(code)], rates);
         }
     }
