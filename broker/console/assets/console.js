@@ -94,7 +94,7 @@ async function submit(form) {
 async function preview(form) {
   const previewed = () => {
     const fields = fieldsOf(form);
-    ["password", "confirm", "shown"].forEach((name) => fields.delete(name));
+    ["password", "confirm", "shown", "pinned"].forEach((name) => fields.delete(name));
     fields.set("preview", "1");
     return fields;
   };
@@ -201,7 +201,10 @@ document.addEventListener("input", ({ target }) => {
   const form = target instanceof Element && target.matches(":not([name=confirm])") && target.closest("form");
   if (!form) return;
   clearTimeout(typing);
-  if (form.matches(".action")) typing = setTimeout(() => preview(form), TYPING_MS);
+  if (form.matches(".action")) {
+    form.querySelector(".preview")?.setAttribute("aria-busy", "true");
+    typing = setTimeout(() => preview(form), TYPING_MS);
+  }
   if (form.matches("[data-filter]")) {
     history.replaceState(null, "", `?${fieldsOf(form)}`);
     typing = setTimeout(refresh, TYPING_MS);

@@ -23,6 +23,8 @@ use crate::{
 
 /// Kafka's limit for a string in a request.
 const LINE_BYTES_MAX: usize = i16::MAX as usize;
+/// A longer text or command is not written into the page: markup can make it many times as long.
+const ECHO_BYTES_MAX: usize = 64 * 1024;
 
 enum Control {
     Line,
@@ -53,6 +55,8 @@ pub(crate) struct Form<'a> {
     confirmation: Option<String>,
     /// Stands for the values whose effect is shown.
     shown: DefaultHasher,
+    /// The numbers that the effect shows.
+    pinned: Vec<i64>,
     /// The status and the message of a problem that belongs to no field.
     problem: Option<(u16, String)>,
 }
@@ -68,6 +72,7 @@ impl<'a> Form<'a> {
             command: String::new(),
             confirmation: None,
             shown: DefaultHasher::new(),
+            pinned: Vec::new(),
             problem: None,
         }
     }
@@ -180,6 +185,20 @@ impl<'a> Form<'a> {
         fact.hash(&mut self.shown);
     }
 
+    /// Replaces numbers that move, such as end offsets, by those that the user has seen and now confirms.
+    /// It must follow all fields and every [`Self::depends_on`].
+    pub(crate) fn pin(&mut self, numbers: Vec<&mut i64>) {
+        let seen = self.visit.text("pinned").split_terminator(',').map(|it| it.parse().ok().filter(|it| *it >= 0));
+        let seen = seen.collect::<Option<Vec<i64>>>().filter(|seen| seen.len() == numbers.len());
+        let is_confirming = self.is_submitted() && self.has_same_values();
+        self.require("", !is_confirming || seen.is_some(), "Check the effect, and confirm again.");
+
+        self.pinned = seen.filter(|_| is_confirming).unwrap_or_else(|| numbers.iter().map(|it| **it).collect());
+        for (number, pinned) in numbers.into_iter().zip(&self.pinned) {
+            *number = *pinned;
+        }
+    }
+
     /// Makes the action destructive: it asks for this name.
     pub(crate) fn confirm(&mut self, name: &str) {
         self.confirmation = Some(name.to_owned());
@@ -204,8 +223,12 @@ impl<'a> Form<'a> {
         self.confirmation.as_ref().is_none_or(|name| self.visit.text("confirm") == typed(name))
     }
 
+    fn has_same_values(&self) -> bool {
+        self.visit.text("shown") == self.shown.finish().to_string()
+    }
+
     fn was_shown(&self) -> bool {
-        self.confirmation.is_none() || self.visit.text("shown") == self.shown.finish().to_string()
+        self.confirmation.is_none() || self.has_same_values()
     }
 
     /// Whether the action must run now.
@@ -229,7 +252,9 @@ impl<'a> Form<'a> {
                     (self.effect)
                     @if let Some((_, problem)) = &self.problem { p.notice.bad role="alert" { (Lines(problem)) } }
                     input type="hidden" name="shown" value=(self.shown.finish());
-                    @if !self.command.is_empty() { (view::command(&self.command)) }
+                    @let pinned: Vec<_> = self.pinned.iter().map(i64::to_string).collect();
+                    input type="hidden" name="pinned" value=(pinned.join(","));
+                    @if (1..=ECHO_BYTES_MAX).contains(&self.command.len()) { (view::command(&self.command)) }
                 }
                 @if let Some(name) = &self.confirmation {
                     label.field {
@@ -267,7 +292,7 @@ impl Field {
                     }
                     // Browsers drop the first line break of a text area.
                     Control::Area => textarea name=(name) rows="4" spellcheck="false" aria-invalid=[invalid] {
-                        "\n" (self.value)
+                        "\n" @if self.value.len() <= ECHO_BYTES_MAX { (self.value) }
                     },
                     Control::Choice(options) => select name=(name) aria-invalid=[invalid] {
                         @for (value, label) in options {
@@ -277,6 +302,8 @@ impl Field {
                 }
                 @if let Some(problem) = problem {
                     span.problem role="alert" { (Lines(problem)) }
+                } @else if self.value.len() > ECHO_BYTES_MAX {
+                    span.problem { "Your text is too long to show it again. Enter it once more." }
                 } @else if !self.hint.is_empty() {
                     span.hint { (self.hint) }
                 }

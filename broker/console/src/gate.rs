@@ -23,6 +23,10 @@ const CONTENT_SECURITY_POLICY: &str =
     "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 /// Pages that are made at once. Each may hold the metadata of the cluster and a few megabytes of records.
 const PAGES_AT_ONCE: usize = 8;
+/// Only a record needs more.
+const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
+/// A longer link is forgotten during a login.
+const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 const HOST_ACL: &str = "An ACL with a host applies to this user. Brokers see the console's address and not the \
                         browser's, so the console cannot honour it.";
@@ -102,6 +106,10 @@ impl Gate {
         let route = path.strip_prefix('/').unwrap_or(path);
         if let Some(asset) = view::asset(route) {
             return asset;
+        }
+
+        if route != "produce" && request.body.len() > SMALL_FORM_BYTES_MAX {
+            return Response::text(413, "The form is too large.\n");
         }
 
         let fields = Fields::of(request);
@@ -217,7 +225,7 @@ impl Gate {
     /// The page for a browser without a session.
     fn entrance(&self, status: u16, next: &str, user: &str, problem: Option<&str>) -> Response {
         let page = match self.policy.entry {
-            Entry::Password(_) => frame::login(next, user, problem),
+            Entry::Password(_) => frame::login(if next.len() > NEXT_BYTES_MAX { "" } else { next }, user, problem),
             _ => frame::token_needed(),
         };
         view::html(status, page)

@@ -66,7 +66,9 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
         };
         Some((it.clone(), wanted.min(end).max(start)))
     };
-    let new: BTreeMap<_, _> = partitions.iter().filter_map(new_offset).collect();
+    let mut new: BTreeMap<_, _> = partitions.iter().filter_map(new_offset).collect();
+    form.depends_on(new.keys().map(ToString::to_string).collect::<Vec<_>>());
+    form.pin(new.values_mut().collect());
 
     let listed: Vec<_> = new.iter().collect();
     let (shown, more) = view::first(&listed);

@@ -199,7 +199,7 @@ async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: C
     }
 }
 
-fn write_line(lines: &mut String, Entry { partition, record, .. }: &Entry<'_>) {
+fn write_line(lines: &mut String, Entry { partition, record, is_transactional, .. }: &Entry<'_>) {
     let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| plain_text(bytes).ok_or(bytes)) {
         None => format!(r#""{name}":null"#),
         Some(Ok(text)) => format!(r#""{name}":{}"#, Value::from(text)),
@@ -207,7 +207,8 @@ fn write_line(lines: &mut String, Entry { partition, record, .. }: &Entry<'_>) {
     };
     let (offset, timestamp) = (record.offset, record.timestamp);
     let place = format!(r#"{{"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#);
-    lines.extend([&place, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
+    let kind = if *is_transactional { r#""transactional":true,"# } else { "" };
+    lines.extend([&place, kind, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
     for (index, header) in record.headers().enumerate() {
         let start = if index == 0 { "{" } else { ",{" };
         lines.extend([start, &field("key", Some(header.key)), ",", &field("value", header.value), "}"]);

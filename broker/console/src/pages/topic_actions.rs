@@ -23,6 +23,8 @@ use crate::{
 
 const PARTITIONS_MAX: i64 = 100_000;
 const CONFIGS_MAX: usize = 100;
+/// The configs whose change can delete records.
+const RETENTION_KEYS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
 pub(super) async fn create(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Create a topic", "./topics");
@@ -70,7 +72,15 @@ pub(super) async fn configure(visit: &Visit<'_>) -> Outcome {
     let value = form.line("value", "Value", config.value.as_deref().unwrap_or_default());
     let is_set = form.choice("change", "Change", [("set", "Set this value"), ("remove", "Use the default")]) == "set";
     let value = is_set.then(|| value.trim());
-    form.effect(html! { p { "Now: " (configs::value(&config)) } p.faint { (configs::documentation(&config)) } });
+    let can_delete = RETENTION_KEYS.contains(&key);
+    form.effect(html! {
+        p { "Now: " (configs::value(&config)) }
+        p.faint { (configs::documentation(&config)) }
+        @if can_delete { p.notice.bad { "The broker deletes for good the records that the new value does not keep." } }
+    });
+    if can_delete {
+        form.confirm(name);
+    }
     let (option, entry) = match value {
         Some(list) if list.contains(',') => ("--add-config", format!("{key}=[{list}]")),
         Some(value) => ("--add-config", format!("{key}={value}")),
@@ -101,6 +111,7 @@ pub(super) async fn add_partitions(visit: &Visit<'_>) -> Outcome {
         p.notice.warn { "The topic has " (counted(now, "partition")) ". "
             "Partitions cannot be removed, and most keys will go to another partition than before." }
     });
+    form.confirm(name);
     form.command("topics", &["--alter", "--topic", name, "--partitions", &total.to_string()]);
 
     if form.is_ready() {
@@ -128,7 +139,9 @@ pub(super) async fn delete_records(visit: &Visit<'_>) -> Outcome {
     let cut = |index: &i32| Some((*index, (*ends.get(index)?).min(before.unwrap_or(i64::MAX))));
     let cuts: Option<BTreeMap<i32, i64>> = chosen.map(cut).collect();
     form.require("partition", cuts.is_some(), "A partition has no leader that answers.");
-    let cuts = cuts.unwrap_or_default();
+    let mut cuts = cuts.unwrap_or_default();
+    form.depends_on((topic.id, cuts.keys().collect::<Vec<_>>()));
+    form.pin(cuts.values_mut().collect());
 
     let lost = |(index, cut): (&i32, &i64)| cut.saturating_sub(starts.get(index).copied().unwrap_or_default()).max(0);
     let all = cuts.iter().map(lost).fold(0, i64::saturating_add);

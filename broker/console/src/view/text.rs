@@ -131,7 +131,8 @@ pub(crate) fn time(milliseconds: i64) -> Markup {
 
 /// Reads a time in UTC or with an offset, milliseconds since 1970, or a span before now such as `15m`.
 pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
-    let text = text.trim();
+    // Nothing is before 1970, and jiff asserts on some negative years.
+    let text = Some(text.trim()).filter(|text| !text.starts_with('-'))?;
     let since_1970 = || text.parse().ok();
     let exact = || text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
     let utc = || {
@@ -171,6 +172,7 @@ mod tests {
     fn reads_times() {
         let times = ["1970-01-01 00:01", "1970-01-01T01:01:00+01:00", "60000", "1m", "-1", "soon", "1970-13-01"];
         let minute = Some(60_000);
+        assert_eq!(parse_time("-009999-01-02T01:59:58.5Z", 0), None);
         assert_eq!(times.map(|text| parse_time(text, 120_000)), [minute, minute, minute, minute, None, None, None]);
     }
 }

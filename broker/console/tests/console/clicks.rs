@@ -12,6 +12,7 @@ use crate::{
 
 /// It has no blank, so that it passes as one word of a command.
 const MARKUP: &str = "\"'><mark>x</mark>";
+const PREVIEW_IS_CURRENT: &str = "document.querySelector('dialog .preview:not([aria-busy])') != null";
 
 #[test]
 #[ignore = "needs MILENA_BIN and chromium"]
@@ -46,10 +47,12 @@ fn begin(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
     for (name, value) in fields {
         browser.fill(&format!("dialog [name={name}]"), value);
     }
+    browser.wait(PREVIEW_IS_CURRENT);
 }
 
 #[track_caller]
 fn finish(browser: &mut Browser) {
+    browser.wait(PREVIEW_IS_CURRENT);
     browser.follow("dialog .primary", "");
     browser.wait_for_text(".toast", "The ");
 }
@@ -78,9 +81,9 @@ fn topics(nodes: &Nodes, browser: &mut Browser) {
     nodes.run("topics --create --topic retry --partitions 1");
 
     browser.follow(".tabs a", "Configs");
-    act(browser, "Edit", &[("value", "88888888")]);
+    act(browser, "Edit", &[("value", "88888888"), ("confirm", "orders")]);
     until_output(nodes, "topics --describe", "retention.ms=88888888", true);
-    act(browser, "Add partitions", &[("total", "2")]);
+    act(browser, "Add partitions", &[("total", "2"), ("confirm", "orders")]);
     until_output(nodes, "topics --describe", "PartitionCount: 2", true);
 }
 

@@ -62,8 +62,13 @@ impl Http {
     /// Previews an action, and submits it.
     pub(crate) fn act(&self, target: &str, fields: &[(&str, &str)]) -> Answer {
         let preview = self.post(target, &[fields, &[("preview", "1")]].concat());
-        let shown = preview.between("name=\"shown\" value=\"", "\"").pop().unwrap_or_default();
-        self.post(target, &[fields, &[("shown", &shown)]].concat())
+        self.confirm(&preview, target, fields)
+    }
+
+    /// Submits an action with the hidden fields of its preview.
+    pub(crate) fn confirm(&self, preview: &Answer, target: &str, fields: &[(&str, &str)]) -> Answer {
+        let hidden = |name| preview.between(&format!("name=\"{name}\" value=\""), "\"").concat();
+        self.post(target, &[fields, &[("shown", &hidden("shown")), ("pinned", &hidden("pinned"))]].concat())
     }
 
     pub(crate) fn connect(&self) -> TcpStream {

@@ -59,6 +59,7 @@ fn pages_searches_and_the_export_have_each_record_once() {
     let lines: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let of = |partition| lines.iter().find(|line| line["partition"] == partition).unwrap();
     assert_eq!((lines.len(), &of(2)["valueBase64"]), (771, &json!("/wE=")));
+    assert_eq!((&of(1)["transactional"], &of(2)["transactional"]), (&Value::Null, &json!(true)));
     assert_eq!(of(1)["headers"], json!([{"key": "source", "value": "Import"}]));
 
     nodes.run("consumer-groups --reset-offsets --group g --topic t --to-offset 1 --execute");

@@ -19,14 +19,16 @@ use milena_tls::Tls;
 
 use crate::{
     http::Http,
-    setup::{PARAMETERS, PASSWORD, Secured, cluster, fill, kcat, keys, open_console, routes, state, views},
+    setup::{
+        PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console, produce, routes, state, views,
+    },
 };
 
 /// Fields with which each action but the rebalance changes something.
 const CHANGES: [(&str, &[(&str, &str)]); 15] = [
     ("create-topic", &[("topic", "new")]),
-    ("configure-topic", &[("key", "retention.ms"), ("value", "999999999")]),
-    ("add-partitions", &[("total", "2")]),
+    ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
+    ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
     ("produce", &[("value", "secret-record")]),
     ("send-again", &[("target", "orders")]),
     ("reset-offsets", &[("target", "--to-latest"), ("confirm", "readers")]),
@@ -155,6 +157,8 @@ fn a_session_ends_with_its_password_a_host_acl_or_a_logout() {
     let (id, attributes) = login.header("set-cookie").split_once('=').unwrap().1.split_once("; ").unwrap();
     assert_eq!((id.len(), attributes, login.header("location")), (43, "Path=/; HttpOnly; SameSite=Strict", "./"));
     let admin = http.after(&login);
+
+    assert!(http.post("login", &[("next", &"\"".repeat(80_000))]).body.len() < 20_000);
 
     let password = "a\" username=\"admin\"; \\ é ${x}";
     admin.act("set-user", &[("user", "erin"), ("password", password)]).expect(303, "");
@@ -310,7 +314,7 @@ fn reading_creates_nothing_and_bad_input_gets_a_message() {
         ("create-topic", &[("topic", "orders")], "topic"),
         ("create-topic", &[("topic", "t"), ("replicas", "7")], "replicas"),
         ("create-topic", &[("topic", "t"), ("configs", "retention.ms=soon")], "configs"),
-        ("configure-topic", &[("key", "retention.ms"), ("value", "soon")], "value"),
+        ("configure-topic", &[("key", "retention.ms"), ("value", "soon"), ("confirm", "orders")], "value"),
         ("add-partitions", &[("total", "1")], "total"),
         ("produce", &[("encoding", "base64"), ("value", "?")], "value"),
         ("produce", &[("value", &"x".repeat(2 << 20))], "value"),
@@ -327,9 +331,16 @@ fn reading_creates_nothing_and_bad_input_gets_a_message() {
     http.act("delete-topic?name=orders", &[("confirm", "order")]).expect(422, "not the name");
     http.post("delete-topic?name=orders", &[("confirm", "orders")]).expect(422, "Check the effect");
     let preview = http.post("delete-records?name=orders", &[("before", "0"), ("preview", "1")]);
-    let shown = preview.between("name=\"shown\" value=\"", "\"").remove(0);
-    let other = [("before", "1"), ("confirm", "orders"), ("shown", &shown)];
-    http.post("delete-records?name=orders", &other).expect(422, "This deletes 1 record");
+    let other = [("before", "1"), ("confirm", "orders")];
+    http.confirm(&preview, "delete-records?name=orders", &other).expect(422, "This deletes 1 record");
+    http.act("configure-topic?name=orders&key=retention.ms", &[("value", "1")]).expect(422, "not the name");
+    http.act("add-partitions?name=orders", &[("total", "2")]).expect(422, "not the name");
+
+    // A page does not grow with its form.
+    let (quotes, blanks) = ("\"".repeat(1_000_000), format!("a={}b", " ".repeat(200_000)));
+    http.post("create-topic", &[("configs", &quotes)]).expect(413, "too large");
+    assert!(http.post("create-topic", &[("configs", &blanks)]).body.len() < 20_000);
+    assert!(http.post("produce?name=orders", &[("value", &quotes), ("preview", "1")]).body.len() < 20_000);
 
     let names = "name id partition offset at page q rest key value total before limit user target throttle";
     for value in ["-1", "9223372036854775807", "-9223372036854775808", "%ff%00", "0.9223372036854775807.0"] {
@@ -346,6 +357,30 @@ fn reading_creates_nothing_and_bad_input_gets_a_message() {
 
     let reading = open_console(&nodes, &Keys { anonymous_access: "read".to_owned(), ..keys() });
     try_all(&Http::to(&reading), &[403]);
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn records_that_arrive_after_the_preview_are_neither_skipped_nor_deleted() {
+    let nodes = Nodes::started(1, "");
+    fill(&nodes);
+    let console = open_console(&nodes, &keys());
+    let http = Http::to(&console);
+    let (reset, delete) = ("reset-offsets?id=readers&target=--to-latest", "delete-records?name=orders");
+    let previews = [http.get(reset), http.get(delete), http.get("delete-topic?name=orders")];
+
+    produce(&nodes, "-t orders", b"late:record");
+    http.confirm(&previews[0], reset, &[("confirm", "readers")]).expect(303, "");
+    http.confirm(&previews[1], delete, &[("confirm", "orders")]).expect(303, "");
+    assert_eq!(consume(&nodes, "orders"), "0 late record \n");
+    let group = nodes.run("consumer-groups --describe --group readers");
+    assert!(group.split_whitespace().collect::<Vec<_>>().join(" ").contains("orders 0 1 2 1"), "{group}");
+
+    // Another topic of the same name was not shown.
+    nodes.run("topics --delete --topic orders");
+    nodes.run("topics --create --topic orders --partitions 1");
+    http.confirm(&previews[1], delete, &[("confirm", "orders")]).expect(422, "confirm again");
+    http.confirm(&previews[2], "delete-topic?name=orders", &[("confirm", "orders")]).expect(422, "confirm again");
 }
 
 #[test]
