@@ -10,6 +10,7 @@ use rustls::version::{TLS12, TLS13};
 
 use crate::Error;
 use crate::settings::{CIPHER_SUITES, ClientAuth, Secret, Settings, Source};
+use crate::trust::{CHAIN_LENGTH_MAX, MESSAGE_BYTES_MAX};
 
 /// Keys that choose a Java implementation, each with the values that behave like Milena's.
 const IMPLEMENTATIONS: [(&str, &[&str]); 4] = [
@@ -23,9 +24,6 @@ const FIPS_SWITCHES: [&str; 3] = ["com.redhat.fips", "semeru.fips", "org.bouncyc
 
 /// The groups for the key exchange.
 const GROUPS: [&str; 3] = ["x25519", "secp256r1", "secp384r1"];
-
-/// Java's default limit for the length of a client's chain.
-const CHAIN_LENGTH_MAX: u32 = 8;
 
 /// Java's names of algorithms that are never accepted here, in upper case.
 const UNUSED: [&str; 10] =
@@ -191,10 +189,14 @@ impl Settings {
             if jvm.list(&schemes).is_some() {
                 return Err(unsupported(&schemes, "the signature schemes cannot be chosen"));
             }
-            for name in ["maxCertificateChainLength", "maxInboundCertificateChainLength"] {
+            for (name, limit) in [
+                ("maxCertificateChainLength", CHAIN_LENGTH_MAX),
+                ("maxInboundCertificateChainLength", CHAIN_LENGTH_MAX),
+                ("maxHandshakeMessageSize", MESSAGE_BYTES_MAX),
+            ] {
                 let name = format!("{prefix}{name}");
-                if jvm.get(&name).and_then(|value| value.parse::<u32>().ok()).is_some_and(|it| it < CHAIN_LENGTH_MAX) {
-                    return Err(unsupported(&name, &format!("a chain may have {CHAIN_LENGTH_MAX} certificates")));
+                if jvm.get(&name).and_then(|value| value.parse::<usize>().ok()).is_some_and(|it| it < limit) {
+                    return Err(unsupported(&name, &format!("the limit cannot be lower than {limit}")));
                 }
             }
         }
@@ -321,7 +323,8 @@ mod tests {
             "-Djavax.net.ssl.trustStoreType=PKCS11",
             "-Djdk.tls.namedGroups=ffdhe4096",
             "-Djdk.tls.server.SignatureSchemes=ed25519",
-            "-Djdk.tls.maxCertificateChainLength=2",
+            "-Djdk.tls.maxCertificateChainLength=9",
+            "-Djdk.tls.maxHandshakeMessageSize=16384",
             "-Djdk.tls.allowLegacyMasterSecret=false",
             "-Dcom.redhat.fips=true",
             "-Djava.security.properties=/missing",

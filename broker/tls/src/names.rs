@@ -1,9 +1,9 @@
 //! The names in a certificate, read as Java reads them: ACLs contain the subject letter by letter.
 
 use std::fmt::Write;
-use std::net::IpAddr;
+use std::net::Ipv6Addr;
 
-use x509_parser::asn1_rs::{Any, FromDer, Oid, Tag};
+use x509_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::OID_X509_COMMON_NAME;
@@ -24,6 +24,10 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
+
+/// The tag of a DNS name among the alternative names.
+const DNS_NAME: Tag = Tag(2);
+const LABEL_BYTES_MAX: usize = 63;
 
 /// The parts of a distinguished name, the most general first, in a form that can be compared.
 pub(crate) type CanonicalName = Vec<String>;
@@ -60,7 +64,7 @@ pub(crate) fn common_name<'a>(certificate: &'a X509Certificate<'a>) -> Option<&'
 pub(crate) fn canonical(name: &X509Name<'_>) -> CanonicalName {
     let folded = |value: &Any<'_>| {
         let text = match value.tag() {
-            Tag::PrintableString => value.data.iter().copied().map(char::from).collect(),
+            Tag::PrintableString if text(value).is_some() => value.data.iter().copied().map(char::from).collect(),
             Tag::Utf8String => text(value)?,
             _ => return None,
         };
@@ -112,21 +116,19 @@ pub(crate) fn is_host_name(text: &str) -> bool {
 pub(crate) fn check_host(certificate: &X509Certificate<'_>, host: &str) -> Result<(), Error> {
     let names = alternative_names(certificate);
     let are_well_formed = names.iter().all(is_well_formed);
-    let is_named = match host.parse() {
-        Ok(IpAddr::V4(address)) => are_well_formed && names.contains(&GeneralName::IPAddress(&address.octets())),
-        Ok(IpAddr::V6(address)) => are_well_formed && names.contains(&GeneralName::IPAddress(&address.octets())),
-        Err(_) => {
-            let host = host.strip_suffix('.').unwrap_or(host);
-            if !is_host_name(host) {
-                return Err(format!("Illegal given domain name: {host}").into());
-            }
-            let is_common_name = common_name(certificate).and_then(text).is_some_and(|pattern| covers(&pattern, host));
-            if names.iter().any(|name| matches!(name, GeneralName::DNSName(_))) {
-                let is_listed = names.iter().any(|name| matches!(name, GeneralName::DNSName(it) if covers(it, host)));
-                is_listed && (are_well_formed || is_common_name)
-            } else {
-                is_common_name
-            }
+    let is_named = if let Some(address) = address(host) {
+        are_well_formed && names.contains(&GeneralName::IPAddress(&address))
+    } else {
+        let host = host.strip_suffix('.').unwrap_or(host);
+        if !is_host_name(host) || host.split('.').any(|label| label.ends_with('-') || label.len() > LABEL_BYTES_MAX) {
+            return Err(format!("Illegal given domain name: {host}").into());
+        }
+        let is_common_name = common_name(certificate).and_then(text).is_some_and(|pattern| covers(&pattern, host));
+        if names.iter().any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(DNS_NAME, _))) {
+            let is_listed = names.iter().any(|name| matches!(name, GeneralName::DNSName(it) if covers(it, host)));
+            is_listed && (are_well_formed || is_common_name)
+        } else {
+            is_common_name
         }
     };
     if is_named {
@@ -134,6 +136,21 @@ pub(crate) fn check_host(certificate: &X509Certificate<'_>, host: &str) -> Resul
     }
     let hint = if are_well_formed { "" } else { ", whose subjectAltName is malformed" };
     Err(format!("No name matching {host} found in the certificate of {}{hint}", subject(certificate)).into())
+}
+
+/// The address that Java reads in a host or a common name. In IPv4 the last number fills the remaining bytes: `10.1` is 10.0.0.1.
+pub(crate) fn address(text: &str) -> Option<Vec<u8>> {
+    if let Ok(address) = text.parse::<Ipv6Addr>() {
+        return Some(address.to_ipv4_mapped().map_or_else(|| address.octets().to_vec(), |old| old.octets().to_vec()));
+    }
+    if text.len() > "255.255.255.255".len() || text.contains('+') {
+        return None;
+    }
+    let mut numbers = text.split('.');
+    let last = numbers.next_back()?.parse::<u32>().ok()?.to_be_bytes();
+    let first: Vec<u8> = numbers.map(|number| number.parse().ok()).collect::<Option<_>>()?;
+    let (overflow, rest) = last.split_at_checked(first.len()).filter(|(_, rest)| !rest.is_empty())?;
+    overflow.iter().all(|byte| *byte == 0).then(|| [&first[..], rest].concat())
 }
 
 /// A `*` in the first of several labels stands for any part of that label.
@@ -155,7 +172,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option
     if let (Some(keyword), Some(text)) = (keyword, text(value)) {
         return format!("{keyword}={}", escaped(&text));
     }
-    format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::value(value.tag().0 as u8, &[value.data])))
+    format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::encode(value)))
 }
 
 /// An object identifier in dotted form. The conversion takes quadratic time, so a very long one is written in hex.
@@ -175,6 +192,7 @@ fn hex(bytes: &[u8]) -> String {
 
 pub(crate) fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
+        _ if value.class() != Class::Universal || value.header.is_constructed() => None,
         Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::GeneralString => {
             String::from_utf8(value.data.to_vec()).ok()
         }

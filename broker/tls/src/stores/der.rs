@@ -25,6 +25,16 @@ pub(crate) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     value
 }
 
+/// The first byte of a value. `Any::tag` lacks the class and the flag for a constructed value.
+pub(crate) fn identifier(any: &Any<'_>) -> u8 {
+    (any.class() as u8) << 6 | u8::from(any.header.is_constructed()) << 5 | any.tag().0.min(0x1f) as u8
+}
+
+/// The bytes of a value that has been read.
+pub(crate) fn encode(any: &Any<'_>) -> Vec<u8> {
+    value(identifier(any), &[any.data])
+}
+
 /// The values that follow each other in `bytes`.
 pub(crate) fn values(mut bytes: &[u8]) -> Option<Vec<Any<'_>>> {
     let mut values = Vec::new();

@@ -12,8 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use super::*;
 use crate::trust::{Side, Trust};
 
-/// The cases, and a part of our reason. Except in the last four, the reason ends in a command that helps.
-const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 12] = [
+/// The cases, and a part of our reason. Except in the last six, the reason ends in a command that helps.
+const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 14] = [
     ("key-rsa1024 root-key-rsa1024 trusted-key-rsa1024", "an RSA key of 1024 bits, which is not supported; `openssl"),
     ("key-p521 root-key-p521", "a P-521 key, which is not supported; `openssl"),
     ("key-ed448 root-key-ed448", "an Ed448 key, which is not supported; `openssl"),
@@ -25,6 +25,8 @@ const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 12] = [
     ("dns-root-outside", "the nameConstraints of CN=dns do not allow"),
     ("dns-common-wildcard", "the nameConstraints of CN=dns do not allow"),
     ("not-dns-wildcard", "the nameConstraints of CN=not-dns do not allow"),
+    ("many-comparisons", "too many names"),
+    ("subject-with-empty-part", "is malformed"),
     ("wildcards-for-c.x.example", "No name matching"),
 ];
 

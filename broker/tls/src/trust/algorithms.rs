@@ -19,6 +19,7 @@ const NEW_SIGNATURE: &str = "`openssl x509 -x509toreq -in CERTIFICATE -key KEY -
 
 const RSA: &str = "1.2.840.113549.1.1.1";
 const RSA_PSS: &str = "1.2.840.113549.1.1.10";
+const MGF1: &str = "1.2.840.113549.1.1.8";
 const EC: &str = "1.2.840.10045.2.1";
 const ED25519: &str = "1.3.101.112";
 const UNCOMPRESSED_POINT: u8 = 4;
@@ -122,7 +123,8 @@ fn signature_of(identifier: &AlgorithmIdentifier<'_>) -> Result<Signature, &'sta
 fn pss_hash(identifier: &AlgorithmIdentifier<'_>) -> Option<Hash> {
     let parameters = RsaSsaPssParams::try_from(identifier.parameters()?).ok()?;
     let hash = parameters.hash_algorithm_oid();
-    if parameters.mask_gen_algorithm().ok()?.hash != *hash {
+    let mask = parameters.mask_gen_algorithm().ok()?;
+    if dotted(&mask.mgf) != MGF1 || mask.hash != *hash || parameters.trailer_field() != 1 {
         return None;
     }
     match (dotted(hash).as_str(), parameters.salt_length()) {

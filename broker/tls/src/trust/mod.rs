@@ -5,11 +5,12 @@
 //! (version 1, `CA:TRUE` on a host), and it ignores key usage and policies.
 //!
 //! This file finds the path from a certificate to the truststore, and `path` checks it. x509-parser reads the
-//! certificates, and ring verifies the signatures.
+//! certificates, `form` checks their encoding, and ring verifies the signatures.
 //!
 //! Absent: revocation, which Kafka does not check by default.
 
 pub(crate) mod algorithms;
+mod form;
 mod name_constraints;
 mod path;
 mod policies;
@@ -24,7 +25,9 @@ use crate::stores::Certificates;
 use crate::{Error, names};
 
 /// Java's `jdk.tls.maxCertificateChainLength`.
-const CHAIN_LENGTH_MAX: usize = 10;
+pub(crate) const CHAIN_LENGTH_MAX: usize = 10;
+/// Java's `jdk.tls.maxHandshakeMessageSize`, which limits the message with the chain.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 /// Java searches a chain that is out of order for a path with at most five issuers.
 const SEARCHED_PATH_LENGTH_MAX: usize = 6;
 /// Bounds the work that a peer can cause with many issuers of the same name.
@@ -74,6 +77,11 @@ impl Trust {
         side: Side,
         now: UnixTime,
     ) -> Result<(), Error> {
+        // The message has a header of 4 bytes, and 5 bytes around each certificate.
+        if 4 + issuers.iter().chain([certificate]).map(|it| 5 + it.len()).sum::<usize>() > MESSAGE_BYTES_MAX {
+            return Err(format!("a chain of more than {MESSAGE_BYTES_MAX} bytes is refused").into());
+        }
+
         let certificate = names::parse(certificate)?;
         self.judge(&certificate, issuers, side, now).map_err(|refusal| {
             let reason = match &refusal {

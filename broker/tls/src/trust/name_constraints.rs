@@ -2,16 +2,20 @@
 //!
 //! A name is refused if we cannot tell whether a constraint of its type contains it.
 
+use std::collections::HashSet;
 use std::mem::discriminant;
-use std::net::Ipv6Addr;
 
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
 use x509_parser::x509::X509Name;
 
+use super::form;
+use super::path::require;
 use crate::names;
-use crate::stores::der;
+
+/// Maximum comparisons with subtrees for one certificate. It bounds the work that an intermediate can cause.
+const COMPARISONS_MAX: usize = 1 << 16;
 
 /// The place of an authority in a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,92 +26,152 @@ pub(super) enum Place {
     Intermediate,
 }
 
-pub(super) fn check(
-    certificate: &X509Certificate<'_>,
-    authority: &X509Certificate<'_>,
+/// The constraints of the authorities above a certificate.
+pub(super) struct Constraints<'c> {
     place: Place,
-) -> Result<(), String> {
-    let Some(extension) = authority.iter_extensions().find(|it| it.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
-        return Ok(());
-    };
-    let whose = || format!("the nameConstraints of {}", names::subject(authority));
-    let unreadable = || format!("is limited by {}, which cannot be read", whose());
-    let constraints = authority.name_constraints().ok().flatten().ok_or_else(unreadable)?.value;
-    let permitted = constraints.permitted_subtrees.as_deref().unwrap_or_default();
-    let excluded = constraints.excluded_subtrees.as_deref().unwrap_or_default();
-    // x509-parser skips fields that it does not understand, such as the `minimum` and `maximum` of a subtree.
-    let is_whole = count_fields(extension.value) == Some(permitted.len() + excluded.len());
-    if !is_whole || place == Place::Intermediate && !permitted.iter().chain(excluded).all(is_well_formed) {
-        return Err(unreadable());
+    /// The subjects of the authorities that have constraints.
+    authorities: Vec<String>,
+    permitted: Vec<&'c GeneralName<'c>>,
+    excluded: Vec<&'c GeneralName<'c>>,
+}
+
+impl<'c> Constraints<'c> {
+    pub(super) fn new(place: Place) -> Self {
+        Self { place, authorities: Vec::new(), permitted: Vec::new(), excluded: Vec::new() }
     }
 
-    let check_name = |name: &GeneralName<'_>| {
-        let verdicts = |subtrees: &[GeneralSubtree<'_>]| -> Vec<_> {
-            let of_type = subtrees.iter().filter(|subtree| discriminant(&subtree.base) == discriminant(name));
-            of_type.map(|subtree| contains(&subtree.base, name)).collect()
+    /// Adds the constraints of the next authority on the way down.
+    pub(super) fn add(&mut self, authority: &'c X509Certificate<'c>) -> Result<(), String> {
+        const UNREADABLE: &str = "has nameConstraints that cannot be read";
+        let Some(extension) = authority.iter_extensions().find(|it| it.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
+            return Ok(());
         };
-        let (permitted, excluded) = (verdicts(permitted), verdicts(excluded));
-        let is_permitted = permitted.is_empty() || permitted.contains(&Some(true));
-        if is_permitted && excluded.iter().all(|verdict| *verdict == Some(false)) {
+        let found = authority.name_constraints().ok().flatten().ok_or(UNREADABLE)?.value;
+        let bases =
+            |subtrees: &'c Option<Vec<GeneralSubtree<'c>>>| subtrees.iter().flatten().map(|subtree| &subtree.base);
+        let (permitted, excluded) = (bases(&found.permitted_subtrees), bases(&found.excluded_subtrees));
+        let are_well_formed =
+            self.place == Place::Root || permitted.clone().chain(excluded.clone()).all(is_well_formed);
+        require(are_well_formed && form::NAME_CONSTRAINTS.describes(extension.value), UNREADABLE)?;
+
+        self.authorities.push(names::subject(authority));
+        self.excluded.extend(excluded);
+        self.narrow(&permitted.collect::<Vec<_>>())
+    }
+
+    /// Intersects the permitted subtrees as Java does, which refuses more than RFC 5280. It keeps only the first inner
+    /// subtree of each outer one. An outer subtree without any is an error, unless one of its type is unchanged or
+    /// is still to be narrowed.
+    fn narrow(&mut self, inner: &[&'c GeneralName<'c>]) -> Result<(), String> {
+        let outer = std::mem::take(&mut self.permitted);
+        require(outer.len() * inner.len() <= COMPARISONS_MAX, "has too many nameConstraints")?;
+        let types =
+            |bases: &[&GeneralName<'c>]| -> HashSet<_> { bases.iter().map(|base| discriminant(*base)).collect() };
+        let (outer_types, inner_types) = (types(&outer), types(inner));
+
+        let (mut unchanged_types, mut lost_types) = (HashSet::new(), HashSet::new());
+        for base in outer {
+            let kind = discriminant(base);
+            let narrower =
+                |&other| if is_within(base, other) { Some(base) } else { is_within(other, base).then_some(other) };
+            let Some(kept) = (if inner_types.contains(&kind) { inner.iter().find_map(narrower) } else { Some(base) })
+            else {
+                lost_types.insert(kind);
+                continue;
+            };
+            lost_types.remove(&kind);
+            unchanged_types.extend((kept == base).then_some(kind));
+            self.permitted.push(kept);
+        }
+
+        self.permitted.extend(inner.iter().filter(|base| !outer_types.contains(&discriminant(**base))));
+        require(
+            lost_types.is_subset(&unchanged_types),
+            "has nameConstraints that Java cannot combine with those above it",
+        )
+    }
+
+    pub(super) fn check(&self, certificate: &X509Certificate<'_>) -> Result<(), String> {
+        if self.authorities.is_empty() {
             return Ok(());
         }
-        Err(format!("has the name {name}, which {} do not allow", whose()))
-    };
+        let whose = || format!("the nameConstraints of {}", self.authorities.join(" and "));
+        let check_name = |name: &GeneralName<'_>| {
+            let verdicts = |bases: &[&GeneralName<'_>]| -> Vec<_> {
+                let of_type = bases.iter().filter(|base| discriminant(**base) == discriminant(name));
+                of_type.map(|base| contains(base, name)).collect()
+            };
+            let (permitted, excluded) = (verdicts(&self.permitted), verdicts(&self.excluded));
+            let is_permitted = permitted.is_empty() || permitted.contains(&Some(true));
+            if is_permitted && excluded.iter().all(|verdict| *verdict == Some(false)) {
+                return Ok(());
+            }
+            Err(format!("has the name {name}, which {} do not allow", whose()))
+        };
 
-    let (subject, alternative_names) = (certificate.subject(), names::alternative_names(certificate));
-    if subject.iter().next().is_some() {
-        check_name(&GeneralName::DirectoryName(subject.clone()))?;
-    }
-    alternative_names.iter().try_for_each(check_name)?;
-    if place == Place::Root {
-        return Ok(());
-    }
-    if !alternative_names.iter().all(names::is_well_formed) {
-        return Err(format!("has a malformed subjectAltName, so {} cannot be checked", whose()));
-    }
-
-    // The subject can hold an email address, and a host in its common name. They are checked unless alternative
-    // names replace them.
-    let text = |value| names::text(value).ok_or("has a subject that cannot be read");
-    for email in subject.iter_email().filter(|_| alternative_names.is_empty()) {
-        check_name(&GeneralName::RFC822Name(&text(email.attr_value())?))?;
-    }
-    let Some(common_name) = names::common_name(certificate).map(text).transpose()? else { return Ok(()) };
-    let address = address(&common_name);
-    let guess = match &address {
-        // Java reads a plain number neither as an address nor as a host.
-        Some(_) if !common_name.contains(['.', ':']) => return Ok(()),
-        Some(address) => GeneralName::IPAddress(address),
-        None if names::is_host_name(&common_name.replace('*', "z")) => GeneralName::DNSName(&common_name),
-        None => return Ok(()),
-    };
-    let is_replaced = alternative_names.iter().any(|name| discriminant(name) == discriminant(&guess));
-    if is_replaced { Ok(()) } else { check_name(&guess) }
-}
-
-/// The number of fields in all subtrees of the extension.
-fn count_fields(extension: &[u8]) -> Option<usize> {
-    let mut count = 0;
-    for list in der::values(der::values(extension)?.first()?.data)? {
-        for subtree in der::values(list.data)? {
-            count += der::values(subtree.data)?.len();
+        let (subject, alternative_names) = (certificate.subject(), names::alternative_names(certificate));
+        if (alternative_names.len() + subject.iter_email().count()) * (self.permitted.len() + self.excluded.len())
+            > COMPARISONS_MAX
+        {
+            return Err(format!("has too many names to check against {}", whose()));
         }
+        if subject.iter().next().is_some() {
+            check_name(&GeneralName::DirectoryName(subject.clone()))?;
+        }
+        alternative_names.iter().try_for_each(check_name)?;
+        if self.place == Place::Root {
+            return Ok(());
+        }
+        if !alternative_names.iter().all(names::is_well_formed) {
+            return Err(format!("has a malformed subjectAltName, so {} cannot be checked", whose()));
+        }
+
+        // The subject can hold an email address, and a host in its common name. They are checked unless alternative
+        // names replace them.
+        let text = |value| names::text(value).ok_or("has a subject that cannot be read");
+        for email in subject.iter_email().filter(|_| alternative_names.is_empty()) {
+            check_name(&GeneralName::RFC822Name(&text(email.attr_value())?))?;
+        }
+        let Some(common_name) = names::common_name(certificate).map(text).transpose()? else { return Ok(()) };
+        let address = names::address(&common_name);
+        let guess = match &address {
+            // Java reads a plain number neither as an address nor as a host.
+            Some(_) if !common_name.contains(['.', ':']) => return Ok(()),
+            Some(address) => GeneralName::IPAddress(address),
+            None if names::is_host_name(&common_name.replace('*', "z")) => GeneralName::DNSName(&common_name),
+            None => return Ok(()),
+        };
+        let is_replaced = alternative_names.iter().any(|name| discriminant(name) == discriminant(&guess));
+        if is_replaced { Ok(()) } else { check_name(&guess) }
     }
-    Some(count)
 }
 
-fn is_well_formed(subtree: &GeneralSubtree<'_>) -> bool {
-    match subtree.base {
+fn is_well_formed(base: &GeneralName<'_>) -> bool {
+    match base {
         GeneralName::URI(host) => names::is_host_name(host.strip_prefix('.').unwrap_or(host)),
         GeneralName::IPAddress(network) => matches!(network.len(), 8 | 32),
-        ref other => names::is_well_formed(other),
+        other => names::is_well_formed(other),
+    }
+}
+
+/// Whether the subtree at `outer` contains the whole subtree at `inner`.
+fn is_within(inner: &GeneralName<'_>, outer: &GeneralName<'_>) -> bool {
+    match (inner, outer) {
+        (GeneralName::URI(inner), GeneralName::URI(outer)) => is_at(outer, inner),
+        (GeneralName::RFC822Name(inner), GeneralName::RFC822Name(outer)) if !inner.contains('@') => is_at(outer, inner),
+        (GeneralName::IPAddress(inner), GeneralName::IPAddress(base)) => {
+            let (network, mask) = inner.split_at(inner.len() / 2);
+            let is_longer = mask.iter().zip(&base[base.len() / 2..]).all(|(inner, outer)| inner & outer == *outer);
+            is_longer && contains(outer, &GeneralName::IPAddress(network)) == Some(true)
+        }
+        _ => inner == outer || contains(outer, inner) == Some(true),
     }
 }
 
 /// Whether the subtree at `base` contains a name of the same type; `None` if we cannot tell.
 fn contains(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
     match (base, name) {
-        (GeneralName::DNSName(base), GeneralName::DNSName(name)) if !base.is_empty() => {
+        (GeneralName::DNSName(base), GeneralName::DNSName(name)) if !base.is_empty() && !name.contains("..") => {
             let is_inside = is_at(base, name) || is_at(&format!(".{base}"), name);
             // A wildcard outside the subtree can stand for a host inside it.
             (is_inside || !names::covers(name, base)).then_some(is_inside)
@@ -151,19 +215,4 @@ fn directory_contains(base: &X509Name<'_>, name: &X509Name<'_>) -> Option<bool> 
     let is_plain = |part: &String| part.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
     let differs = base.iter().zip(&name).any(|(base, name)| base != name && is_plain(base) && is_plain(name));
     (differs || name.len() < base.len()).then_some(false)
-}
-
-/// The address that Java reads in a common name. In IPv4 the last number fills the remaining bytes: `10.1` is 10.0.0.1.
-fn address(text: &str) -> Option<Vec<u8>> {
-    if let Ok(address) = text.parse::<Ipv6Addr>() {
-        return Some(address.to_ipv4_mapped().map_or_else(|| address.octets().to_vec(), |old| old.octets().to_vec()));
-    }
-    if text.len() > "255.255.255.255".len() || text.contains('+') {
-        return None;
-    }
-    let mut numbers = text.split('.');
-    let last = numbers.next_back()?.parse::<u32>().ok()?.to_be_bytes();
-    let first: Vec<u8> = numbers.map(|number| number.parse().ok()).collect::<Option<_>>()?;
-    let (overflow, rest) = last.split_at_checked(first.len()).filter(|(_, rest)| !rest.is_empty())?;
-    overflow.iter().all(|byte| *byte == 0).then(|| [&first[..], rest].concat())
 }

@@ -6,30 +6,14 @@
 //! A fault is the rest of a sentence that begins with "it" or "its issuer".
 
 use rustls::pki_types::UnixTime;
-use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::x509::X509Version;
 
-use super::name_constraints::{self, Place};
+use super::name_constraints::{Constraints, Place};
 use super::policies::Policies;
-use super::{Path, Refusal, Side, algorithms};
+use super::{Path, Refusal, Side, algorithms, form};
 use crate::names;
-use crate::stores::der::{self, BIT_STRING, SEQUENCE};
-
-/// The extensions that the rules read. Only these may be critical.
-const KNOWN_EXTENSIONS: [&str; 9] = [
-    "2.5.29.15", // keyUsage
-    "2.5.29.17", // subjectAltName
-    "2.5.29.19", // basicConstraints
-    "2.5.29.30", // nameConstraints
-    "2.5.29.32", // certificatePolicies
-    "2.5.29.33", // policyMappings
-    "2.5.29.36", // policyConstraints
-    "2.5.29.37", // extendedKeyUsage
-    "2.5.29.54", // inhibitAnyPolicy
-];
-const NETSCAPE_CERTIFICATE_TYPE: &str = "2.16.840.1.113730.1.1";
 
 pub(super) fn check(path: Path<'_, '_>, root: &X509Certificate<'_>, side: Side, now: UnixTime) -> Result<(), Refusal> {
     let blame = |certificate: &X509Certificate<'_>, fault: String| {
@@ -57,22 +41,23 @@ pub(super) fn check(path: Path<'_, '_>, root: &X509Certificate<'_>, side: Side, 
     let top = path[path.len() - 1];
     check_root_is_meant(top, root).map_err(|fault| blame(top, fault))?;
 
+    let (mut of_root, mut of_intermediates) = (Constraints::new(Place::Root), Constraints::new(Place::Intermediate));
+    of_root.add(root).map_err(|fault| blame(root, fault))?;
     let mut policies = Policies::new();
     for (position, certificate) in path.iter().enumerate().rev() {
-        let (below, above) = (&path[..position], &path[position + 1..]);
+        let below = &path[..position];
         let mut check = || {
-            check_form(certificate)?;
+            form::check(certificate)?;
             check_dates(certificate, now)?;
             if below.is_empty() || !names::is_self_issued(certificate) {
-                name_constraints::check(certificate, root, Place::Root)?;
-                above
-                    .iter()
-                    .try_for_each(|issuer| name_constraints::check(certificate, issuer, Place::Intermediate))?;
+                of_root.check(certificate)?;
+                of_intermediates.check(certificate)?;
             }
             if below.is_empty() {
                 policies.check_last(certificate)?;
                 return check_usage(certificate, side);
             }
+            of_intermediates.add(certificate)?;
             policies.add_issuer(certificate)?;
             check_authority(certificate)?;
             check_path_length(certificate, below)
@@ -95,40 +80,6 @@ fn check_root_is_meant(certificate: &X509Certificate<'_>, root: &X509Certificate
             && meant.authority_cert_serial.is_none_or(has_serial)
     });
     require(is_meant, "names another certificate than that of the truststore in its authorityKeyIdentifier")
-}
-
-fn check_form(certificate: &X509Certificate<'_>) -> Result<(), String> {
-    let all = certificate.extensions();
-    let has_version = certificate.version() == X509Version::V3 || certificate.version().0 < 2 && all.is_empty();
-    let is_consistent = encode(certificate).is_some_and(|encoded| encoded == certificate.as_raw());
-    require(has_version && is_consistent && certificate.extensions_map().is_ok(), "is malformed")?;
-
-    for extension in all {
-        let id = names::dotted(&extension.oid);
-        let is_known = KNOWN_EXTENSIONS.contains(&id.as_str());
-        if extension.critical && !is_known {
-            return Err(format!("has the critical extension {id}, which is not supported"));
-        }
-        if (is_known || id == NETSCAPE_CERTIFICATE_TYPE) && extension.parsed_extension().error().is_some() {
-            return Err(format!("has the extension {id} in a form that cannot be read"));
-        }
-    }
-
-    let alternative_names = names::alternative_names(certificate);
-    let are_critical = certificate.subject_alternative_name().ok().flatten().is_some_and(|names| names.critical);
-    require(!are_critical || alternative_names.iter().all(names::is_well_formed), "has a malformed subjectAltName")?;
-    let has_name = certificate.subject().iter().next().is_some() || are_critical && !alternative_names.is_empty();
-    require(has_name, "has neither a subject nor a critical subjectAltName")
-}
-
-/// Encodes the certificate again from its signed part and its signature. x509-parser does not check the other bytes.
-fn encode(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
-    let signed = certificate.tbs_certificate.as_ref();
-    // The algorithm is the first sequence, after the optional version and the serial number.
-    let fields = der::values(der::values(signed)?.first()?.data)?;
-    let algorithm = fields.iter().find(|field| field.tag() == Tag::Sequence)?.data;
-    let signature = der::value(BIT_STRING, &[&[0], &certificate.signature_value.data]);
-    Some(der::value(SEQUENCE, &[signed, &der::value(SEQUENCE, &[algorithm]), &signature]))
 }
 
 fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), String> {

@@ -110,6 +110,9 @@ for depth in $(seq 10); do
     case $depth in 5 | 6 | 9 | 10) peer "issuers-$depth" "$issuers" ;; esac
 done
 for depth in 5 6; do row "issuers-$depth-reversed" "issuers-$depth" $(seq -f depth-%g "$depth"); done
+ca large root "nsComment=$(printf %04000d 0)"
+peer large-issuer 'large root'
+row chain-too-large large-issuer $(yes large | head -9)
 
 ## Name constraints
 # NAME CONSTRAINT, then for each case: NAME SUBJECT ALTERNATIVE-NAMES
@@ -141,7 +144,8 @@ peer dns-issuer-outside 'misnamed dns root' subjectAltName=DNS:a.team.example
 trust=dns row dns-root-inside dns-inside
 trust=dns row dns-root-common-word dns-common-word
 trust=dns row dns-root-outside dns-outside
-constrained dot 'permitted;DNS:.team.example' inside /CN=alice DNS:a.team.example   itself /CN=alice DNS:team.example
+constrained dot 'permitted;DNS:.team.example' inside /CN=alice DNS:a.team.example   itself /CN=alice DNS:team.example \
+    empty-label /CN=alice DNS:a..team.example
 constrained not-dns 'excluded;DNS:bad.team.example' \
     inside /CN=alice DNS:a.BAD.team.example   outside /CN=alice DNS:good.team.example \
     wildcard /CN=alice 'DNS:*.team.example'   common /CN=bad.team.example ''
@@ -168,6 +172,20 @@ constrained directory 'permitted;dirName:it\n[it]\nC=DE\nO=The Shop' \
 constrained not-directory 'excluded;dirName:it\n[it]\nO=admins' \
     inside /O=Admins/CN=alice ''   outside /O=shop/CN=Müller ''   wide-letters /O=ａdmins/CN=alice ''
 constrained other-name 'permitted;otherName:1.2.3;UTF8:a' present /CN=alice 'otherName:1.2.3;UTF8:b'   absent /CN=alice ''
+below many-comparisons "nameConstraints=$(seq -f 'excluded;DNS:%g' -s, 300)" "subjectAltName=$(seq -f DNS:a%g -s, 300)"
+subject=/CN=a.team.example ca two-domains dns 'nameConstraints=permitted;DNS:a.team.example,permitted;DNS:b.team.example'
+for label in a b; do peer "dns-narrowed-to-$label" 'two-domains dns root' "subjectAltName=DNS:$label.team.example"; done
+subject=/CN=a.team.example ca other-domain dns 'nameConstraints=permitted;DNS:other.example'
+subject='/CN=Alice Smith' peer dns-narrowed-to-nothing 'other-domain dns root'
+# OUTER CONSTRAINT INSIDE OUTSIDE: a second authority narrows the names of the first.
+narrowed() {
+    ca "$1-inner" "$1" "nameConstraints=permitted;$2"
+    peer "$1-inner-inside" "$1-inner $1 root" "subjectAltName=$3"
+    peer "$1-inner-outside" "$1-inner $1 root" "subjectAltName=$4"
+}
+narrowed address IP:10.1.0.0/255.255.0.0 IP:10.1.2.3 IP:10.2.2.3
+narrowed email email:.a.sub.example email:me@b.a.sub.example email:me@team.example
+narrowed uri URI:a.sub.example URI:x://a.sub.example URI:x://b.sub.example
 below subtree-with-maximum 2.5.29.30=critical,DER:300aa0083006820161810101 subjectAltName=DNS:a
 
 ## Policies
@@ -220,11 +238,26 @@ for hash in sha256 sha384 sha512; do sign="-md $hash $pss:digest" peer "signed-p
 sign="$pss:max" peer signed-pss-long-salt rsa-root
 trust=signed-rsa-sha1 row trusted-signed-rsa-sha1 signed-rsa-sha1
 
-# OpenSSL repeats no extension, so this certificate is signed by hand.
-peer repeated-extension rsa-root 'keyUsage=digitalSignature\n2.5.29.99=DER:03020780'
-patch repeated-extension 's/\x06\x03\x55\x1d\x63/\x06\x03\x55\x1d\x0f/'
-openssl asn1parse -in repeated-extension.crt -strparse 4 -noout -out signed
-patch repeated-extension 'substr($_, -256) = `openssl dgst -sha256 -sign rsa-root.signer signed`'
+## Certificates that OpenSSL does not write. Java reads them in another way than x509-parser, or not at all.
+# NAME SUBJECT EXTENSIONS 'PERL'
+forged() {
+    subject=$2 peer "$1" rsa-root "$3"
+    forge "$1" "$4"
+}
+forged repeated-extension /CN=alice 'keyUsage=digitalSignature\n2.5.29.99=DER:03020780' 's/\x06\x03\x55\x1d\x63/\x06\x03\x55\x1d\x0f/'
+forged subject-with-empty-part /CN=admin/OU=xxxx "$leaf" 's/\x31\x0d\x30\x0b(.{5})\x0c\x04xxxx/\x31\0\x31\x0b\x30\x09$1\x0c\x02xx/s'
+forged subject-with-padded-type /CN=xadmin "$leaf" 's/\x06\x03\x55\x04\x03\x0c\x06x/\x06\x04\x55\x04\x80\x03\x0c\x05/'
+forged subject-with-two-values /CN=adminxxx "$leaf" 's/\x0c\x08adminxxx/\x0c\x05admin\x0c\x01x/'
+forged padded-extension /CN=alice '2.5.29.165=critical,DER:0500' 's/\x55\x1d\x81\x25/\x55\x1d\x80\x25/'
+peer usage-with-trailing-bytes root 2.5.29.15=critical,DER:030207800500
+issue trailing-ca root /CN=trailing 2.5.29.19=critical,DER:30030101ff0500
+peer issuer-with-trailing-bytes 'trailing-ca root'
+issue endless-ca root /CN=endless 2.5.29.19=critical,DER:300a0101ff020500ffffffff
+peer path-length-too-large 'endless-ca root'
+subject=/ ca nameless-ca root subjectAltName=critical,DNS:localhost
+peer issuer-without-name 'nameless-ca root'
+sign="$pss:digest" peer signed-pss-other-mask rsa-root
+forge signed-pss-other-mask 's/\x0d\x01\x01\x08/\x0d\x01\x01\x09/g' "$pss:digest"
 
 ## Hosts
 # NAME SUBJECT ALTERNATIVE-NAMES HOST...
@@ -242,3 +275,7 @@ hosts wildcards /CN=alice 'DNS:*.a.example,DNS:b-*.example,DNS:c.*.example,DNS:*
 hosts numbers /CN=alice DNS:kafka.1,DNS:123456789012 kafka.1 kafka.2 123456789012
 hosts underscore /CN=alice DNS:kafka_1 kafka_1
 hosts malformed /CN=kafka URI:no-scheme,DNS:kafka,DNS:other,IP:127.0.0.1 kafka other 127.0.0.1
+hosts short-address /CN=alice DNS:127.1,DNS:4711 127.1 4711
+hosts odd-labels /CN=alice 'DNS:*.example' kafka-.example "$(printf a%063d 0).example"
+key=p256 issue unreadable-name root /CN=kafka 2.5.29.17=DER:30038201ff
+host=kafka row unreadable-name unreadable-name

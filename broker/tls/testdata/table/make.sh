@@ -58,6 +58,15 @@ below() {
 # NAME 'PERL': changes the bytes of a certificate.
 patch() { openssl x509 -in "$1.crt" -outform DER | perl -0777 -pe "$2" | openssl x509 -inform DER -out new && mv new "$1.crt"; }
 
+# NAME 'PERL' [OPTIONS OF DGST]: changes the bytes of a certificate of rsa-root, keeps their length, and signs it again.
+# OpenSSL need not be able to read the result.
+forge() {
+    openssl x509 -in "$1.crt" -outform DER | perl -0777 -pe "$2 or die" > forged
+    perl -0777 -ne 'print substr($_, 4, 4 + unpack("x6 n", $_))' forged > signed
+    openssl dgst -sha256 ${3:-} -sign rsa-root.signer signed | cat <(head -c -256 forged) - | base64 -w 64 > body
+    printf -- '-----BEGIN CERTIFICATE-----\n%s\n-----END CERTIFICATE-----\n' "$(< body)" > "$1.crt"
+}
+
 new_key p256 EC group:P-256
 new_key p384 EC group:P-384
 new_key p521 EC group:P-521
