@@ -11,12 +11,13 @@ use super::{brokers::Program, growth::Growth, measure, wire};
 use crate::shell::Outcome;
 
 const SCRAPES: u32 = 10;
+/// With `all` a page includes the cells that a browser loads afterwards.
 const PAGES: [(&str, &str); 5] = [
-    ("overview", "/"),
-    ("list of topics", "/topics"),
-    ("one topic", "/topic?name=orders-0"),
-    ("list of groups", "/groups"),
-    ("brokers", "/brokers"),
+    ("overview", "/?all"),
+    ("list of topics", "/topics?all"),
+    ("one topic", "/topic?name=orders-0&all"),
+    ("list of groups", "/groups?all"),
+    ("brokers", "/brokers?all"),
 ];
 
 pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
@@ -35,7 +36,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
 
     sleep(Duration::from_secs(6));
     get(metrics, "/metrics")?;
-    get(console, "/")?;
+    get(console, "/?all")?;
     let resident = measure::footprint_of(nodes[0].pid())?.resident_megabytes;
     growth.record("idle, after a scrape and a page", "MB resident", &[("W35", vec![resident])]);
 
