@@ -145,7 +145,7 @@ const SPOKEN_FOR: [&str; 11] = [
 ];
 
 /// The keys of the metrics and the console, which `monitoring` reads. Kafka does not have them.
-const OF_MONITORING: [&str; 11] = [
+pub(super) const OF_MONITORING: [&str; 11] = [
     "metrics.listener",
     "metrics.partitions",
     "metrics.exporter.enable",

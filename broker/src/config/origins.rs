@@ -102,7 +102,7 @@ const PUBLIC: [&str; 10] = [
 pub(super) fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
     match broker_key(base_name(key)) {
         Some(key) if key.definition.kind != ConfigType::Password => value,
-        None if PUBLIC.contains(&key) => value,
+        None if PUBLIC.contains(&key) || super::key_classes::OF_MONITORING.contains(&key) => value,
         _ => "[hidden]",
     }
 }

@@ -75,7 +75,12 @@ impl TlsListeners {
     /// Warnings about keys that look as if they secured a listener, and do not.
     pub(super) fn warnings(&self, set: &Keys) -> Vec<String> {
         let prefix = |name: &str| format!("listener.name.{}.", name.to_lowercase());
-        let is_used = |key: &str| self.0.keys().any(|name| key.starts_with("ssl.") || key.starts_with(&prefix(name)));
+        let is_https =
+            |key| set.get(key).is_some_and(|address: &String| address.trim().to_lowercase().starts_with("https:"));
+        let serves_tls = !self.0.is_empty() || is_https("metrics.listener") || is_https("console.listener");
+        let is_used = |key: &str| {
+            (serves_tls && key.starts_with("ssl.")) || self.0.keys().any(|name| key.starts_with(&prefix(name)))
+        };
         let keys = set.keys().map(String::as_str).filter(|key| is_about_tls(key) && !is_used(key));
         let unused = keys.collect::<Vec<_>>().join(", ");
         let mut warnings = Vec::new();

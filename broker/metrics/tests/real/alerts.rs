@@ -29,7 +29,7 @@ impl Drop for SmallDisk {
     }
 }
 
-fn certificate_for_five_days(nodes: &Nodes) -> String {
+pub(crate) fn certificate_for_five_days(nodes: &Nodes) -> String {
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
     parameters.not_after = (SystemTime::now() + Duration::from_hours(5 * 24)).into();

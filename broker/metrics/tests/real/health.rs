@@ -1,9 +1,11 @@
 //! The health checks, and mistakes in our own keys.
 
 use std::net::TcpListener;
+use std::process::Command;
 
-use milena_test_nodes::{Nodes, Voters};
+use milena_test_nodes::{Nodes, Voters, free_port, milena, run};
 
+use crate::alerts::certificate_for_five_days;
 use crate::{get, open_ports, scrape, until_says};
 
 #[test]
@@ -59,4 +61,18 @@ fn a_mistake_in_our_own_keys_fails_the_start() {
 fn a_configuration_opens_no_port_unless_it_asks() {
     let nodes = Nodes::started(1, "");
     assert!(!nodes.log(1).contains("http://"), "{}", nodes.log(1));
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN and curl"]
+fn https_takes_the_ssl_keys_of_a_node_without_other_tls() {
+    let (mut nodes, listener) = (Nodes::new(1, Voters::Fixed), format!("https://localhost:{}", free_port()));
+    nodes.set(1, &format!("metrics.listener={listener}\n{}", certificate_for_five_days(&nodes)));
+    nodes.start(1);
+    let mut curl = Command::new("curl");
+    curl.args(["--noproxy", "*", "--cacert"]).arg(nodes.dir().join("keystore.pem")).arg(format!("{listener}/healthz"));
+    assert_eq!(run(&mut curl).stdout, "ok\n");
+
+    let checked = run(milena().arg("check").arg(nodes.log_dir(1).with_extension("properties"))).stdout;
+    assert!(checked.contains(&listener) && !checked.contains("without effect"), "{checked}");
 }
