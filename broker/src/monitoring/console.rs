@@ -136,7 +136,8 @@ mod tests {
             "sasl.enabled.mechanisms=SCRAM-SHA-256 console.listener.name=plaintext",
             "sasl.enabled.mechanisms=OAUTHBEARER",
             "listeners=PLAINTEXT://:9092 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "listeners=PLAINTEXT://:9092,SSL://:9094 ssl.keystore.location=a listener.name.ssl.ssl.client.auth=requested",
+            "listeners=PLAINTEXT://:9092,SSL://:9094 ssl.keystore.type=PEM ssl.keystore.location=a \
+             listener.name.ssl.ssl.client.auth=requested",
         ] {
             assert!(read(lines).is_err_and(|reason| reason.contains("--command-config")), "{lines}");
         }
