@@ -176,7 +176,7 @@ async fn connect(
                 let addresses = servers[index..].iter().chain(&servers[..index]).filter_map(|it| address(it)).collect();
                 return Ok(Client::new(settings, addresses, Servers::Brokers, |_| ()));
             }
-            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 trouble.push(format!("{server} refuses the login: {error}"));
             }
             Err(error) => trouble.push(format!("{server} does not answer: {error}")),

@@ -40,6 +40,7 @@ impl Rules {
 
 fn rule(rule: &Yaml) -> Result<Rule, String> {
     let pattern = format!("^.*(?:{}).*$", text(&rule["pattern"]).unwrap_or_default());
+    let compiled = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
     let labels = rule["labels"].as_hash().into_iter().flatten();
     let factor = text(&rule["valueFactor"]).and_then(|factor| factor.parse().ok());
     let kind = match text(&rule["type"]).map(|kind| kind.to_uppercase()).as_deref() {
@@ -49,10 +50,8 @@ fn rule(rule: &Yaml) -> Result<Rule, String> {
         Some(other) => return Err(format!("the type {other} is not GAUGE, COUNTER or UNTYPED")),
     };
     Ok(Rule {
-        pattern: Regex::new(&pattern).map_err(|error| error.to_string())?,
-        filter: Regex::new(&without_lookarounds(&pattern))
-            .or_else(|_| Regex::new(""))
-            .map_err(|error| error.to_string())?,
+        pattern: compiled(&pattern)?,
+        filter: compiled(&without_lookarounds(&pattern)).or_else(|_| compiled(""))?,
         name: text(&rule["name"]),
         labels: labels.filter_map(|(key, value)| text(key).zip(text(value))).collect(),
         value: text(&rule["value"]).filter(|value| !value.is_empty()),

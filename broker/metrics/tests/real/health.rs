@@ -23,7 +23,9 @@ fn a_node_lives_before_it_is_ready_and_says_when_it_may_stop() {
     until_says(&ports[&1], "/v1/ready/", 200, "ok");
     nodes.run("topics --create --topic orders --replica-assignment 1:2:4");
     nodes.run("topics --create --topic single --replica-assignment 3");
-    ports.values().for_each(|port| until_says(port, "/safe-to-stop", 200, "ok"));
+    for port in ports.values() {
+        until_says(port, "/safe-to-stop", 200, "ok");
+    }
 
     nodes.kill(fourth);
     until_says(&ports[&1], "/safe-to-stop", 503, "orders-0 and 0 more partitions");

@@ -30,7 +30,7 @@ impl Prometheus {
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [alerts.yml]\n\
              scrape_configs: [{{job_name: milena, static_configs: [{{targets: {:?}}}]}}]",
-            Vec::from_iter(targets.values())
+            targets.values().collect::<Vec<_>>()
         );
         fs::write(dir.join("prometheus.yml"), config).expect("the configuration is written");
 
