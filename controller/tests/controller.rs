@@ -130,7 +130,7 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
         ("metadata.version", 30),
-        ("milena.version", 1),
+        ("milena.version", 2),
         ("transaction.version", 2),
     ];
     assert_eq!(features, expected.map(|(name, level)| (name.to_owned(), level)));

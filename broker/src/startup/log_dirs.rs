@@ -253,6 +253,7 @@ fn format(dir: &mut LogDir, node_id: i32, cluster_id: Option<&str>) -> Result<Uu
     let id = known.as_ref().and_then(|meta| meta.directory_id).unwrap_or_else(random_uuid);
     let meta = MetaProperties {
         version: 1,
+        is_guarded: known.as_ref().is_some_and(|meta| meta.is_guarded),
         cluster_id: cluster_id.map(str::to_owned),
         node_id: Some(node_id),
         directory_id: Some(id),

@@ -413,6 +413,7 @@ mod tests {
 
     fn meta() -> MetaProperties {
         MetaProperties {
+            is_guarded: false,
             version: 1,
             cluster_id: Some("cluster".to_owned()),
             node_id: Some(3),

@@ -2,17 +2,23 @@
 //!
 //! A Java properties file. Keys that are not known are kept and written again. Version 0 is that of a ZooKeeper-era broker. Source: `MetaProperties`,
 //! `PropertiesUtils`.
+//!
+//! The guard is a suffix of `version`. Every Apache Kafka ends at a version that is no number, changes nothing, and prints it.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
+const GUARD: &str = "-in-use-by-milena-run-milena-storage-release";
+
 /// `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     /// `version`: 1, or 0 for a directory of a ZooKeeper-era broker.
     pub version: i32,
+    /// Whether `version` has the suffix that keeps Apache Kafka from starting.
+    pub is_guarded: bool,
     /// `cluster.id`.
     pub cluster_id: Option<String>,
     /// `node.id` (`broker.id` in version 0).
@@ -31,6 +37,9 @@ impl MetaProperties {
             let (key, value) = line.split_once(['=', ':']).ok_or_else(|| format!("malformed line {line:?}"))?;
             values.insert(key.trim().to_owned(), value.trim().replace('\\', ""));
         }
+        let unguarded = values.get("version").and_then(|version| version.strip_suffix(GUARD)).map(str::to_owned);
+        let is_guarded = unguarded.is_some();
+        values.extend(unguarded.map(|version| ("version".to_owned(), version)));
         let mut number = |key: &str| match values.remove(key) {
             None => Ok(None),
             Some(value) => value.parse().map(Some).map_err(|_| format!("{key} is {value:?}, which is no number")),
@@ -47,14 +56,21 @@ impl MetaProperties {
             }
         };
         let cluster_id = values.remove("cluster.id");
-        Ok(MetaProperties { version, cluster_id, node_id: node_id.or(broker_id), directory_id, other: values })
+        Ok(MetaProperties {
+            version,
+            is_guarded,
+            cluster_id,
+            node_id: node_id.or(broker_id),
+            directory_id,
+            other: values,
+        })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut lines = vec!["#".to_owned()];
         let node_id_key = if self.version == 0 { "broker.id" } else { "node.id" };
         let pairs = [
-            ("version", Some(self.version.to_string())),
+            ("version", Some(format!("{}{}", self.version, if self.is_guarded { GUARD } else { "" }))),
             ("cluster.id", self.cluster_id.clone()),
             (node_id_key, self.node_id.map(|id| id.to_string())),
             ("directory.id", self.directory_id.map(kafka_uuid::encode)),
@@ -81,6 +97,15 @@ mod tests {
         assert_eq!((old.version, old.node_id, old.directory_id), (0, Some(5), None));
         assert!(MetaProperties::decode(b"node.id=3\n").is_err());
         assert!(MetaProperties::decode(b"version=1\nnode.id=x\n").is_err());
+    }
+
+    #[test]
+    fn the_guard_is_a_version_that_is_no_number() {
+        let plain = MetaProperties::decode(b"version=1\nnode.id=5\n").unwrap();
+        assert!(!plain.is_guarded);
+        let guarded = MetaProperties { is_guarded: true, ..plain };
+        assert_eq!(guarded.encode(), b"#\nversion=1-in-use-by-milena-run-milena-storage-release\nnode.id=5\n");
+        assert_eq!(MetaProperties::decode(&guarded.encode()), Ok(guarded));
     }
 
     proptest! {

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
-    ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, KRAFT_VERSION,
+    ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KRAFT_VERSION,
     METADATA_VERSION, MILENA_VERSION, SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
@@ -110,8 +110,10 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
     if level > present && upgrade_type != UPGRADE {
         return refuse("Can't downgrade to a newer version.".to_owned());
     }
+    // Only an operator's request brings the guard. A new cluster has the level without it.
+    let guard = (name == MILENA_VERSION && level >= GUARD_LEVEL && !context.image.is_guarded).then_some(Record::Guard);
     if level == present {
-        return Ok(Vec::new());
+        return Ok(Vec::from_iter(guard));
     }
     if name == KRAFT_VERSION {
         return match context.kraft_refusal {
@@ -144,6 +146,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         records.extend(elr_safety_records(context));
     }
     records.push(Record::FeatureLevel(FeatureLevelRecord { name: Arc::from(name), feature_level: level }));
+    records.extend(guard);
     Ok(records)
 }
 

@@ -26,6 +26,12 @@ impl MetadataImage {
         (image, delta)
     }
 
+    /// Applies one record of a foreign log, and leaves the offset as it is. Returns false if the record makes no sense.
+    #[must_use]
+    pub fn try_replay(&mut self, record: &Record) -> bool {
+        self.replay(record).is_some()
+    }
+
     /// None when the record refers to something that is not there; nothing has changed then.
     fn replay(&mut self, record: &Record) -> Option<()> {
         match record {
@@ -87,6 +93,8 @@ impl MetadataImage {
                 };
             }
             Record::Cluster(record) => self.cluster = Some(record.clone()),
+            Record::Adopted(record) => self.adopted = Some(record.clone()),
+            Record::Guard => self.is_guarded = true,
             Record::AccessControlEntry(record) => self.acls.insert(record.id, &record.acl)?,
             Record::RemoveAccessControlEntry { id } => self.acls.remove(*id)?,
             Record::UserScramCredential(record) => {

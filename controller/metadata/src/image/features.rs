@@ -24,9 +24,12 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// |---|---|
 /// | 0 | what releases without this feature read and write |
 /// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted; markers of several producers share a request |
+/// | 2 | the records `Adopted` and `Guard`, and the guard in `meta.properties` |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 1;
+pub const MILENA_VERSION_MAX: i16 = 2;
+/// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
+pub(crate) const GUARD_LEVEL: i16 = 2;
 
 /// What this version can serve: (feature, lowest level, highest level).
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[

@@ -18,7 +18,7 @@ mod delta;
 mod features;
 mod topics;
 
-use crate::record::{ClusterRecord, ProducerIdsRecord, Record};
+use crate::record::{AdoptedRecord, ClusterRecord, ProducerIdsRecord, Record};
 
 pub use acls::AclsImage;
 pub use brokers::{BrokerRegistration, BrokersImage};
@@ -26,6 +26,7 @@ pub use client_quotas::ClientQuotasImage;
 pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
 pub use credentials::{DelegationTokensImage, ScramImage};
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
+pub(crate) use features::GUARD_LEVEL;
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, LOG_REPORTS,
     METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION,
@@ -52,6 +53,10 @@ pub struct MetadataImage {
     pub producer_ids: ProducerIdsImage,
     /// Which cluster this is; None in metadata that was written before several controllers were possible.
     pub cluster: Option<ClusterRecord>,
+    /// Set if the cluster began with the metadata of an Apache Kafka.
+    pub adopted: Option<AdoptedRecord>,
+    /// Whether every node guards its directories, so that Apache Kafka does not start on them.
+    pub is_guarded: bool,
     /// The access control entries.
     pub acls: AclsImage,
     /// The SCRAM credentials.
@@ -93,6 +98,8 @@ impl MetadataImage {
         let mut records = Vec::new();
         self.features.records(&mut records);
         records.extend(self.cluster.clone().map(Record::Cluster));
+        records.extend(self.adopted.clone().map(Record::Adopted));
+        records.extend(self.is_guarded.then_some(Record::Guard));
         self.brokers.records(&mut records);
         self.topics.records(&mut records);
         self.configs.records(&mut records);

@@ -33,6 +33,8 @@ pub use topic::{
 const FRAME_VERSION: u32 = 1;
 /// Far above every number that Kafka has given to a record.
 const CLUSTER_RECORD: u32 = 20_000;
+const ADOPTED_RECORD: u32 = 20_001;
+const GUARD_RECORD: u32 = 20_002;
 
 /// One configuration value of one resource, or its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +78,31 @@ pub struct ClusterRecord {
     pub founder: Uuid,
 }
 
+/// The cluster began with the metadata of an Apache Kafka. A record of our own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdoptedRecord {
+    /// Where Kafka's metadata log ended; 0 if the metadata came from ZooKeeper.
+    pub end_offset: i64,
+    /// The last epoch of that log.
+    pub epoch: i32,
+    /// Levels of features that Milena does not serve. A release gives them back to Kafka.
+    pub kept_features: Vec<FeatureLevelRecord>,
+}
+
+impl FeatureLevelRecord {
+    fn encode(&self, writer: &mut Writer<'_>) {
+        writer.string(&self.name);
+        writer.int16(self.feature_level);
+        writer.no_tagged_fields();
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        let record = Self { name: reader.string()?, feature_level: reader.int16()? };
+        reader.skip_tagged_fields()?;
+        Ok(record)
+    }
+}
+
 /// A metadata record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant is named after the record it holds")]
@@ -96,6 +123,9 @@ pub enum Record {
     NoOp,
     ClearElr(ClearElrRecord),
     Cluster(ClusterRecord),
+    Adopted(AdoptedRecord),
+    /// Every node guards its directories against Apache Kafka. A record of our own.
+    Guard,
     AccessControlEntry(AccessControlEntryRecord),
     RemoveAccessControlEntry {
         id: Uuid,
@@ -156,6 +186,8 @@ impl Record {
             Record::RemoveDelegationToken { .. } => 26,
             Record::ClearElr(_) => 28,
             Record::Cluster(_) => CLUSTER_RECORD,
+            Record::Adopted(_) => ADOPTED_RECORD,
+            Record::Guard => GUARD_RECORD,
         }
     }
 
@@ -174,7 +206,7 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD => Some(0),
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=GUARD_RECORD => Some(0),
             _ => None,
         }
     }
@@ -204,11 +236,7 @@ impl Record {
             Record::FenceBroker(record) => broker::encode_id_and_epoch(&mut writer, record.id, record.epoch),
             Record::UnfenceBroker(record) => broker::encode_id_and_epoch(&mut writer, record.id, record.epoch),
             Record::RemoveTopic(record) => record.encode(&mut writer),
-            Record::FeatureLevel(record) => {
-                writer.string(&record.name);
-                writer.int16(record.feature_level);
-                writer.no_tagged_fields();
-            }
+            Record::FeatureLevel(record) => record.encode(&mut writer),
             Record::ProducerIds(record) => {
                 writer.int32(record.broker_id);
                 writer.int64(record.broker_epoch);
@@ -216,7 +244,13 @@ impl Record {
                 writer.no_tagged_fields();
             }
             Record::BrokerRegistrationChange(record) => record.encode(&mut writer),
-            Record::NoOp => writer.no_tagged_fields(),
+            Record::NoOp | Record::Guard => writer.no_tagged_fields(),
+            Record::Adopted(record) => {
+                writer.int64(record.end_offset);
+                writer.int32(record.epoch);
+                writer.array(&record.kept_features, |writer, feature| feature.encode(writer));
+                writer.no_tagged_fields();
+            }
             Record::ClearElr(record) => record.encode(&mut writer),
             Record::Cluster(record) => {
                 writer.string(&record.cluster_id);
@@ -295,11 +329,7 @@ impl Record {
             9 => Record::RemoveTopic(RemoveTopicRecord::decode(reader)?),
             10 => Record::DelegationToken(DelegationToken::decode(reader)?),
             11 => Record::UserScramCredential(UserScramCredentialRecord::decode(reader)?),
-            12 => {
-                let record = FeatureLevelRecord { name: reader.string()?, feature_level: reader.int16()? };
-                reader.skip_tagged_fields()?;
-                Record::FeatureLevel(record)
-            }
+            12 => Record::FeatureLevel(FeatureLevelRecord::decode(reader)?),
             14 => Record::ClientQuota(ClientQuotaRecord::decode(reader)?),
             15 => {
                 let record = ProducerIdsRecord {
@@ -328,6 +358,12 @@ impl Record {
                 reader.skip_tagged_fields()?;
                 Record::Cluster(record)
             }
+            ADOPTED_RECORD => {
+                let (end_offset, epoch) = (reader.int64()?, reader.int32()?);
+                let kept_features = reader.array(4, FeatureLevelRecord::decode)?;
+                end(Record::Adopted(AdoptedRecord { end_offset, epoch, kept_features }), reader)?
+            }
+            GUARD_RECORD => end(Record::Guard, reader)?,
             unknown => return Err(RecordError::UnknownRecord(unknown)),
         })
     }

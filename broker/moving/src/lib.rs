@@ -1,0 +1,29 @@
+//! Converts between the metadata of an Apache Kafka and Milena's, and checks that a cluster can move.
+//!
+//! Absent: the agreement between nodes, which is the controller's, and any change of a file.
+
+/// Why a cluster cannot move. Neither text ends with a full stop.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}. {remedy}")]
+pub struct Refusal {
+    /// What was found.
+    pub reason: String,
+    /// What the operator can do.
+    pub remedy: String,
+}
+
+impl Refusal {
+    /// A refusal with these texts.
+    pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { reason: reason.into(), remedy: remedy.into() }
+    }
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Each of these forbids the move.
+    pub refusals: Vec<Refusal>,
+    /// These do not.
+    pub warnings: Vec<String>,
+}
