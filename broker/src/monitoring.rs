@@ -1,6 +1,7 @@
 //! The ports for operators: metrics, health checks and the console.
 //!
-//! They belong to the process, not to the [`Broker`](crate::Broker): health checks are answered during its start and its stop.
+//! The ports belong to the process, not to the [`Broker`](crate::Broker), so health checks are also answered while the
+//! broker starts and stops.
 
 mod collect;
 mod console;
@@ -28,14 +29,14 @@ use sampler::Sampled;
 pub(crate) struct Monitoring {
     watched: Arc<Watched>,
     servers: Vec<Server>,
-    /// The console opens when the broker serves.
+    /// The console's configuration, kept until the broker is ready to serve.
     console_port: Option<ConsolePort>,
     console: Option<Console>,
 }
 
-/// The node, as far as it has come.
+/// The state of the node that the ports report. `node` is set once the node has started.
 struct Watched {
-    /// That of the broker.
+    /// The broker's runtime.
     runtime: Handle,
     node: OnceLock<Arc<Node>>,
     is_stopping: AtomicBool,
@@ -46,7 +47,7 @@ impl Monitoring {
     /// Opens the ports of the metrics.
     ///
     /// # Errors
-    /// A port that our own keys name cannot be opened.
+    /// Fails if the port in `metrics.listener` cannot be opened.
     pub(crate) fn open(ports: Ports, config: &ServerConfig) -> Result<Self, String> {
         let watched = Arc::new(Watched {
             runtime: Handle::current(),
@@ -58,10 +59,10 @@ impl Monitoring {
         Ok(Self { servers: opened.collect::<Result<_, _>>()?, watched, console_port: ports.console, console: None })
     }
 
-    /// The node serves from now on.
+    /// Starts the sampler and the console. Call it when the node is ready to serve.
     ///
     /// # Errors
-    /// The port of the console cannot be opened.
+    /// Fails if the port of the console cannot be opened.
     pub(crate) fn watch(&mut self, node: &Arc<Node>) -> Result<(), String> {
         self.watched.node.get_or_init(|| Arc::clone(node));
         tokio::spawn(sampler::run(Arc::clone(node), Arc::clone(&self.watched), !self.servers.is_empty()));
@@ -73,7 +74,7 @@ impl Monitoring {
         Ok(())
     }
 
-    /// The node's stop begins.
+    /// Closes the console, and marks the node as stopping.
     pub(crate) fn stopping(&mut self) {
         self.console = None;
         self.watched.is_stopping.store(true, Ordering::Relaxed);

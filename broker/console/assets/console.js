@@ -16,7 +16,7 @@ const pause = (milliseconds) => new Promise((resolve) => setTimeout(resolve, mil
 const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
 
 /**
- * Gets a page, or null if the console does not answer. Without a session the browser shows the login.
+ * Fetches a page. Returns null if the console does not answer. Reloads to show the login if the session has ended.
  * @param {string | URL} url
  * @param {RequestInit} [options]
  */
@@ -67,7 +67,7 @@ async function keepFresh() {
 }
 
 /**
- * Shows the form of an action, or the reason why there is none.
+ * Shows the form of an action in the dialog, or the error that prevents the action.
  * @param {Response} response
  */
 async function showDialog(response) {
@@ -105,7 +105,7 @@ async function preview(form) {
 }
 
 /**
- * Puts a record into its row.
+ * Loads a record and shows it in its row.
  * @param {Element} row
  * @param {string} url
  */
@@ -184,7 +184,7 @@ document.addEventListener("click", async (event) => {
   } else if (target.matches("[data-tail]")) {
     target.ariaPressed = `${target.ariaPressed !== "true"}`;
   } else if (target.matches("[data-copy]") && target.previousElementSibling) {
-    // Without HTTPS a browser offers no clipboard, but the command is selected.
+    // Browsers offer no clipboard without HTTPS. The command is selected so that the user can copy it.
     getSelection()?.selectAllChildren(target.previousElementSibling);
     await navigator.clipboard?.writeText(target.previousElementSibling.textContent ?? "");
   }

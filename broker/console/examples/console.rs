@@ -1,4 +1,4 @@
-//! `milena console` without the broker, which builds much faster: `cargo run -p milena-console --example console`.
+//! Runs `milena console` without building the broker: `cargo run -p milena-console --example console`.
 
 use std::{collections::BTreeMap, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! `milena console`: the console alone, for a cluster of Milena or Apache Kafka.
+//! `milena console`: runs the console as a separate process, for a cluster of Milena or Apache Kafka.
 
 use std::{
     collections::BTreeMap,
@@ -78,7 +78,7 @@ impl Arguments {
     /// Starts the console that the options describe.
     ///
     /// # Errors
-    /// A file cannot be used, the options are unsafe, or the port cannot be opened.
+    /// Fails if a file cannot be used, the options are unsafe, or the port cannot be opened.
     pub fn start(&self, read_properties: ReadProperties) -> io::Result<Console> {
         match self.start_at(self.listener.as_deref().unwrap_or(DEFAULT_LISTENER), read_properties) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && self.listener.is_none() => {
@@ -118,7 +118,7 @@ impl Arguments {
     }
 }
 
-/// Leaves the properties of a client without SASL: each login adds its own.
+/// Removes SASL from `security.protocol`, because each login adds its own SASL settings.
 fn take_sasl(properties: &mut Properties) -> io::Result<Protection> {
     let protocol = properties.get("security.protocol").map(|protocol| protocol.trim().to_uppercase());
     let below = protocol.as_deref().and_then(|protocol| protocol.strip_prefix("SASL_"));

@@ -21,16 +21,16 @@ use crate::{
     visit::{Visit, redirect},
 };
 
-/// Kafka's limit for a string in a request.
+/// Kafka's size limit for a string in a request.
 const LINE_BYTES_MAX: usize = i16::MAX as usize;
-/// A longer text or command is not written into the page: markup can make it many times as long.
+/// Maximum size of a text or command that is written back into the page. Escaping can multiply its size.
 const ECHO_BYTES_MAX: usize = 64 * 1024;
 
 enum Control {
     Line,
     Password,
     Area,
-    /// Values and their labels.
+    /// The options, as pairs of value and label.
     Choice(Vec<(String, String)>),
 }
 
@@ -51,13 +51,13 @@ pub(crate) struct Form<'a> {
     fields: Vec<Field>,
     effect: Markup,
     command: String,
-    /// The name that a destructive action asks for.
+    /// The name that the user must type to confirm a destructive action.
     confirmation: Option<String>,
-    /// Stands for the values whose effect is shown.
+    /// Hash of the values whose effect the form shows.
     shown: DefaultHasher,
     /// The numbers that the effect shows.
     pinned: Vec<i64>,
-    /// The status and the message of a problem that belongs to no field.
+    /// The HTTP status and the message of an error that belongs to no field.
     problem: Option<(u16, String)>,
 }
 
@@ -91,12 +91,12 @@ impl<'a> Form<'a> {
         value
     }
 
-    /// A line that may be empty.
+    /// Adds an optional text field, and returns its value.
     pub(crate) fn line(&mut self, name: &'static str, label: &'static str, default: &str) -> String {
         self.add(name, label, Control::Line, default)
     }
 
-    /// A line that must not be empty, without the blanks around it.
+    /// Adds a required text field, and returns its trimmed value.
     pub(crate) fn required(&mut self, name: &'static str, label: &'static str, default: &str) -> String {
         let value = self.line(name, label, default).trim().to_owned();
         self.require(name, !value.is_empty(), "Enter a value.");
@@ -113,7 +113,7 @@ impl<'a> Form<'a> {
         self.add(name, label, Control::Area, "")
     }
 
-    /// A whole number, or `None` for an empty field.
+    /// Adds an integer field, and returns its value. Returns `None` if the field is empty or invalid.
     pub(crate) fn number(
         &mut self,
         name: &'static str,
@@ -131,7 +131,7 @@ impl<'a> Form<'a> {
         number
     }
 
-    /// One of these values, which have labels. The first is the default.
+    /// Adds a list of `(value, label)` options, and returns the selected value. The first option is the default.
     pub(crate) fn choice<V: Into<String>, L: Into<String>>(
         &mut self,
         name: &'static str,
@@ -146,14 +146,14 @@ impl<'a> Form<'a> {
         value
     }
 
-    /// Explains the last field.
+    /// Adds a hint to the last field.
     pub(crate) fn hint(&mut self, hint: &'static str) {
         if let Some(field) = self.fields.last_mut() {
             field.hint = hint;
         }
     }
 
-    /// Puts the message beside the field unless the condition holds.
+    /// Shows the message beside the field if the condition is false.
     pub(crate) fn require(&mut self, name: &str, condition: bool, message: &str) {
         match self.fields.iter_mut().find(|field| field.name == name) {
             _ if condition => {}
@@ -162,7 +162,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Shows the broker's refusal beside the field, or above the buttons if no value is at fault.
+    /// Shows the broker's error beside the field, or above the buttons if no value caused it.
     pub(crate) fn refuse(&mut self, name: &str, error: &Error) {
         match view::status_of(error) {
             status @ (403 | 502) => self.problem = Some((status, error.message.clone())),
@@ -170,7 +170,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Whether all values so far are usable.
+    /// Returns whether all values so far are valid.
     pub(crate) fn is_valid(&self) -> bool {
         self.problem.is_none() && self.fields.iter().all(|field| field.problem.is_none())
     }
@@ -180,13 +180,13 @@ impl<'a> Form<'a> {
         self.effect = effect;
     }
 
-    /// Names something besides the fields that must be the same in the preview and in the action.
+    /// Adds a fact that, like the fields, must not change between the preview and the action.
     pub(crate) fn depends_on(&mut self, fact: impl Hash) {
         fact.hash(&mut self.shown);
     }
 
-    /// Replaces numbers that move, such as end offsets, by those that the user has seen and now confirms.
-    /// It must follow all fields and every [`Self::depends_on`].
+    /// Replaces changing numbers, such as end offsets, with those that the user saw in the preview. Call it after all
+    /// fields and after every [`Self::depends_on`].
     pub(crate) fn pin(&mut self, numbers: Vec<&mut i64>) {
         let seen = self.visit.text("pinned").split_terminator(',').map(|it| it.parse().ok().filter(|it| *it >= 0));
         let seen = seen.collect::<Option<Vec<i64>>>().filter(|seen| seen.len() == numbers.len());
@@ -199,18 +199,18 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Makes the action destructive: it asks for this name.
+    /// Marks the action as destructive: the user must type this name to confirm it.
     pub(crate) fn confirm(&mut self, name: &str) {
         self.confirmation = Some(name.to_owned());
     }
 
-    /// Shows the command that does the same.
+    /// Shows the equivalent shell command.
     pub(crate) fn command(&mut self, tool: &str, arguments: &[&str]) {
         let arguments: Vec<_> = arguments.iter().map(|argument| quoted(argument)).collect();
         self.command = format!("milena {tool} {} {}", self.visit.servers, arguments.join(" "));
     }
 
-    /// Shows a command that pipes this text into the last one.
+    /// Pipes this text into the command that the form shows.
     pub(crate) fn pipe(&mut self, input: &str) {
         self.command = format!("echo {} | {}", quoted(input), self.command);
     }
@@ -231,17 +231,17 @@ impl<'a> Form<'a> {
         self.confirmation.is_none() || self.has_same_values()
     }
 
-    /// Whether the action must run now.
+    /// Returns whether the form is submitted, valid and confirmed, so that the action can run.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_submitted() && self.is_valid() && self.is_confirmed() && self.was_shown()
     }
 
-    /// Leads to a page that reports the success.
+    /// Redirects to a page that reports the success.
     pub(crate) fn done(&self, page: &str) -> Response {
         redirect(&format!("{page}{}done={}", if page.contains('?') { '&' } else { '?' }, self.visit.route))
     }
 
-    /// The form, with the problems of a submission.
+    /// Renders the form, with the errors if it was submitted.
     pub(crate) fn show(&self, button: &str) -> Response {
         let is_submitted = self.is_submitted();
         let form = html! {
@@ -312,12 +312,12 @@ impl Field {
     }
 }
 
-/// A name as the user sees it, and can type or copy it.
+/// Returns a name as the page displays it, which is the form that the user can type or copy.
 fn typed(name: &str) -> String {
     Text(name).to_string().trim().to_owned()
 }
 
-/// A word of the shell.
+/// Quotes a word for the shell if necessary.
 fn quoted(word: &str) -> Cow<'_, str> {
     if !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:=,/@+".contains(&byte)) {
         return word.into();

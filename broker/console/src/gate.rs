@@ -1,4 +1,4 @@
-//! What every request passes before a page sees it: `Host`, `Origin`, the session, and the read-only mode.
+//! Checks `Host`, `Origin`, the session and the read-only mode before a request reaches a page.
 
 use std::{
     cell::RefCell,
@@ -21,11 +21,11 @@ use crate::{
 
 const CONTENT_SECURITY_POLICY: &str =
     "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
-/// Pages that are made at once. Each may hold the metadata of the cluster and a few megabytes of records.
+/// Maximum pages rendered concurrently. Each may hold the cluster's metadata and a few megabytes of records.
 const PAGES_AT_ONCE: usize = 8;
-/// Only a record needs more.
+/// Maximum size of every form except the one that produces a record.
 const SMALL_FORM_BYTES_MAX: usize = 256 * 1024;
-/// A longer link is forgotten during a login.
+/// Maximum size of the link to which the browser returns after a login.
 const NEXT_BYTES_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 const HOST_ACL: &str = "An ACL with a host applies to this user. Brokers see the console's address and not the \
@@ -33,10 +33,10 @@ const HOST_ACL: &str = "An ACL with a host applies to this user. Brokers see the
 
 pub(crate) struct Gate {
     policy: Policy,
-    /// Without a login, everybody's account. Otherwise it only knows the way to the brokers.
+    /// The account of all users if there is no login. Otherwise it only holds the connection settings.
     shared: Rc<Account>,
     has_host_acl: Box<dyn Fn(&str) -> bool + Send>,
-    /// The options with which a command reaches the cluster.
+    /// The connection options for the shell commands that pages show.
     servers: String,
     sessions: RefCell<Sessions<Rc<Account>>>,
     attempts: RefCell<Attempts>,
@@ -61,7 +61,7 @@ impl Gate {
         }
     }
 
-    /// Forgets idle sessions and closes old connections, also when no request comes.
+    /// Periodically removes idle sessions and closes old connections, even if no request arrives.
     pub(crate) async fn tidy(self: Rc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_secs(20)).await;
@@ -187,7 +187,7 @@ impl Gate {
         let pool = match self.authenticate(mechanisms, user, password).await {
             Ok(Some(pool)) => pool,
             Ok(None) => {
-                // The name is left out: users sometimes type their password into its field.
+                // The user name is not logged, because users sometimes type their password into that field.
                 tracing::info!(target: LOGGER, "A login from {peer} failed");
                 return refuse(401, "The user name or the password is wrong.");
             }
@@ -204,7 +204,7 @@ impl Gate {
         self.begin(user, pool, &format!("./{}", next.trim_end_matches('?')))
     }
 
-    /// The user's pool, or `None` if every mechanism refuses the password.
+    /// Logs in and returns the user's pool. Returns `None` if every mechanism refuses the password.
     async fn authenticate(&self, mechanisms: &[&str], user: &str, password: &str) -> Result<Option<Pool>, Error> {
         for mechanism in mechanisms {
             let pool = self.shared.pool.of_user(mechanism, user, password)?;
@@ -222,7 +222,7 @@ impl Gate {
         redirect(next).with_header("set-cookie", self.cookie(&id))
     }
 
-    /// The page for a browser without a session.
+    /// Renders the page for a browser without a session.
     fn entrance(&self, status: u16, next: &str, user: &str, problem: Option<&str>) -> Response {
         let page = match self.policy.entry {
             Entry::Password(_) => frame::login(if next.len() > NEXT_BYTES_MAX { "" } else { next }, user, problem),

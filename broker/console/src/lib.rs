@@ -3,10 +3,10 @@
 //! Every read and every action is a Kafka request with the user's own credentials, so the authorizer and the quotas
 //! apply. [`start`] runs the console inside a broker, and [`run`] as the command `milena console`.
 //!
-//! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then asks `kafka` for facts
-//! through the user's `pool`, and renders them with `view` and `form`. Links are relative, so any path prefix works.
+//! A request passes `gate`, which applies `policy` and `sessions`. A file in `pages` then calls `kafka` with the user's
+//! `pool`, and renders the result with `view` and `form`. Links are relative, so any path prefix works.
 //!
-//! Absent: anything of the broker, files, and resources of other servers.
+//! The console has no access to the broker's internals, stores no files, and loads nothing from other servers.
 
 mod command;
 mod form;
@@ -31,16 +31,16 @@ pub use policy::{Keys, Protection};
 use gate::Gate;
 use policy::{Entry, Policy};
 
-/// Where the console listens if nothing else is asked for.
+/// The default address of the console.
 pub const DEFAULT_LISTENER: &str = "http://127.0.0.1:9480";
-/// Room for a record of Kafka's default maximum size in a form, whatever its characters.
+/// Maximum size of a form. It fits a URL-encoded record of Kafka's default maximum size.
 const FORM_BYTES_MAX: usize = 3 << 20;
 
 /// The cluster that a console shows.
 pub struct Cluster {
-    /// Brokers of one listener.
+    /// The addresses of brokers, all on the same listener.
     pub bootstrap: Vec<Address>,
-    /// How to reach that listener, without credentials. A login adds the user's own.
+    /// The client settings for that listener, without credentials. Each login adds the user's credentials.
     pub settings: Settings,
     /// Whether users must log in.
     pub protection: Protection,
@@ -57,12 +57,12 @@ pub struct Console {
 }
 
 impl Console {
-    /// The link for the user.
+    /// Returns the URL that the user opens.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// The port that it listens on.
+    /// Returns the port that the console listens on.
     pub fn port(&self) -> u16 {
         self.server.address().port()
     }
@@ -71,16 +71,16 @@ impl Console {
 /// Checks the keys without opening a port.
 ///
 /// # Errors
-/// A value is malformed, or the console would be unsafe.
+/// Fails if a value is malformed or the console would be unsafe.
 pub fn check(keys: &Keys, protection: &Protection) -> Result<(), String> {
     Policy::new(keys, Entry::of(protection)?).map(drop)
 }
 
-/// Starts a console on a thread of its own. An `https` listener needs `tls`.
+/// Starts a console on its own thread. An `https` listener needs `tls`.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidInput`] as [`check`], or if the cluster's settings contain credentials. Otherwise the port
-/// cannot be opened.
+/// Returns [`io::ErrorKind::InvalidInput`] if [`check`] fails, the cluster's settings contain credentials, or an
+/// `https` listener has no keystore. Other errors mean that the port cannot be opened.
 pub fn start(keys: &Keys, tls: Option<Arc<Tls>>, cluster: Cluster) -> io::Result<Console> {
     if has_credentials(&cluster.settings) {
         return Err(refusal(

@@ -1,4 +1,4 @@
-//! The rules that refuse a configuration, a `Host` or an `Origin`. No IO.
+//! Validates the configuration and the `Host` and `Origin` headers. This module does no IO.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,7 +7,7 @@ use milena_http::Address;
 /// SASL mechanisms with a password, in the order in which a login tries them.
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
-/// The values of the `console.*` keys. An empty text means that the key is not set.
+/// The values of the `console.*` keys. An empty string means that the key is not set.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
     /// `console.listener`
@@ -20,10 +20,10 @@ pub struct Keys {
     pub read_only: bool,
 }
 
-/// Whether a cluster tells its users apart.
+/// Whether a cluster authenticates its users.
 #[derive(Debug, Clone)]
 pub enum Protection {
-    /// It has no SASL, no client certificates and no authorizer.
+    /// The cluster has no SASL, no client certificates and no authorizer.
     Open,
     /// Users must log in.
     Login {
@@ -32,13 +32,13 @@ pub enum Protection {
     },
 }
 
-/// How a browser gets in.
+/// How a user gains access to the console.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
     Open,
-    /// With a password for one of these mechanisms.
+    /// The user enters a password for one of these SASL mechanisms.
     Password(Vec<&'static str>),
-    /// With this secret, which the printed link contains.
+    /// The user opens the printed link, which contains this secret.
     Token(String),
 }
 
@@ -56,12 +56,12 @@ impl Entry {
     }
 }
 
-/// `console.url`, taken apart.
+/// The parts of `console.url`.
 struct Url {
-    /// As browsers write it: in lower case, without a default port.
+    /// The origin as browsers send it: in lower case and without a default port.
     origin: String,
     host: String,
-    /// Empty, or a path that begins with a slash and ends without one.
+    /// The path with a leading slash and without a trailing slash, or an empty string.
     prefix: String,
 }
 
@@ -79,7 +79,7 @@ impl Url {
     }
 }
 
-/// A configuration that is safe.
+/// A configuration that has passed the safety checks.
 pub(crate) struct Policy {
     pub(crate) listener: Address,
     pub(crate) entry: Entry,
@@ -129,7 +129,7 @@ impl Policy {
         Err(refusal.to_owned())
     }
 
-    /// The link for the user.
+    /// Returns the URL that the user opens.
     pub(crate) fn link(&self) -> String {
         let mut listener = self.listener.clone();
         if listener.host.parse().map_or(listener.host.is_empty(), |address: IpAddr| address.is_unspecified()) {
@@ -151,7 +151,7 @@ impl Policy {
         self.url.as_ref().map_or(self.listener.secure, |url| url.origin.starts_with("https:"))
     }
 
-    /// Whether a `Host` header is ours. Any other name may belong to a site whose DNS points at us.
+    /// Returns whether a `Host` header names this console. Refusing other names prevents DNS rebinding.
     pub(crate) fn allows_host(&self, header: &str) -> bool {
         let header = header.to_ascii_lowercase();
         host_of(&header).is_some_and(|host| {
@@ -162,7 +162,7 @@ impl Policy {
         })
     }
 
-    /// Whether an `Origin` header is that of our own pages. `host` has passed [`Self::allows_host`].
+    /// Returns whether an `Origin` header names this console. `host` must have passed [`Self::allows_host`].
     pub(crate) fn allows_origin(&self, origin: &str, host: &str) -> bool {
         match &self.url {
             Some(url) => origin == url.origin,
@@ -177,7 +177,7 @@ pub(crate) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
-/// The host of `HOST[:PORT]`, without brackets.
+/// Returns the host of `HOST[:PORT]`, without brackets.
 fn host_of(authority: &str) -> Option<&str> {
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() => host,

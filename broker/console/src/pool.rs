@@ -1,6 +1,6 @@
 //! The Kafka clients of one user.
 //!
-//! No client is used for longer than a minute, so a session authenticates again each minute.
+//! A pooled client is reused for at most a minute, so a session authenticates again each minute.
 
 use std::{
     cell::{Cell, RefCell},
@@ -18,14 +18,14 @@ use tokio::time::timeout;
 const CLIENT_ID: &str = "milena-console";
 const CLIENT_AGE_MAX: Duration = Duration::from_mins(1);
 const IDLE_CLIENTS_MAX: usize = 6;
-/// A broker that takes longer leaves its cells blank.
+/// Time limit for a read. The cells of a slower broker stay blank.
 const READ_TIME: Duration = Duration::from_secs(5);
 pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Pool {
     bootstrap: RefCell<Vec<Address>>,
     settings: Settings,
-    /// Each with the time at which it was made.
+    /// The idle clients, each with its creation time.
     idle: RefCell<Vec<(Instant, Client)>>,
     is_refused: Cell<bool>,
 }
@@ -36,7 +36,7 @@ impl Pool {
         Self { bootstrap: RefCell::new(bootstrap), settings, idle: RefCell::default(), is_refused: Cell::new(false) }
     }
 
-    /// A pool for the same cluster whose clients log in as this user.
+    /// Creates a pool for the same cluster whose clients log in as this user.
     pub(crate) fn of_user(&self, mechanism: &str, user: &str, password: &str) -> Result<Self, Error> {
         let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
         let (user, password) = (jaas_text(user), jaas_text(password));
@@ -51,7 +51,7 @@ impl Pool {
         Ok(Self::new(self.bootstrap.borrow().clone(), settings))
     }
 
-    /// A pool with the same credentials and clients of its own.
+    /// Creates a pool with the same credentials and separate clients.
     pub(crate) fn twin(&self) -> Self {
         Self::new(self.bootstrap.borrow().clone(), self.settings.clone())
     }
@@ -61,7 +61,7 @@ impl Pool {
         self.is_refused.get()
     }
 
-    /// Remembers brokers, so that the console outlives the one that it was started with.
+    /// Adds bootstrap addresses, so that the console keeps working when its first broker stops.
     pub(crate) fn learn(&self, brokers: impl Iterator<Item = Address>) {
         let mut bootstrap = self.bootstrap.borrow_mut();
         for address in brokers {
@@ -76,18 +76,18 @@ impl Pool {
         self.idle.borrow_mut().retain(|(made, _)| now.duration_since(*made) < CLIENT_AGE_MAX);
     }
 
-    /// A client without connections.
+    /// Creates a client that has no connections yet.
     pub(crate) fn client(&self) -> Client {
         Client::new(self.settings.clone(), self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
     }
 
-    /// As [`Self::client`], but it waits for an answer only as long as a page does.
+    /// Like [`Self::client`], but with the short time limit of a read.
     pub(crate) fn impatient_client(&self) -> Client {
         let settings = Settings { request_timeout: READ_TIME, operation_timeout: READ_TIME, ..self.settings.clone() };
         Client::new(settings, self.bootstrap.borrow().clone(), Servers::Brokers, |_| ())
     }
 
-    /// Runs requests that change nothing. They run again on a new client if a used one fails.
+    /// Runs requests that change nothing. Retries on a new client if the connection of a reused client fails.
     pub(crate) async fn read<T>(&self, ask: impl AsyncFn(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
         self.expire(Instant::now());
         let attempts = async {
@@ -111,7 +111,7 @@ impl Pool {
         self.note(timeout(READ_TIME, attempts).await.unwrap_or_else(|_| Err(timed_out("The broker does not answer."))))
     }
 
-    /// As [`Self::read`] for several brokers at once, so that a dead one spoils only its own outcome.
+    /// Like [`Self::read`], but asks several brokers concurrently. A dead broker affects only its own result.
     pub(crate) async fn read_each<T>(
         &self,
         brokers: impl IntoIterator<Item = i32>,
@@ -122,7 +122,7 @@ impl Pool {
         stream::iter(brokers).map(one).buffer_unordered(IDLE_CLIENTS_MAX).collect().await
     }
 
-    /// Runs requests once, on a client that has just authenticated.
+    /// Runs requests once, on a newly authenticated client.
     pub(crate) async fn once<T>(&self, ask: impl AsyncFnOnce(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
         let outcome = timeout(CHANGE_TIME * 2, Box::pin(ask(&mut self.client()))).await;
         self.note(
@@ -142,7 +142,7 @@ fn timed_out(message: &str) -> Error {
     Error::local("TimeoutException", message)
 }
 
-/// A quoted text of JAAS that no character can end.
+/// Quotes a string for JAAS. Escapes every ASCII character, so that none can end the string.
 fn jaas_text(text: &str) -> String {
     let mut quoted = String::from('"');
     for character in text.chars() {

@@ -1,4 +1,4 @@
-//! Sessions and failed logins, in memory and limited in number. The time is passed in.
+//! Keeps a limited number of sessions and failed logins in memory. The caller passes the current time.
 
 use std::{
     collections::VecDeque,
@@ -12,17 +12,17 @@ use subtle::ConstantTimeEq;
 const IDLE_MAX: Duration = Duration::from_mins(30);
 const SESSIONS_MAX: usize = 100;
 const SESSIONS_PER_USER_MAX: usize = 10;
-/// How long a failed login counts.
+/// How long a failed login counts towards the limits.
 const FAILURE_WINDOW: Duration = Duration::from_mins(1);
 const FAILURES_PER_ADDRESS_MAX: usize = 10;
 const FAILURES_MAX: usize = 100;
 
-/// 256 random bits as text.
+/// Returns 256 random bits in Base64.
 pub(crate) fn secret() -> String {
     URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
 }
 
-/// Compares in constant time.
+/// Compares a secret with a guess in constant time.
 pub(crate) fn is_same(secret: &str, guess: &str) -> bool {
     secret.as_bytes().ct_eq(guess.as_bytes()).into()
 }
@@ -42,7 +42,7 @@ impl<T> Sessions<T> {
         Self(Vec::new())
     }
 
-    /// Returns the id of a new session. At a limit, the session that has been idle longest ends.
+    /// Starts a session and returns its id. If a limit is reached, ends the session that has been idle longest.
     pub(crate) fn begin(&mut self, user: &str, state: T, now: Instant) -> String {
         self.0.sort_by_key(|session| session.last_used);
         if self.0.iter().filter(|session| session.user == user).count() >= SESSIONS_PER_USER_MAX {
@@ -56,13 +56,13 @@ impl<T> Sessions<T> {
         id
     }
 
-    /// The user and the state of a session.
+    /// Returns the user and the state of a session.
     pub(crate) fn find(&mut self, id: &str, now: Instant) -> Option<(&str, &T)> {
         self.expire(now);
         self.0.iter().find(|session| is_same(&session.id, id)).map(|session| (session.user.as_str(), &session.state))
     }
 
-    /// Notes that the user has done something.
+    /// Resets the idle time of a session.
     pub(crate) fn touch(&mut self, id: &str, now: Instant) {
         self.0.iter_mut().filter(|session| is_same(&session.id, id)).for_each(|session| session.last_used = now);
     }
@@ -85,7 +85,8 @@ impl<T> Sessions<T> {
 pub(crate) struct Attempts(VecDeque<(Instant, IpAddr)>);
 
 impl Attempts {
-    /// Counts an attempt before its outcome is known, so that parallel ones cannot pass the limit.
+    /// Returns whether a login may be attempted, and counts it at once, so that parallel logins cannot exceed the
+    /// limit.
     pub(crate) fn admit(&mut self, peer: IpAddr, now: Instant) -> bool {
         self.0.retain(|(began, _)| now.duration_since(*began) < FAILURE_WINDOW);
         let own = self.0.iter().filter(|(_, address)| *address == peer).count();
@@ -96,7 +97,7 @@ impl Attempts {
         has_room
     }
 
-    /// Takes back one attempt, which has succeeded.
+    /// Removes one attempt from the count after a successful login.
     pub(crate) fn forgive(&mut self, peer: IpAddr) {
         self.0.iter().rposition(|(_, address)| *address == peer).map(|last| self.0.remove(last));
     }

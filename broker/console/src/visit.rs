@@ -1,4 +1,4 @@
-//! One request that has passed the gate, as pages see it.
+//! The data that a page gets about a request that has passed the gate.
 
 use std::{
     cell::{Cell, RefCell},
@@ -12,22 +12,22 @@ use milena_http::{Request, Response};
 
 use crate::{pool::Pool, view::text::Text};
 
-/// The logger of logins and actions.
+/// The name of the logger for logins and actions.
 pub(crate) const LOGGER: &str = "milena.console";
 const FIELDS_MAX: usize = 64;
 
-/// A user's way to the cluster, and what the console remembers for that user alone.
+/// A user's Kafka clients, and the state that the console keeps for that user only.
 pub(crate) struct Account {
     pub(crate) pool: Pool,
     /// The doctor's last report.
     pub(crate) report: RefCell<Option<(Instant, Rc<milena_doctor::Report>)>>,
-    /// Whether the doctor is at work.
+    /// Whether the doctor is running.
     pub(crate) is_examined: Cell<bool>,
-    /// Times and lags of the groups that were looked at.
+    /// The lag history of each group that the user has viewed, as pairs of time and lag.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
-    /// The plan that the user has last been shown.
+    /// The last rebalance plan that was shown to the user.
     pub(crate) plan: RefCell<Option<Rc<milena_rebalance::Plan>>>,
-    /// The state of the last rebalance that was started here.
+    /// The state of the last rebalance that this user started.
     pub(crate) rebalance: RefCell<Option<Rebalance>>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) enum Rebalance {
         done: usize,
         all: usize,
     },
-    /// With its notes, or the reason why it stopped.
+    /// The rebalance has ended. Holds its notes, or the reason why it failed.
     Ended(Result<String, String>),
 }
 
@@ -55,7 +55,7 @@ impl Account {
     }
 }
 
-/// The fields of a form, then the parameters of the query.
+/// The fields of a form, followed by the query parameters.
 pub(crate) struct Fields(Vec<(String, String)>);
 
 impl Fields {
@@ -68,7 +68,7 @@ impl Fields {
         self.0.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value.as_str())
     }
 
-    /// The value, or an empty text.
+    /// Returns the value of a field, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
@@ -79,11 +79,11 @@ pub(crate) struct Visit<'a> {
     /// The path without the prefix and the first slash.
     pub(crate) route: &'a str,
     pub(crate) fields: Fields,
-    /// `None` without a login.
+    /// The user's name. `None` if the console has no login.
     pub(crate) user: Option<&'a str>,
     pub(crate) account: Rc<Account>,
     pub(crate) may_change: bool,
-    /// The options with which a command reaches the cluster.
+    /// The connection options for the shell commands that pages show.
     pub(crate) servers: &'a str,
 }
 
@@ -100,12 +100,12 @@ impl Visit<'_> {
         self.request.method == "POST"
     }
 
-    /// Whether the page includes its slow cells. The script asks for them when the rest is on the screen.
+    /// Returns whether the page must include its slow cells. The script requests them after the page has loaded.
     pub(crate) fn wants_all(&self) -> bool {
         self.request.header("x-refresh").is_some() || self.fields.get("all").is_some()
     }
 
-    /// The link to this view with other parameters. An empty value removes its parameter.
+    /// Returns the link to this page with changed parameters. An empty value removes its parameter.
     pub(crate) fn link_with(&self, changes: &[(&str, &str)]) -> String {
         let is_kept = |name: &str| name != "done" && changes.iter().all(|(changed, _)| *changed != name);
         let query: Vec<_> = form_urlencoded::parse(self.request.query.as_bytes()).take(FIELDS_MAX).collect();
@@ -114,13 +114,14 @@ impl Visit<'_> {
         link(self.route, &pairs)
     }
 
-    /// Logs an action before it begins: the browser may leave before its end. The text must have no secret or record.
+    /// Logs an action before it begins, because the browser may leave before it ends. `action` must not contain a
+    /// secret or a record.
     pub(crate) fn announce(&self, action: &str) {
         tracing::info!(target: LOGGER, "{} asks to {}", self.who(), Text(action));
         self.account.report.take();
     }
 
-    /// Announces a change, and makes it as the user.
+    /// Logs a change, and makes it with the user's credentials.
     pub(crate) async fn change<T>(
         &self,
         action: &str,
@@ -139,7 +140,7 @@ impl Visit<'_> {
     }
 }
 
-/// A relative link.
+/// Builds a relative link.
 pub(crate) fn link(route: &str, parameters: &[(&str, &str)]) -> String {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
     format!("./{route}{}{query}", if query.is_empty() { "" } else { "?" })
@@ -149,7 +150,7 @@ pub(crate) fn redirect(location: &str) -> Response {
     Response::text(303, "").with_header("location", location)
 }
 
-/// The error for a page about something that does not exist.
+/// Creates the error for a resource that does not exist.
 pub(crate) fn missing(message: impl Into<String>) -> Error {
     Error::local("ResourceNotFoundException", message)
 }

@@ -1,4 +1,4 @@
-//! `--topic` and `--group`: whether the client has the ACLs that a producer or a consumer needs.
+//! Checks that the client has the ACLs that a producer or a consumer needs, for `--topic` and `--group`.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +19,16 @@ const WRITE: i32 = 1 << 4;
 /// The first version of Metadata with authorized operations.
 const OPERATIONS_VERSION: i16 = 8;
 
-/// What a client may do with a topic.
+/// A client's permissions on a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TopicAccess {
-    /// It may not even know whether the topic exists.
+    /// The client may not describe the topic, so its existence is unknown.
     Hidden,
     Missing,
     Operations(i32),
 }
 
-/// Checks each topic and group. `principal` is for the commands.
+/// Checks each topic and group. `principal` appears in the suggested commands.
 pub(crate) async fn examine(
     client: &mut Client,
     principal: &str,
@@ -57,7 +57,7 @@ pub(crate) async fn examine(
     report.add("permissions", seen.findings(), gaps);
 }
 
-/// The client's principal as far as its properties show it, or `User:NAME`.
+/// Derives the client's principal from its properties. Returns `User:NAME` if they do not show it.
 pub(crate) fn principal(properties: &BTreeMap<String, String>) -> String {
     let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
     let user = || {
@@ -90,8 +90,8 @@ async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Er
     }
 }
 
-/// Sends the heartbeat of an unknown member, which any broker authorizes first. FindCoordinator would create
-/// `__consumer_offsets`.
+/// Sends a heartbeat of an unknown member, because every broker checks authorization first. FindCoordinator would
+/// create `__consumer_offsets`.
 async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error> {
     let request = HeartbeatRequest::default()
         .with_group_id(text(group).into())

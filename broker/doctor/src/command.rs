@@ -13,7 +13,7 @@ use crate::{
     output,
 };
 
-/// Turns the bytes of a properties file into keys and values.
+/// Parses the bytes of a properties file into keys and values.
 pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
 /// Finds out why a client cannot connect, and what is wrong with a cluster
@@ -66,7 +66,7 @@ fn examine(arguments: &Arguments, read_properties: ReadProperties) -> Result<Dia
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|it| it.to_string())?;
     let diagnosis = runtime.block_on(diagnose(arguments, properties));
-    // A look-up that has timed out may still run.
+    // Do not wait for a DNS lookup that has timed out but is still running.
     runtime.shutdown_background();
     diagnosis.map_err(|error| error.message)
 }

@@ -1,4 +1,4 @@
-//! All checks in their order: the client's way, its permissions, the cluster.
+//! Runs all checks in order: the client's connection, its permissions, and the cluster.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
 /// The exit code if no bootstrap server can be used.
 pub(crate) const NO_CONNECTION: u8 = 2;
 
-/// A person waits for the report, so the timeouts are shorter than a client's.
+/// Default client properties. The timeouts are shorter than usual, because a person is waiting for the report.
 const DEFAULTS: [(&str, &str); 3] =
     [("client.id", CLIENT_ID), ("socket.connection.setup.timeout.ms", "5000"), ("request.timeout.ms", "10000")];
 
@@ -22,12 +22,12 @@ const DEFAULTS: [(&str, &str); 3] =
 pub struct Diagnosis {
     /// Whether a bootstrap server has answered Metadata.
     pub is_connected: bool,
-    /// The findings, with commands that name the cluster.
+    /// The findings. Their commands contain the cluster's address.
     pub report: Report,
 }
 
 impl Diagnosis {
-    /// 0 without errors, 1 with errors, 2 without a connection.
+    /// Returns 0 if there are no errors, 1 if there are errors, and 2 if there is no connection.
     pub fn exit_code(&self) -> u8 {
         let has_errors = self.report.findings.iter().any(|finding| finding.severity == Severity::Error);
         if self.is_connected { has_errors.into() } else { NO_CONNECTION }
@@ -37,7 +37,7 @@ impl Diagnosis {
 /// Runs all checks as a client with these properties.
 ///
 /// # Errors
-/// An address or a property is malformed, or a file that they name cannot be read.
+/// Fails if an address or a property is malformed, or if a file that a property names cannot be read.
 pub async fn diagnose(arguments: &Arguments, mut properties: BTreeMap<String, String>) -> Result<Diagnosis, Error> {
     for (key, value) in DEFAULTS {
         properties.entry(key.to_owned()).or_insert_with(|| value.to_owned());
@@ -56,7 +56,7 @@ pub async fn diagnose(arguments: &Arguments, mut properties: BTreeMap<String, St
     if !arguments.topic.is_empty() || !arguments.group.is_empty() {
         let principal = access::principal(&properties);
         access::examine(&mut client, &principal, &arguments.topic, &arguments.group, &mut report).await;
-        // The client's own file lacks the permissions to change ACLs.
+        // Changing ACLs needs an administrator's credentials, not the client's.
         let admin = if arguments.command_config.is_some() { " --command-config ADMIN.properties" } else { "" };
         report.name_servers(&format!("--bootstrap-server {}{admin}", word(&entrance.to_string())));
     }

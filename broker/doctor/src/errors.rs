@@ -1,4 +1,4 @@
-//! Tells the errors of requests apart.
+//! Classifies the errors of requests.
 
 use milena_client::Error;
 

@@ -5,7 +5,7 @@ use crate::report::{
     Severity::{Error, Note, Warning},
 };
 
-/// Declares a constant for each kind, and lists them for the test of the page.
+/// Declares a constant for each kind, and a list of all kinds for the test of `docs/doctor.md`.
 macro_rules! kinds {
     ($($name:ident $id:literal $severity:ident { $($field:ident: $text:literal,)* })*) => {
         $(pub(crate) const $name: Kind = Kind { id: $id, severity: $severity, $($field: $text,)* };)*
@@ -16,7 +16,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    // The client's way
+    // The client's connection
     NAME_UNKNOWN "name-unknown" Error {
         title: "The name of a bootstrap server does not resolve",
         consequence: "Clients cannot use this server.",

@@ -1,10 +1,10 @@
 //! `milena doctor`: finds out why a client cannot connect, and what is wrong with a cluster.
 //!
-//! Each part first gathers facts with Kafka's requests. Pure rules then turn the facts into [`Finding`]s. `way` follows a
-//! client from the host name to every advertised address, `access` checks its permissions, and `cluster` checks the rest.
-//! `kinds` lists all findings. It works against Milena and against Apache Kafka.
+//! Each part first gathers facts with Kafka's requests. Pure rules then turn the facts into [`Finding`]s. `way`
+//! connects to every bootstrap and advertised address as a client does, `access` checks the client's permissions, and
+//! `cluster` checks the rest. `kinds` lists all findings. The doctor works against Milena and against Apache Kafka.
 //!
-//! Absent: requests that change anything, also by creating a topic automatically; anything of the broker.
+//! The doctor changes nothing, and never causes a topic to be created. It has no access to the broker's internals.
 
 mod access;
 mod cluster;

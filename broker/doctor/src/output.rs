@@ -1,4 +1,4 @@
-//! The report as text for people, and as JSON for scripts.
+//! Formats the report as text for people, or as JSON for scripts.
 
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ fn summary(findings: &[Finding]) -> String {
     format!("{}.", list(counts))
 }
 
-/// Escapes control and direction characters, so that a client's id cannot command the terminal or forge a line.
+/// Escapes control and direction characters, so that a client id cannot control the terminal or forge a line.
 fn printable(line: &str) -> String {
     let escape =
         |it: char| if matches!(it, '\'' | '"' | '\\') { it.to_string() } else { it.escape_debug().to_string() };

@@ -6,22 +6,22 @@ use std::fmt::Display;
 const LINES_MAX: usize = 10;
 /// Maximum characters of one line of evidence.
 const CHARACTERS_MAX: usize = 500;
-/// Stands in a command for the options that name the cluster. It comes before any name that a client has chosen.
+/// Placeholder for the connection options in a command. It comes before any name that a client has chosen.
 const SERVERS: &str = "$SERVERS";
 
 /// How urgent a finding is. The most urgent one sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Something fails now.
+    /// Something is failing now.
     Error,
     /// Something will fail, or will fail after the next fault.
     Warning,
-    /// Something may be intended.
+    /// Something is unusual, but may be intended.
     Note,
 }
 
 impl Severity {
-    /// The word in reports.
+    /// Returns the name that reports show.
     pub fn name(self) -> &'static str {
         match self {
             Self::Error => "error",
@@ -31,38 +31,38 @@ impl Severity {
     }
 }
 
-/// One thing that is wrong.
+/// One problem that a check has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// A name that stays the same in later releases, such as `partitions-offline`.
     pub id: &'static str,
-    /// How urgent it is.
+    /// The urgency of the problem.
     pub severity: Severity,
-    /// What is wrong.
+    /// A one-line description of the problem.
     pub title: &'static str,
-    /// What was observed. It contains text of clients and brokers, so escape it.
+    /// The observations. They contain text from clients and brokers, so escape them before display.
     pub evidence: Vec<String>,
-    /// What follows if nothing is done.
+    /// The effect of the problem if it is not fixed.
     pub consequence: &'static str,
-    /// What to do.
+    /// Instructions for fixing the problem.
     pub cure: String,
-    /// Shell lines for the cure. See [`Report::name_servers`].
+    /// Shell commands that help to fix the problem. See [`Report::name_servers`].
     pub commands: Vec<String>,
 }
 
-/// A check that could not run, or not completely.
+/// A check that could not run, or ran only in part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Skipped {
     /// The name of the check.
     pub check: &'static str,
-    /// Why it could not run.
+    /// The reason why the check is incomplete.
     pub reason: String,
 }
 
 /// The outcome of several checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The most urgent ones first.
+    /// The findings, most urgent first.
     pub findings: Vec<Finding>,
     /// The checks that could not run.
     pub skipped: Vec<Skipped>,
@@ -71,7 +71,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Replaces `$SERVERS` in the commands by options such as `--bootstrap-server localhost:9092`.
+    /// Replaces `$SERVERS` in the commands with options such as `--bootstrap-server localhost:9092`.
     pub fn name_servers(&mut self, options: &str) {
         for command in self.findings.iter_mut().flat_map(|finding| &mut finding.commands) {
             *command = command.replacen(SERVERS, options, 1);
@@ -121,12 +121,12 @@ pub(crate) struct Kind {
     pub(crate) cure: &'static str,
 }
 
-/// Collects observations, and makes one finding of all that are of the same kind.
+/// Collects observations, and merges those of the same kind into one finding.
 #[derive(Debug, Default)]
 pub(crate) struct Observations(Vec<Finding>);
 
 impl Observations {
-    /// Notes a line of evidence, with the commands that cure it.
+    /// Adds a line of evidence, with the commands that fix the problem.
     pub(crate) fn add(&mut self, kind: &Kind, evidence: String, commands: impl IntoIterator<Item = String>) {
         let index = self.0.iter().position(|finding| finding.id == kind.id).unwrap_or_else(|| {
             let Kind { id, severity, title, consequence, cure } = *kind;
@@ -149,24 +149,24 @@ impl Observations {
     }
 }
 
-/// The first lines, and a line that counts the others.
+/// Keeps the first lines, and adds a line that counts the others.
 fn shortened(lines: Vec<String>) -> Vec<String> {
     let more = lines.len().checked_sub(LINES_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
     lines.iter().take(LINES_MAX).map(|line| line.chars().take(CHARACTERS_MAX).collect()).chain(more).collect()
 }
 
-/// A command line of one of Milena's tools.
+/// Builds the command line for one of Milena's tools.
 pub(crate) fn tool(name: &str, options: impl Display) -> String {
     format!("milena {name} {SERVERS} {options}").trim_end().to_owned()
 }
 
-/// A text as one word of a shell command.
+/// Quotes a word for the shell if necessary.
 pub(crate) fn word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-:/,=@".contains(it));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Values with commas between them.
+/// Joins values with commas.
 pub(crate) fn list(values: impl IntoIterator<Item = impl Display>) -> String {
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,4 @@
-//! One connection: TLS, then one request after the other, each within the limits.
+//! Serves one connection: the TLS handshake, and then one request at a time within the limits.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -24,18 +24,20 @@ use tokio_rustls::TlsAcceptor;
 use crate::message::{Content, Request, Response};
 use crate::socket::{Socket, Stream, Timer};
 
-/// What peers may cost.
+/// Limits on the resources that peers can use.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Open connections. One more closes the oldest that waits for a request, or is refused if there is none.
+    /// Maximum open connections. At the limit, a new connection replaces the oldest one that is waiting for a request.
+    /// If none is waiting, the new connection is refused.
     pub connections: usize,
-    /// Size of the request line and the headers.
+    /// Maximum size of the request line and the headers.
     pub header_bytes: usize,
-    /// Size of a request's body.
+    /// Maximum size of a request's body.
     pub body_bytes: usize,
-    /// Time for each of: the TLS handshake, the headers with the idle time before them, and the body.
+    /// Time limit for each of these steps: the TLS handshake, the headers including the idle time before them, and the
+    /// body.
     pub read_time: Duration,
-    /// Time for which a peer may read nothing of a response.
+    /// How long a write may wait for a peer that does not read.
     pub write_time: Duration,
 }
 
@@ -52,7 +54,7 @@ pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     pub(crate) limits: Limits,
     pub(crate) handler: Rc<Handler>,
-    /// Cloned from the end of a request to the end of its response.
+    /// A clone of this exists from the end of a request to the end of its response, which marks the connection as busy.
     answering: Rc<()>,
 }
 

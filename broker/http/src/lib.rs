@@ -1,9 +1,9 @@
 //! A small HTTP/1 server, for the metrics and the console.
 //!
-//! [`Bound::new`] takes the port, and [`Bound::serve`] answers on a thread of its own until the [`Server`] is dropped.
-//! A handler gets a whole [`Request`] and returns a [`Response`]. [`Limits`] bound what a peer can cost.
+//! [`Bound::new`] binds the port, and [`Bound::serve`] answers on its own thread until the [`Server`] is dropped. A
+//! handler gets a complete [`Request`] and returns a [`Response`]. [`Limits`] bound the resources that a peer can use.
 //!
-//! Absent: routing, HTTP/2, upgrades, compression.
+//! The server does not support routing, HTTP/2, upgrades or compression.
 
 mod connection;
 mod message;

@@ -6,33 +6,33 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-/// Chunks of a streamed body that may wait for the peer.
+/// Maximum chunks of a streamed body that are queued for the peer.
 const QUEUED_CHUNKS_MAX: usize = 2;
 
 /// A request with its whole body.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Such as `GET`. The server leaves out the body of the response to `HEAD`.
+    /// The method, such as `GET`. The server omits the body of the response to `HEAD`.
     pub method: String,
-    /// The path as it was sent, with its percent signs.
+    /// The path, without percent-decoding.
     pub path: String,
-    /// The text after `?` as it was sent, or nothing.
+    /// The text after `?`, without percent-decoding. Empty if there is none.
     pub query: String,
-    /// Names are in lower case.
+    /// The headers, with their names in lower case.
     pub headers: Vec<(String, String)>,
-    /// At most [`Limits::body_bytes`](crate::Limits::body_bytes).
+    /// The body. Its size is at most [`Limits::body_bytes`](crate::Limits::body_bytes).
     pub body: Bytes,
-    /// The other end of the connection.
+    /// The address of the peer.
     pub peer: SocketAddr,
 }
 
 impl Request {
-    /// The first header with this name, which must be in lower case.
+    /// Returns the value of the first header with this name, which must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value.as_str())
     }
 
-    /// The first parameter of the query with this name, decoded.
+    /// Returns the decoded value of the first query parameter with this name.
     pub fn parameter(&self, name: &str) -> Option<String> {
         form_urlencoded::parse(self.query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
     }
@@ -41,9 +41,9 @@ impl Request {
 /// A response with a whole or a streamed body.
 #[derive(Debug)]
 pub struct Response {
-    /// Such as 200.
+    /// The status code, such as 200.
     pub status: u16,
-    /// A header that HTTP does not allow turns the response into a 500.
+    /// The headers. If one is not valid HTTP, the server sends status 500 instead.
     pub headers: Vec<(&'static str, String)>,
     pub(crate) content: Content,
 }
@@ -55,17 +55,17 @@ pub(crate) enum Content {
 }
 
 impl Response {
-    /// A response with a whole body.
+    /// Creates a response with a complete body.
     pub fn new(status: u16, content_type: &str, body: impl Into<Bytes>) -> Self {
         Self { status, headers: vec![("content-type", content_type.to_owned())], content: Content::Whole(body.into()) }
     }
 
-    /// A response of plain text.
+    /// Creates a plain text response.
     pub fn text(status: u16, text: impl Into<String>) -> Self {
         Self::new(status, "text/plain; charset=utf-8", text.into())
     }
 
-    /// A response with status 200 whose body ends when the [`Chunks`] are dropped.
+    /// Creates a response with status 200 and a streamed body. The body ends when the [`Chunks`] are dropped.
     pub fn streamed(content_type: &str) -> (Self, Chunks) {
         let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
         let response = Self { content: Content::Streamed(receiver), ..Self::new(200, content_type, Bytes::new()) };
@@ -84,17 +84,17 @@ impl Response {
 #[derive(Debug)]
 pub struct Chunks(mpsc::Sender<io::Result<Bytes>>);
 
-/// The connection of a streamed body has ended.
+/// The error returned when the connection of a streamed body has closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gone;
 
 impl Chunks {
-    /// Waits until the peer has room for the chunk.
+    /// Queues a chunk, and waits if the queue is full.
     pub async fn send(&self, chunk: impl Into<Bytes>) -> Result<(), Gone> {
         self.0.send(Ok(chunk.into())).await.map_err(|_| Gone)
     }
 
-    /// As [`send`](Self::send), for a thread that runs no async tasks.
+    /// Like [`send`](Self::send), but blocks. Call it only on a thread that runs no async tasks.
     pub fn blocking_send(&self, chunk: impl Into<Bytes>) -> Result<(), Gone> {
         self.0.blocking_send(Ok(chunk.into())).map_err(|_| Gone)
     }

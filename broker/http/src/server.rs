@@ -1,4 +1,4 @@
-//! Binds a port, and accepts connections on a thread of its own.
+//! Binds a port, and accepts connections on a separate thread.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
@@ -20,14 +20,14 @@ const BACKLOG: i32 = 128;
 /// Pause after a failed `accept`, for example when no descriptor is left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Where to listen: `http://HOST:PORT` or `https://HOST:PORT`.
+/// The address to listen on: `http://HOST:PORT` or `https://HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// Whether the scheme is `https`.
     pub secure: bool,
     /// A name or an IP address without brackets. Empty for every interface.
     pub host: String,
-    /// 0 takes a free port.
+    /// The port. 0 selects a free port.
     pub port: u16,
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A port that is taken and does not answer yet.
+/// A port that is bound but not served yet.
 #[derive(Debug)]
 pub struct Bound {
     listener: std::net::TcpListener,
@@ -64,10 +64,10 @@ pub struct Bound {
 }
 
 impl Bound {
-    /// Listens on one address of `host`, IPv4 if it has one. `""` means every interface. Needs no runtime.
+    /// Listens on one address of `host`, and prefers IPv4. `""` means every interface. This needs no runtime.
     ///
     /// # Errors
-    /// The host has no address, the port is taken, or the stores of `tls` cannot be used.
+    /// Fails if the host has no address, the port is in use, or the keystore or truststore of `tls` cannot be used.
     pub fn new(host: &str, port: u16, tls: Option<Arc<Tls>>) -> io::Result<Self> {
         if let Some(tls) = &tls {
             tls.configs().map_err(io::Error::other)?;
@@ -84,7 +84,7 @@ impl Bound {
         Ok(Self { address: listener.local_addr()?, listener, tls })
     }
 
-    /// The bound address, with the port that the kernel chose for 0.
+    /// Returns the bound address. If port 0 was requested, it has the port that the kernel chose.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -95,7 +95,7 @@ impl Bound {
     /// when the peer leaves.
     ///
     /// # Errors
-    /// The thread or its runtime cannot be started.
+    /// Fails if the thread or its runtime cannot be started.
     pub fn serve<H, F>(
         self,
         name: &str,
@@ -112,7 +112,7 @@ impl Bound {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         builder.enable_all().thread_name(name);
 
-        // The runtime lives on the thread alone: dropping one inside the caller's runtime would panic.
+        // The new thread owns the runtime, because dropping a runtime inside the caller's runtime would panic.
         let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
             let runtime = match builder.build() {
                 Ok(runtime) => runtime,
@@ -147,7 +147,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// The bound address.
+    /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -175,7 +175,7 @@ fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 }
 
 async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, handler: Rc<Handler>) {
-    // Oldest first.
+    // The open connections, oldest first.
     let mut open: Vec<(Rc<Connection>, JoinHandle<io::Result<()>>)> = Vec::new();
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
@@ -192,7 +192,7 @@ async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, limits: Limits, ha
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let connection = Rc::new(Connection::new(peer, limits, Rc::clone(&handler)));
         open.push((Rc::clone(&connection), spawn_local(connection.run(stream, tls.clone()))));
-        // The new connection reads its request before further ones can displace it.
+        // Let the new connection read its request before later connections can displace it.
         yield_now().await;
     }
 }

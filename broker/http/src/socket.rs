@@ -1,4 +1,4 @@
-//! Gives hyper tokio's sockets and timers, and ends a connection whose peer does not read.
+//! Adapts tokio's sockets and timers to hyper, and closes a connection whose peer does not read.
 
 use std::io;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 pub(crate) struct Socket {
     stream: Box<dyn Stream>,
     write_time: Duration,
-    /// Runs while a write waits for the peer.
+    /// The timer that runs while a write waits for the peer.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 

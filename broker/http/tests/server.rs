@@ -1,4 +1,4 @@
-//! The server and its limits, over real sockets.
+//! Tests the server and its limits over real sockets.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
@@ -11,7 +11,7 @@ use milena_http::{Address, Bound, Limits, Request, Response, Server};
 
 const SHORT: Duration = Duration::from_millis(50);
 
-/// `/endless` streams until the connection ends, and then reports to the receiver.
+/// Starts a server. Its path `/endless` streams until the connection closes, and then notifies the receiver.
 fn start(limits: Limits) -> (Server, mpsc::Receiver<()>) {
     let (report, ended) = mpsc::channel();
     let handler = move |request: Request| {
@@ -41,7 +41,7 @@ fn send(server: &Server, request: &str) -> TcpStream {
     stream
 }
 
-/// Everything that arrives until the server closes the connection.
+/// Reads until the server closes the connection.
 fn rest(mut stream: TcpStream) -> String {
     let mut bytes = Vec::new();
     if let Err(error) = stream.read_to_end(&mut bytes) {

@@ -1,4 +1,4 @@
-//! Durations in fixed buckets.
+//! Counts durations in fixed buckets.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The inclusive upper bounds in microseconds, from 10 µs to 70 s. One more bucket takes the rest.
+/// The inclusive upper bounds in microseconds, from 10 µs to 70 s. One more bucket counts longer durations.
 const BOUNDS: [u64; 42] = {
     let mut bounds = [0; 42];
     let mut index = 0;
@@ -17,7 +17,7 @@ const BOUNDS: [u64; 42] = {
     bounds
 };
 const BUCKETS: usize = BOUNDS.len() + 1;
-/// Quantiles cover this many intervals: a minute.
+/// Number of intervals that quantiles cover. Together they last one minute.
 const TICKS_KEPT: usize = 12;
 
 /// Counts durations.
@@ -25,11 +25,11 @@ const TICKS_KEPT: usize = 12;
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
     micros: AtomicU64,
-    /// The counts at the last ticks, the oldest first.
+    /// The counts at the most recent ticks, oldest first.
     ticks: Mutex<VecDeque<Counts>>,
 }
 
-/// The durations of some time.
+/// The durations that a histogram counted during some period.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counts {
     buckets: [u64; BUCKETS],
@@ -52,12 +52,12 @@ impl Histogram {
         self.micros.fetch_add(micros, Relaxed);
     }
 
-    /// All durations so far.
+    /// Returns the counts since the histogram was created.
     pub fn total(&self) -> Counts {
         Counts { buckets: self.buckets.each_ref().map(|count| count.load(Relaxed)), micros: self.micros.load(Relaxed) }
     }
 
-    /// The durations of the last minute.
+    /// Returns the counts of the last minute.
     pub fn recent(&self) -> Counts {
         let ticks = self.ticks.lock();
         self.total().since(&ticks[0])
@@ -78,17 +78,17 @@ impl Histogram {
 }
 
 impl Counts {
-    /// How many durations there are.
+    /// Returns the number of durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
 
-    /// Their sum in seconds.
+    /// Returns the sum of the durations in seconds.
     pub fn seconds(&self) -> f64 {
         self.micros as f64 / 1e6
     }
 
-    /// The milliseconds below which this share of the durations lies, interpolated within a bucket. `None` without any.
+    /// Returns a quantile in milliseconds, interpolated within its bucket. Returns `None` if there are no durations.
     pub fn quantile_ms(&self, share: f64) -> Option<f64> {
         let (mut rank, mut lower) = (share * self.count() as f64, 0.0);
         for (index, count) in self.buckets.iter().map(|count| *count as f64).enumerate() {
@@ -101,7 +101,7 @@ impl Counts {
         None
     }
 
-    /// Two bounds of each decade in seconds, and how many durations are at most that long.
+    /// Returns two bounds for each power of ten, in seconds, each with the number of durations up to that bound.
     pub(crate) fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         let bounds = BOUNDS.iter().enumerate().step_by(3).skip(2);
         bounds.map(|(index, bound)| (*bound as f64 / 1e6, self.buckets[..=index].iter().sum()))

@@ -1,9 +1,10 @@
-//! Metrics: what counts them, what they are called, and how Prometheus reads them.
+//! Counts and names metrics, and formats them for Prometheus.
 //!
-//! [`table`] declares each metric once, with the MBean that Kafka has for it. A [`Scrape`] writes values under the names
-//! of a [`Dialect`]. [`Meter`] and [`Histogram`] count with relaxed additions, and derive rates at a tick.
+//! [`table`] declares each metric once, with the MBean that Kafka has for it. A [`Scrape`] writes values under the
+//! names of a [`Dialect`]. [`Meter`] and [`Histogram`] count with relaxed atomic additions, and derive rates at each
+//! tick.
 //!
-//! Absent: files, sockets, clocks, and anything of the broker.
+//! This crate uses no files, sockets or clocks, and does not depend on the broker.
 
 mod histogram;
 mod meter;

@@ -19,18 +19,18 @@ struct Ticked {
     count: u64,
     seconds: f64,
     last: f64,
-    /// Over one, five and fifteen minutes.
+    /// The average rates over one, five and fifteen minutes.
     averages: [f64; 3],
 }
 
 impl Meter {
-    /// Counts.
+    /// Adds to the count.
     #[inline]
     pub fn add(&self, amount: u64) {
         self.count.fetch_add(amount, Relaxed);
     }
 
-    /// All that was counted.
+    /// Returns the total count.
     pub fn count(&self) -> u64 {
         self.count.load(Relaxed)
     }
@@ -49,7 +49,7 @@ impl Meter {
         ticked.seconds += seconds;
     }
 
-    /// The count now, and the rates at the last tick.
+    /// Returns the current count, and the rates at the last tick.
     pub fn rates(&self) -> Rates {
         let ticked = self.ticked.lock();
         let mean = if ticked.seconds > 0.0 { ticked.count as f64 / ticked.seconds } else { 0.0 };

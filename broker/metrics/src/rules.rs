@@ -1,4 +1,4 @@
-//! The rules file of Prometheus' JMX exporter, applied to the MBeans of [`table`](crate::table).
+//! Applies a rules file of Prometheus' JMX exporter to the MBeans of [`table`](crate::table).
 //!
 //! A rule's pattern is matched against `domain<key=value, key=value><>Attribute: value`, and the first match decides.
 //! Source: `JmxCollector` of the exporter's release 1.0.1.
@@ -17,7 +17,7 @@ use crate::table::Metric;
 use crate::value::Value;
 use names::{ObjectPattern, expand, safe_name, snake_case};
 
-/// The rules of one file, and what they have made of each series so far.
+/// The rules of one file, with a cache of their results.
 #[derive(Debug)]
 pub struct Rules {
     list: Vec<Rule>,
@@ -25,7 +25,7 @@ pub struct Rules {
     has_lowercase_labels: bool,
     included: Vec<ObjectPattern>,
     excluded: Vec<ObjectPattern>,
-    /// By a hash of MBean and attribute, with the scrape that has used it last.
+    /// The cached results by a hash of MBean and attribute, each with the number of the last scrape that used it.
     known: HashMap<u128, (u64, Option<Series>)>,
     scrapes: u64,
     text: String,
@@ -34,7 +34,7 @@ pub struct Rules {
 #[derive(Debug)]
 struct Rule {
     pattern: Regex,
-    /// Matches whatever `pattern` does, without backtracking.
+    /// A fast filter without lookarounds that matches everything that `pattern` matches.
     filter: Regex,
     name: Option<String>,
     labels: Vec<(String, String)>,
@@ -45,7 +45,7 @@ struct Rule {
     has_snake_case: bool,
 }
 
-/// What a rule makes of an attribute.
+/// The series that a rule produces for an attribute.
 #[derive(Debug)]
 struct Series {
     name: Box<str>,
@@ -57,7 +57,7 @@ struct Series {
 }
 
 impl Rules {
-    /// Adds the series for one attribute of an MBean, if the rules want it.
+    /// Adds the series for one attribute of an MBean, if a rule matches it.
     pub(crate) fn apply(
         &mut self,
         metric: &Metric,
@@ -83,13 +83,13 @@ impl Rules {
         }
     }
 
-    /// Ends a scrape: a deleted topic takes no more memory.
+    /// Ends a scrape and drops the cache entries that it did not use, such as those of a deleted topic.
     pub(crate) fn forget_unused(&mut self) {
         self.known.retain(|_, (used, _)| *used == self.scrapes);
         self.scrapes += 1;
     }
 
-    /// The series, and whether the rule has captured a part of the value.
+    /// Applies the first matching rule. Returns the series, and whether the rule captured a part of the value.
     fn decide(&self, metric: &Metric, labels: &[&str], attribute: &str, value: Value<'_>) -> (Option<Series>, bool) {
         let (domain, mut keys) = metric.object_name();
         keys.extend(metric.labels.iter().copied().zip(labels.iter().copied()));
@@ -142,7 +142,7 @@ impl Rules {
         let spelled =
             |name: &str, is_lower: bool| if is_lower { safe_name(name).to_lowercase() } else { safe_name(name) };
         let mut name = spelled(&name, self.has_lowercase_names);
-        // The exporter's library reserves these endings.
+        // The exporter's library reserves these suffixes.
         while let Some(bare) = ["_total", "_created", "_bucket", "_info"].iter().find_map(|end| name.strip_suffix(end))
         {
             name.truncate(bare.len());

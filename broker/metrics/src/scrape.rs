@@ -1,4 +1,4 @@
-//! Writes one answer to Prometheus, in version 0.0.4 of its text format.
+//! Writes the response to one scrape, in version 0.0.4 of Prometheus' text format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,14 +12,14 @@ use crate::value::{QUANTILES, Value};
 
 const KEPT_BYTES_MAX: usize = 64 * 1024;
 
-/// Gives Kafka's metrics their names. Metrics without an MBean have the same name in every dialect.
+/// The naming scheme for Kafka's metrics. Metrics without an MBean have the same name in every dialect.
 #[derive(Debug)]
 pub enum Dialect {
     /// The names of [`table`](crate::table).
     Default,
     /// The names of Strimzi's Metrics Reporter.
     Reporter(Allowlist),
-    /// The names that a file of the JMX exporter gives.
+    /// The names that the rules of a JMX exporter file produce.
     Rules(Rules),
 }
 
@@ -28,22 +28,23 @@ pub enum Dialect {
 pub struct Allowlist(Regex);
 
 impl Allowlist {
-    /// Parses patterns with commas between them.
+    /// Parses a comma-separated list of patterns.
     pub fn new(patterns: &str) -> Result<Self, String> {
         let patterns: Vec<&str> = patterns.split(',').map(str::trim).collect();
         Regex::new(&format!("^(?:{})$", patterns.join("|"))).map(Self).map_err(|error| error.to_string())
     }
 }
 
-/// One scrape. The series of a metric must follow each other.
+/// The writer of one scrape. Add all series of one metric before those of the next.
 ///
-/// It writes as it goes. With rules it keeps all lines until the end, because rules may give one name to several metrics.
+/// It streams its output. With rules it buffers all lines until the end, because rules may give several metrics one
+/// name.
 #[derive(Debug)]
 pub struct Scrape<'a, W> {
     dialect: &'a mut Dialect,
     out: io::Result<W>,
     families: Families,
-    /// The present metric, and its name if the dialect has one for it.
+    /// The current metric, and its name if the dialect has one for it.
     metric: Option<(&'static Metric, Option<String>)>,
     labels: String,
 }
@@ -54,7 +55,7 @@ impl<'a, W: io::Write> Scrape<'a, W> {
         Self { dialect, out: Ok(out), families: Families::default(), metric: None, labels: String::new() }
     }
 
-    /// Adds a series. `labels` are the values for the metric's first labels: a total has fewer than its parts.
+    /// Adds a series. `labels` holds the values of the metric's first labels: a total omits the last ones.
     pub fn put<'v>(&mut self, metric: &'static Metric, labels: &[&str], value: impl Into<Value<'v>>) {
         self.put_value(metric, labels, value.into());
 
@@ -146,7 +147,7 @@ impl<'a, W: io::Write> Scrape<'a, W> {
     }
 }
 
-/// After an error nothing more is written.
+/// Writes the text, unless an earlier write has failed.
 fn write(out: &mut io::Result<impl io::Write>, text: &str) {
     if let Ok(writer) = out
         && let Err(error) = writer.write_all(text.as_bytes())
@@ -155,16 +156,16 @@ fn write(out: &mut io::Result<impl io::Write>, text: &str) {
     }
 }
 
-/// The lines that are not written yet, by their name.
+/// The buffered lines, by metric name.
 #[derive(Debug, Default)]
 pub(crate) struct Families(BTreeMap<String, Family>);
 
-/// The head and the lines of one name.
+/// The header and the lines of one metric name.
 #[derive(Debug)]
 pub(crate) struct Family(String);
 
 impl Families {
-    /// The first call for a name decides its type and its help.
+    /// Returns the family with this name. The first call for a name sets its type and its help text.
     pub(crate) fn get(&mut self, name: &str, kind: &str, help: &str) -> &mut Family {
         if !self.0.contains_key(name) {
             let help = help.replace('\\', r"\\").replace('\n', r"\n");
@@ -180,13 +181,13 @@ impl Family {
         if !labels.is_empty() {
             self.0.extend(["{", labels, "}"]);
         }
-        // Most values are whole numbers, which are much cheaper to print as such. A String takes every write.
+        // Most values are integers, which are much faster to print as `i64`. Writing to a `String` cannot fail.
         let is_whole = number.fract() == 0.0 && number.abs() < 1e18;
         _ = if is_whole { writeln!(self.0, " {}", number as i64) } else { writeln!(self.0, " {number}") };
     }
 }
 
-/// Appends `key="value"`. The value may be any text of a client.
+/// Appends `key="value"`. Escapes the value, which may be any text from a client.
 pub(crate) fn push_label(labels: &mut String, key: &str, value: &str) {
     labels.extend([if labels.is_empty() { "" } else { "," }, key, "=\""]);
     if value.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
@@ -204,7 +205,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::{Histogram, Meter, table};
 
-    /// The series of a scrape with each kind of value.
+    /// Returns the lines of a scrape that has each kind of value.
     pub(crate) fn sample(dialect: &mut Dialect) -> Vec<String> {
         let (meter, histogram) = (Meter::default(), Histogram::default());
         meter.add(50);

@@ -1,6 +1,7 @@
 //! Every metric: its default name, its labels, Kafka's MBean for it, and its meaning.
 //!
-//! Default names are those that Strimzi's rules give the MBeans. Labels are the MBean's further keys, in Kafka's order.
+//! Default names are those that Strimzi's rules give the MBeans. Labels are the MBean's remaining keys, in Kafka's
+//! order.
 
 use std::fmt::Write as _;
 
@@ -36,13 +37,13 @@ impl Kind {
 }
 
 impl Metric {
-    /// The domain and the keys of the MBean.
+    /// Returns the domain and the keys of the MBean.
     pub(crate) fn object_name<'a>(&self) -> (&'a str, Vec<(&'a str, &'a str)>) {
         let (domain, keys) = self.bean.split_once(':').unwrap_or_default();
         (domain, keys.split(',').filter_map(|key| key.split_once('=')).collect())
     }
 
-    /// The name that Strimzi's Metrics Reporter gives the MBean.
+    /// Returns the name that Strimzi's Metrics Reporter gives the MBean.
     pub(crate) fn reporter_name(&self) -> String {
         let (domain, keys) = self.object_name();
         let end = match self.attribute {
@@ -57,18 +58,18 @@ impl Metric {
     }
 }
 
-/// The table of `docs/metrics-reference.md`.
+/// Renders the table in `docs/metrics-reference.md`.
 pub fn reference() -> String {
     let mut page = String::from("| name | type | labels | meaning | MBean and attribute |\n|---|---|---|---|---|\n");
     for Metric { name, kind, labels, bean, attribute, help } in ALL {
         let bean = if bean.is_empty() { String::new() } else { format!("`{bean}` {attribute}") };
-        // A String takes every write.
+        // Writing to a `String` cannot fail.
         _ = writeln!(page, "| `{name}` | {} | {} | {help} | {bean} |", kind.name(), labels.join(", "));
     }
     page
 }
 
-/// The entries: `STATIC: Kind "name" [labels] ("MBean" "attribute") "help";`.
+/// Declares metrics. Each entry has the form `STATIC: Kind "name" [labels] ("MBean" "attribute") "help";`.
 macro_rules! metrics {
     ($($static:ident: $kind:ident $name:literal [$($label:ident)*] $(($bean:literal $attribute:literal))? $help:literal;)*) => {
         $(
@@ -89,7 +90,7 @@ macro_rules! metrics {
 }
 
 metrics! {
-    // Traffic. Each also has a series without a topic: the total of the broker.
+    // Traffic. Each metric with a topic label also has a series without it, which is the broker's total.
     MESSAGES_IN: Counter "kafka_server_brokertopicmetrics_messagesin_total" [topic]
         ("kafka.server:type=BrokerTopicMetrics,name=MessagesInPerSec" "Count")
         "Records appended as the leader.";
@@ -324,7 +325,7 @@ metrics! {
     GROUP_STATES: Gauge "milena_groups" [state]
         "The same groups by state.";
 
-    // What kafka_exporter reports. Exactly one node has each series.
+    // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []
         "Brokers that are not fenced.";
     BROKER_INFO: Gauge "kafka_broker_info" [id address]

@@ -2,7 +2,7 @@
 
 use crate::histogram::Counts;
 
-/// The share, its label, and Kafka's attribute for it.
+/// The reported quantiles, each with its label and Kafka's attribute name.
 pub(crate) const QUANTILES: [(f64, &str, &str); 6] = [
     (0.5, "0.50", "50thPercentile"),
     (0.75, "0.75", "75thPercentile"),
@@ -12,29 +12,29 @@ pub(crate) const QUANTILES: [(f64, &str, &str); 6] = [
     (0.999, "0.999", "999thPercentile"),
 ];
 
-/// What a series shows at a scrape.
+/// The value of a series in one scrape.
 #[derive(Debug, Clone, Copy)]
 pub enum Value<'a> {
     /// A gauge or a plain counter.
     Number(f64),
     /// A counter with rates.
     Meter(Rates),
-    /// Durations: all, and those of the last minute.
+    /// The counts of all durations, and those of the last minute.
     Durations(&'a Counts, &'a Counts),
     /// A state. Prometheus gets it as a label.
     Text(&'a str),
 }
 
-/// A count, and how fast it grows in a second.
+/// A count and its rates per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rates {
-    /// All that was counted.
+    /// The total count.
     pub count: u64,
-    /// In the last interval.
+    /// The rate in the last interval.
     pub last: f64,
-    /// Since the beginning.
+    /// The mean rate since the meter was created.
     pub mean: f64,
-    /// Over one, five and fifteen minutes.
+    /// The average rates over one, five and fifteen minutes.
     pub averages: [f64; 3],
 }
 
@@ -63,7 +63,7 @@ impl From<Rates> for Value<'_> {
 }
 
 impl<'a> Value<'a> {
-    /// Calls `visit` with each attribute, and its number or text. A plain value has the attribute `own`.
+    /// Calls `visit` with the name and the value of each attribute. A number or a text has one attribute, named `own`.
     pub(crate) fn attributes(self, own: &str, mut visit: impl FnMut(&str, Value<'a>)) {
         match self {
             Self::Number(_) | Self::Text(_) => visit(own, self),

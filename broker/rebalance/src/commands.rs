@@ -1,4 +1,5 @@
-//! The options and the dialogue of the three commands. A failure is one line on standard error, and exit code 1.
+//! The options and prompts of the three commands. On failure a command prints one line to standard error, and exits
+//! with code 1.
 
 mod replicate;
 mod terminal;
@@ -61,7 +62,7 @@ pub struct Decommission {
 }
 
 impl Rebalance {
-    /// Shows the plan, asks, and runs it.
+    /// Shows the plan, asks for confirmation, and runs the plan.
     pub fn run(&self, read: ReadProperties) -> ExitCode {
         run(async {
             let client = &mut self.connect("milena-rebalance", read).await?;
@@ -88,7 +89,7 @@ impl Rebalance {
         }
     }
 
-    /// Whether to go on. A dry run ends without an error; a declined question is an error.
+    /// Asks for confirmation. Returns `false` for a dry run, and an error if the user declines.
     fn is_confirmed(&self) -> Result<bool, Error> {
         if self.dry_run {
             say("This was a dry run. Nothing was changed.");
@@ -101,7 +102,7 @@ impl Rebalance {
         Ok(true)
     }
 
-    /// Returns the number of moves made.
+    /// Runs a plan with a progress bar, and returns the number of moves made.
     async fn execute(&self, client: &mut Client, plan: &Plan) -> Result<usize, Error> {
         let mut meter = Meter::new();
         let outcome = Box::pin(execute(client, plan, self.throttle, |progress| meter.show(progress))).await;
@@ -114,7 +115,7 @@ impl Rebalance {
 }
 
 impl Decommission {
-    /// Shows the plan, asks, empties the broker and removes it.
+    /// Shows the plan, asks for confirmation, empties the broker and removes it.
     pub fn run(&self, read: ReadProperties) -> ExitCode {
         let Self { id, ref options } = *self;
         run(async {
@@ -151,7 +152,7 @@ fn run(command: impl Future<Output = Result<(), Error>>) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// A client of the cluster. Fails at once if no server answers; later requests are repeated for a minute.
+/// Connects to the cluster. Fails at once if no server answers; later requests are retried for a minute.
 async fn connect(
     client_id: &str,
     servers: &[String],

@@ -1,7 +1,7 @@
 //! Empties a broker and removes it from the cluster.
 //!
-//! UnregisterBroker accepts a broker that has the only replica of a partition. `remove` therefore follows only a plan that
-//! finds the broker empty.
+//! UnregisterBroker succeeds even if the broker has the only replica of a partition. `remove` therefore runs only after
+//! a plan has found the broker empty.
 
 use std::time::Duration;
 
@@ -27,13 +27,13 @@ const SETTLING: Duration = Duration::from_secs(10);
 const BROKER_ID_NOT_REGISTERED: i16 = 102;
 const VOTER_NOT_FOUND: i16 = 127;
 
-/// What it takes to remove a node.
+/// The steps that remove a node.
 pub(crate) struct Decommission {
     pub(crate) id: i32,
     pub(crate) plan: Plan,
-    /// `None` for a node that is only a controller.
+    /// The state of the broker. `None` if the node is only a controller.
     pub(crate) state: Option<State>,
-    /// The directory id of its vote in the quorum.
+    /// The node's directory id in the quorum. `None` if the node is not a voter.
     pub(crate) vote: Option<Uuid>,
 }
 
@@ -68,7 +68,8 @@ pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) ->
     Ok(Decommission { id, plan, state, vote })
 }
 
-/// Plans again after moves. A refusal must last, because brokers learn of the last move a moment after the controller.
+/// Plans again after moves. Retries errors for a while, because brokers learn of the last move later than the
+/// controller.
 pub(crate) async fn plan_again(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
     let give_up = Instant::now() + SETTLING;
     loop {
@@ -80,7 +81,7 @@ pub(crate) async fn plan_again(client: &mut Client, id: i32, keep_free_percent: 
 }
 
 impl Decommission {
-    /// The steps in their order.
+    /// Describes the steps in order.
     pub(crate) fn summary(&self) -> Vec<String> {
         let id = self.id;
         let first = (self.state == Some(State::Open)).then(|| format!("Keep new partitions off broker {id}."));
@@ -89,7 +90,7 @@ impl Decommission {
         first.into_iter().chain(self.plan.summary()).chain(vote).chain(last).collect()
     }
 
-    /// Whether no partition has or gets a replica on the broker.
+    /// Returns whether the broker has no replicas, and no running reassignment involves it.
     pub(crate) fn is_drained(&self) -> bool {
         self.plan.moves.is_empty() && self.plan.running.is_empty()
     }
@@ -102,7 +103,7 @@ impl Decommission {
         Ok(())
     }
 
-    /// Removes the vote and the registration. A repeated request may find that its first attempt has succeeded.
+    /// Removes the voter and unregisters the broker. Ignores "not found" errors, which a retried request can get.
     pub(crate) async fn remove(&self, client: &mut Client) -> Result<(), Error> {
         assert!(self.is_drained(), "the broker has no replicas");
         let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
@@ -117,7 +118,7 @@ impl Decommission {
     }
 }
 
-/// The moves that empty a broker, or the reason why it cannot be emptied.
+/// Plans the moves that empty a broker. The error says why it cannot be emptied.
 fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
     if layout.brokers.iter().all(|broker| broker.id == id || broker.state == State::Down) {
         return Err(refusal(format!("Broker {id} is the last broker that runs.")));
@@ -160,14 +161,14 @@ async fn voters(client: &mut Client) -> Result<Vec<ReplicaState>, Error> {
     Ok(described.topics.into_iter().flat_map(|it| it.partitions).flat_map(|it| it.current_voters).collect())
 }
 
-/// Waits until the leader hears from a majority of the other voters. What it has heard before does not count: a voter
+/// Waits until the leader hears from a majority of the other voters. Earlier contact does not count, because a voter
 /// may have died a moment ago.
 async fn await_majority(client: &mut Client, id: i32) -> Result<(), Error> {
     let give_up = Instant::now() + VOTER_PATIENCE;
     let mut since = None;
     loop {
         let voters = voters(client).await?;
-        // The leader's own timestamp is its clock. An answer without the leader has none.
+        // The leader's own timestamp is its current time. An answer without the leader has no timestamps.
         since = since.or(voters.iter().map(|voter| voter.last_fetch_timestamp).max().filter(|now| *now >= 0));
         match check_majority(&voters, id, since.unwrap_or(i64::MAX)) {
             Err(_) if voters.len() > 1 && Instant::now() < give_up => sleep(VOTER_PATIENCE / 25).await,
@@ -176,9 +177,9 @@ async fn await_majority(client: &mut Client, id: i32) -> Result<(), Error> {
     }
 }
 
-/// Refuses unless a majority of the other voters was heard after `since`.
+/// Fails unless the leader has heard from a majority of the other voters after `since`.
 fn check_majority(voters: &[ReplicaState], id: i32, since: i64) -> Result<(), Error> {
-    // Timestamps are rounded, so one of the same event may differ by a millisecond.
+    // Timestamps are rounded, so two reports of the same event may differ by a millisecond.
     let is_down = |voter: &&ReplicaState| voter.last_fetch_timestamp <= since.saturating_add(1);
     let others: Vec<&ReplicaState> = voters.iter().filter(|voter| voter.replica_id.0 != id).collect();
     let down: Vec<i32> = others.iter().copied().filter(is_down).map(|voter| voter.replica_id.0).collect();

@@ -22,42 +22,42 @@ use crate::{
 const SLOTS: usize = 50;
 const SLOTS_OF_LARGE_MOVE: usize = 10;
 const LARGE_BYTES: u64 = 1 << 20;
-/// Partitions in one request: the controller decides them together.
+/// Maximum partitions in one request. The controller processes them together.
 pub(crate) const PARTITIONS_MAX: usize = 1_000;
-/// The pause between two looks at the cluster doubles while no move ends.
+/// The shortest pause between two polls of the cluster. The pause doubles while no move ends.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const PREFERRED: i8 = 0;
 const INVALID_REPLICATION_FACTOR: i16 = 38;
 
-/// How far a plan has come. The reassignments that it waits for count as its moves.
+/// The progress of a plan. Reassignments that the plan waits for count as moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The moves that have ended.
+    /// The number of moves that have ended.
     pub moves_done: usize,
-    /// All moves.
+    /// The total number of moves.
     pub moves: usize,
-    /// The bytes that are copied.
+    /// The bytes copied so far.
     pub bytes_copied: u64,
-    /// All bytes. The number grows while producers write.
+    /// The total bytes to copy. The number grows while producers write.
     pub bytes: u64,
-    /// The moves under way, as they were at most a second ago.
+    /// The running moves. They are measured about once a second.
     pub running: Vec<RunningMove>,
 }
 
-/// What a plan has done.
+/// The result of running a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The number of moves that it has made.
+    /// The number of moves made.
     pub moved: usize,
-    /// Sentences about the steps that it has left out.
+    /// Messages about the steps that were skipped.
     pub notes: Vec<String>,
 }
 
 /// Makes the moves of a plan, elects preferred leaders and removes throttles. It waits for a broker that is down.
 ///
-/// `throttle` is in bytes a second for each broker. A move is left out if its partition has changed since the plan was made.
-/// Cancelling is safe: the moves under way go on, and the next plan covers the rest.
+/// `throttle` is in bytes per second for each broker. A move is skipped if its partition has changed since the plan was
+/// made. The function is cancel-safe: running moves continue, and the next plan covers the rest.
 pub async fn execute(
     client: &mut Client,
     plan: &Plan,
@@ -126,7 +126,8 @@ impl Progress {
     }
 }
 
-/// Takes the moves whose brokers have free slots: those that copy, and one old replica, which stands for the leader.
+/// Removes and returns the waiting moves whose brokers have free slots. A move uses slots on each broker that receives
+/// a copy, and on one old replica, which represents the leader.
 fn next_batch<'a>(
     waiting: &mut Vec<&'a Move>,
     ongoing: &Ongoing,
@@ -155,7 +156,7 @@ fn next_batch<'a>(
     fitting.take(PARTITIONS_MAX).collect()
 }
 
-/// Starts the moves whose partitions are still as the plan found them, and returns these moves.
+/// Starts the moves whose partitions have not changed since the plan was made, and returns these moves.
 async fn start<'a>(
     client: &mut Client,
     batch: &[&'a Move],
@@ -173,7 +174,8 @@ async fn start<'a>(
         throttle.apply(client, &moves, ongoing).await?;
     }
 
-    // A broker with old metadata may show both the old and the new replicas of a finished move. The controller knows better.
+    // A broker with stale metadata may list both the old and the new replicas of a finished move. The controller
+    // therefore checks that the replication factor does not change.
     let checks_factor = async |client: &mut Client| serves(client, ApiKey::AlterPartitionReassignments, 1).await;
     let request = reassignments::changes(moves.iter().map(|it| (&it.partition, Some(&it.to))))
         .with_allow_replication_factor_change(!client.operation("apiVersions", checks_factor).await?);

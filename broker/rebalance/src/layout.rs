@@ -1,13 +1,13 @@
-//! Where the replicas of a cluster are: the input of the planner.
+//! The placement of a cluster's replicas, which is the input of the planner.
 
 use milena_client::TopicPartition;
 
 /// The brokers and partitions of a cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Layout {
-    /// Sorted by id. A replica on a broker that is not listed counts as down.
+    /// The brokers, sorted by id. A replica on a broker that is not listed counts as down.
     pub(crate) brokers: Vec<Broker>,
-    /// Sorted by name.
+    /// The partitions, sorted by name.
     pub(crate) partitions: Vec<Partition>,
 }
 
@@ -16,24 +16,24 @@ pub(crate) struct Broker {
     pub(crate) id: i32,
     pub(crate) rack: Option<String>,
     pub(crate) state: State,
-    /// A plan copies fewer bytes than this to the broker.
+    /// The exclusive limit for the bytes that a plan copies to this broker.
     pub(crate) room_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It takes new replicas.
+    /// The broker accepts new replicas.
     Open,
-    /// It runs, but none of its log dirs takes a new replica.
+    /// The broker is running, but none of its log dirs accepts a new replica.
     Cordoned,
-    /// It is fenced, or not registered.
+    /// The broker is fenced or not registered.
     Down,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Partition {
     pub(crate) name: TopicPartition,
-    /// The preferred leader is first. During a reassignment, these are the replicas after its end.
+    /// The replicas, with the preferred leader first. During a reassignment, these are the target replicas.
     pub(crate) replicas: Vec<i32>,
     pub(crate) leader: Option<i32>,
     /// The size of its largest replica.
@@ -49,7 +49,7 @@ impl Layout {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
-    /// The partitions that have a replica on a broker.
+    /// Returns the partitions that have a replica on a broker.
     pub(crate) fn on(&self, id: i32) -> impl Iterator<Item = &Partition> {
         self.partitions.iter().filter(move |partition| partition.replicas.contains(&id))
     }
@@ -57,7 +57,8 @@ impl Layout {
 
 #[cfg(test)]
 impl Layout {
-    /// Open brokers from id 1 on, one for each letter of `racks` (`-` for no rack), and empty partitions of one topic.
+    /// Builds a layout with empty partitions of one topic, and an open broker for each letter of `racks` (`-` for no
+    /// rack). Broker ids begin at 1.
     pub(crate) fn of(racks: &str, replicas: &[&[i32]]) -> Self {
         let broker = |(id, rack): (i32, char)| Broker {
             id,

@@ -1,7 +1,8 @@
 //! Moves replicas between brokers: `milena rebalance`, `milena decommission` and `milena replicate`.
 //!
-//! `survey` reads the cluster, `planner` decides without IO, and [`execute()`] runs the [`Plan`] a few moves at a time. Only
-//! Kafka's admin requests are used. No state is kept outside the cluster, so a second run continues an interrupted one.
+//! `survey` reads the cluster, `planner` decides without IO, and [`execute()`] runs the [`Plan`] a few moves at a time.
+//! The crate uses only Kafka's admin requests. It keeps no state outside the cluster, so a second run continues an
+//! interrupted one.
 //!
 //! Only [`commands`] prints. The other functions return values, and an error's message is a sentence for the user.
 
@@ -21,7 +22,7 @@ pub use plan::{BrokerChange, Load, Move, Plan};
 pub use rebalance::plan_rebalance;
 pub use running::{RunningMove, running_moves};
 
-/// The share of a disk that a plan leaves free, unless the user names another.
+/// The default percentage of each disk that a plan leaves free.
 pub const KEEP_FREE_PERCENT: u8 = 10;
 
 fn refusal(message: impl Into<String>) -> milena_client::Error {

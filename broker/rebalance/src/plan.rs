@@ -1,4 +1,4 @@
-//! What a command is going to do, and how it is shown. Pure.
+//! Describes the changes that a command will make, and formats them for the user. This module does no IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,34 +12,34 @@ use crate::{
 /// The steps that [`execute`](crate::execute()) takes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Sorted by partition.
+    /// The moves, sorted by partition.
     pub moves: Vec<Move>,
-    /// Sorted by id.
+    /// The effect on each broker, sorted by id.
     pub brokers: Vec<BrokerChange>,
-    /// Reassignments under way. They are awaited, not changed.
+    /// Reassignments that are already running. The plan waits for them and does not change them.
     pub running: Vec<TopicPartition>,
-    /// Partitions that only need their preferred leader back.
+    /// Partitions that only need an election of their preferred leader.
     pub elections: Vec<TopicPartition>,
     /// Topics with throttled replicas. Their throttles are removed at the end.
     pub throttled_topics: Vec<String>,
-    /// Sentences about what limits the plan.
+    /// Messages about the limitations of the plan.
     pub notes: Vec<String>,
 }
 
-/// New replicas for a partition, or a new order of them.
+/// A change of a partition's replicas or of their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its present replicas, the preferred leader first.
+    /// The current replicas, with the preferred leader first.
     pub from: Vec<i32>,
-    /// Its replicas afterwards.
+    /// The replicas after the move.
     pub to: Vec<i32>,
     /// The bytes to copy, for all new replicas together.
     pub bytes: u64,
 }
 
-/// What a plan means for a broker.
+/// The effect of a plan on one broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerChange {
     /// `node.id`
@@ -52,7 +52,7 @@ pub struct BrokerChange {
     pub after: Load,
 }
 
-/// What a broker holds.
+/// The replicas, leaders and bytes on one broker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     /// The number of replicas.
@@ -64,14 +64,14 @@ pub struct Load {
 }
 
 impl Move {
-    /// The brokers that copy the partition.
+    /// Returns the brokers that get a new replica.
     pub(crate) fn added(&self) -> impl Iterator<Item = i32> {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }
 }
 
 impl Plan {
-    /// The way from a layout to a target.
+    /// Creates the plan that changes a layout into a target.
     pub(crate) fn new(layout: &Layout, target: &Target) -> Self {
         let mut plan = Self::default();
         let is_up = |id: &i32| layout.broker(*id).is_some_and(|broker| broker.state != State::Down);
@@ -115,12 +115,12 @@ impl Plan {
             && self.throttled_topics.is_empty()
     }
 
-    /// The bytes that the moves copy.
+    /// Returns the total bytes that the moves copy.
     pub fn bytes(&self) -> u64 {
         self.moves.iter().map(|change| change.bytes).sum()
     }
 
-    /// A sentence for each kind of step, and then the notes.
+    /// Returns a sentence for each kind of step, followed by the notes.
     pub fn summary(&self) -> Vec<String> {
         let copies: usize = self.moves.iter().map(|change| change.added().count()).sum();
         let reordered = self.moves.iter().filter(|change| change.added().next().is_none()).count();
@@ -150,18 +150,18 @@ fn loads<'a>(partitions: impl Iterator<Item = (&'a Vec<i32>, u64)>) -> BTreeMap<
     loads
 }
 
-/// `1 replica`, `2 replicas`.
+/// Formats a count with a noun, such as `1 replica` or `2 replicas`.
 pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The first three names of a list, and how many follow.
+/// Lists the first three names, and counts the others.
 pub(crate) fn some(names: &[impl ToString]) -> String {
     let first = names.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if names.len() > 3 { format!("{first} and {} more", names.len() - 3) } else { first }
 }
 
-/// A number of bytes for people.
+/// Formats a number of bytes with a unit, such as `1.5 GB`.
 pub(crate) fn size(bytes: u64) -> String {
     let power = (bytes.max(1).ilog10() / 3).min(4);
     let unit = ["B", "kB", "MB", "GB", "TB"][power as usize];

@@ -1,4 +1,4 @@
-//! Decides which brokers get which replicas. Pure.
+//! Decides which brokers get which replicas. This module does no IO.
 //!
 //! The planner changes a model of the cluster one replica at a time; the plan is the difference at the end. Only open
 //! brokers with room get replicas. A partition that is moving or has no leader stays as it is.
@@ -46,7 +46,7 @@ pub(crate) fn empty(layout: &Layout, id: i32) -> Result<Target, TopicPartition> 
     Ok(model.target())
 }
 
-/// Adds replicas to the wanted partitions until they have `factor`. They keep the replicas that they have.
+/// Adds replicas to the wanted partitions until each has `factor`. Existing replicas stay in place.
 pub(crate) fn replicate(layout: &Layout, is_wanted: impl Fn(&TopicPartition) -> bool, factor: usize) -> Target {
     let mut model = Model::new(layout);
     let lacking =
@@ -64,11 +64,11 @@ pub(crate) fn replicate(layout: &Layout, is_wanted: impl Fn(&TopicPartition) -> 
     model.target()
 }
 
-/// A layout that can change. Brokers, partitions, racks and topics are named by their indexes.
+/// A mutable copy of a layout. It identifies brokers, partitions, racks and topics by index.
 struct Model {
     brokers: Vec<Broker>,
     partitions: Vec<Partition>,
-    /// How many replicas the search for moves has looked at.
+    /// The number of replicas that the search for moves has examined.
     examined: usize,
 }
 
@@ -77,7 +77,7 @@ struct Broker {
     id: i32,
     rack: Option<usize>,
     is_open: bool,
-    /// Free bytes after the planned copies. A replica that leaves frees nothing, because it may leave last.
+    /// Free bytes after the planned copies. A departing replica frees no space, because it may be the last to move.
     room_bytes: u64,
     held: BTreeSet<usize>,
     /// How many replicas of each topic it holds.
@@ -91,7 +91,7 @@ struct Partition {
     before: Vec<usize>,
     replicas: Vec<usize>,
     bytes: u64,
-    /// Its size in MiB, or 0 if it is too small for its copy to even out bytes.
+    /// The size in MiB, or 0 if the partition is too small to help with balancing bytes.
     weight: i64,
     is_pinned: bool,
 }
@@ -142,7 +142,7 @@ impl Model {
         self.partitions.iter().map(ids).collect()
     }
 
-    /// Adds a partition to the sums of its brokers (`sign` 1), or takes it out of them (-1).
+    /// Adds a partition to the totals of its brokers if `sign` is 1, or subtracts it if `sign` is -1.
     fn count(&mut self, index: usize, sign: i64) {
         let partition = &self.partitions[index];
         for (position, id) in partition.replicas.iter().enumerate() {
@@ -178,14 +178,14 @@ impl Model {
         broker.is_open && fits && !partition.replicas.contains(&to)
     }
 
-    /// How many replicas of a partition are in a broker's rack, without the one on `leaving`.
+    /// Counts a partition's replicas in a broker's rack, except the replica on `leaving`.
     fn neighbours(&self, partition: usize, broker: usize, leaving: Option<usize>) -> usize {
         let Some(rack) = self.brokers[broker].rack else { return 0 };
         let staying = self.partitions[partition].replicas.iter().filter(|it| Some(**it) != leaving);
         staying.filter(|it| self.brokers[**it].rack == Some(rack)).count()
     }
 
-    /// The broker for a new replica: in the rack with the fewest replicas of the partition, and there the emptiest.
+    /// Chooses the broker for a new replica: the emptiest one in the rack with the fewest replicas of the partition.
     fn best_broker(&self, partition: usize, leaving: Option<usize>) -> Option<usize> {
         let cost = |index: &usize| {
             let broker = &self.brokers[*index];
@@ -195,7 +195,7 @@ impl Model {
         (0..self.brokers.len()).filter(|broker| self.can_take(*broker, partition)).min_by_key(cost)
     }
 
-    /// Gives each of these partitions the preferred leader that leads the fewest.
+    /// For each partition, makes the replica whose broker leads the fewest partitions the preferred leader.
     fn choose_leaders(&mut self, partitions: &[usize]) {
         for partition in partitions {
             self.count(*partition, -1);

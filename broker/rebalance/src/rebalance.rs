@@ -12,7 +12,7 @@ use crate::{
 
 /// Plans the moves that even out the brokers, and changes nothing.
 ///
-/// No copy fills the last `keep_free_percent` of a disk. Refuses while a broker with replicas is down.
+/// The plan leaves `keep_free_percent` of each disk free. Fails while a broker with replicas is down.
 pub async fn plan_rebalance(client: &mut Client, keep_free_percent: u8) -> Result<Plan, Error> {
     let survey = survey(client, keep_free_percent).await?;
     let mut plan = decide(&survey.layout)?;

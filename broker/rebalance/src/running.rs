@@ -1,4 +1,4 @@
-//! Reassignments under way, and how far their copies have come.
+//! Lists running reassignments and measures their progress.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use milena_client::{
 
 use crate::survey::{refresh_brokers, replica_sizes};
 
-/// A reassignment under way.
+/// A running reassignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningMove {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its old and new replicas.
+    /// Both the old and the new replicas.
     pub replicas: Vec<i32>,
-    /// The new ones.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Those that go when the new ones are in sync.
+    /// The replicas that will be removed when the new ones are in sync.
     pub removing: Vec<i32>,
-    /// The size of the new replicas.
+    /// The current size of the new replicas.
     pub bytes_copied: u64,
-    /// Their size when they are complete.
+    /// The size of the new replicas when they are complete.
     pub bytes: u64,
 }
 
-/// All reassignments under way, sorted by partition. The replicas of a broker that does not answer count as empty.
+/// Returns all running reassignments, sorted by partition. Replicas on a broker that does not answer count as empty.
 pub async fn running_moves(client: &mut Client) -> Result<Vec<RunningMove>, Error> {
     let ongoing = reassignments::ongoing(client).await?;
     Ok(measure(client, &ongoing).await)

@@ -16,7 +16,7 @@ use crate::layout::{Broker, Layout, Partition, State};
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
-/// What the brokers say about the cluster.
+/// The state of the cluster as the brokers report it.
 pub(crate) struct Survey {
     pub(crate) layout: Layout,
     /// Whether a log dir holds a topic that this user may not describe. The layout lacks such topics.
@@ -70,13 +70,13 @@ async fn attempt(
     Ok(Survey { layout, has_hidden_topics: rows.iter().any(|row| row.error_code == TOPIC_AUTHORIZATION_FAILED) })
 }
 
-/// Makes the client learn which brokers run now, and returns their ids.
+/// Refreshes the client's list of running brokers, and returns their ids.
 pub(crate) async fn refresh_brokers(client: &mut Client) -> Result<Vec<i32>, Error> {
     client.topics(Some(&[]), false).await?;
     Ok(client.cluster().await?.nodes.keys().copied().collect())
 }
 
-/// The running brokers with unlimited room, and the partitions without their sizes.
+/// Builds a layout from Metadata alone: the running brokers have unlimited room, and the partitions have size 0.
 pub(crate) fn layout_of(metadata: &MetadataResponse) -> Layout {
     let mut layout = Layout::default();
     for row in &metadata.brokers {
@@ -124,7 +124,7 @@ pub(crate) async fn serves(client: &mut Client, key: ApiKey, version: i16) -> Re
     Ok(apis.iter().any(|api| api.api_key == key as i16 && api.max_version >= version))
 }
 
-/// The sizes of the replicas in the log dirs of one broker.
+/// Returns the sizes of the replicas in the log dirs of one broker.
 pub(crate) fn replica_sizes(dirs: &[DescribeLogDirsResult]) -> impl Iterator<Item = (TopicPartition, u64)> {
     dirs.iter().flat_map(|dir| &dir.topics).flat_map(|topic| {
         let rows = topic.partitions.iter().filter(|row| !row.is_future_key);
@@ -132,7 +132,7 @@ pub(crate) fn replica_sizes(dirs: &[DescribeLogDirsResult]) -> impl Iterator<Ite
     })
 }
 
-/// A broker's `cordoned.log.dirs`.
+/// Reads a broker's `cordoned.log.dirs`.
 async fn cordoned(client: &mut Client, id: i32) -> Result<String, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(4)
@@ -145,14 +145,14 @@ async fn cordoned(client: &mut Client, id: i32) -> Result<String, Error> {
     Ok(entry.and_then(|entry| entry.value.as_ref()).map(ToString::to_string).unwrap_or_default())
 }
 
-/// How many bytes a broker may receive; `None` if none of its log dirs takes new replicas.
+/// Returns how many bytes a broker may receive, or `None` if none of its log dirs accepts new replicas.
 fn room(dirs: &[DescribeLogDirsResult], cordoned: &str, keep_free_percent: u8) -> Option<u64> {
     let is_cordoned = |dir: &DescribeLogDirsResult| {
         cordoned.split(',').map(str::trim).any(|entry| entry == "*" || Path::new(entry) == Path::new(&*dir.log_dir))
     };
     let open = dirs.iter().filter(|dir| dir.error_code == 0 && !is_cordoned(dir));
 
-    // Log dirs with the same figures share a disk. A broker that reports no figures has -1.
+    // Log dirs with the same total and usable bytes share a disk. A broker that does not know them reports -1.
     let disks: BTreeSet<(i64, i64)> = open.map(|dir| (dir.total_bytes, dir.usable_bytes)).collect();
     let spare = |&(total, usable): &(i64, i64)| match (u64::try_from(total), u64::try_from(usable)) {
         (Ok(total), Ok(usable)) => usable.saturating_sub((total / 100).saturating_mul(keep_free_percent.into())),

@@ -1,7 +1,8 @@
 //! Sets the throttle of a plan, and removes it.
 //!
-//! The lists on topics are set before the rates on brokers and removed after them. The next run therefore finds a list
-//! whenever an interrupted run has left a rate. A list that is `*` is an operator's lasting choice, and stays with the rates.
+//! The replica lists on topics are set before the rates on brokers, and removed after them. The next run therefore
+//! finds a list whenever an interrupted run has left a rate. The list `*` is a permanent throttle that an operator has
+//! set, so neither it nor the rates are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,21 +24,21 @@ use crate::{
 /// The topics with throttled replicas.
 #[derive(Default)]
 pub(crate) struct Throttled {
-    /// Topics that list single replicas.
+    /// Topics that throttle individual replicas.
     pub(crate) listed: Vec<String>,
-    /// Topics with `*`.
+    /// Topics that throttle all replicas with `*`.
     lasting: Vec<String>,
 }
 
-/// A rate for the moves of one plan.
+/// The rate limit for the moves of one plan.
 pub(crate) struct Throttle {
     rate: String,
-    /// The brokers that have the rate.
+    /// The brokers on which the rate has been set.
     limited: BTreeSet<i32>,
 }
 
 impl Throttle {
-    /// Refuses if the rate would replace that of a lasting throttle.
+    /// Creates a throttle. Fails if it would overwrite the rate of a permanent throttle.
     pub(crate) async fn new(client: &mut Client, bytes_per_second: u64) -> Result<Self, Error> {
         let Throttled { lasting, .. } = throttled(client).await?;
         if !lasting.is_empty() {
@@ -49,12 +50,13 @@ impl Throttle {
         Ok(Self { rate: bytes_per_second.to_string(), limited: BTreeSet::new() })
     }
 
-    /// Whether the brokers have the rate.
+    /// Returns whether the rate has been set on any broker.
     pub(crate) fn is_set(&self) -> bool {
         !self.limited.is_empty()
     }
 
-    /// Throttles moves that are about to begin. A list has only running moves, because a config value is limited to 32 KiB.
+    /// Throttles moves that are about to begin. The lists omit waiting moves, because a config value is limited to 32
+    /// KiB.
     pub(crate) async fn apply(&mut self, client: &mut Client, moves: &[&Move], ongoing: &Ongoing) -> Result<(), Error> {
         let current: Assignment = moves.iter().map(|it| (it.partition.clone(), it.from.clone())).collect();
         let wanted: Assignment = moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect();
@@ -86,9 +88,9 @@ pub(crate) async fn remove(client: &mut Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sets or deletes the rates of the running brokers that are not `done` yet, and adds them there.
+/// Sets or deletes the rates on each running broker that is not in `done`, and adds the broker to `done`.
 async fn set_rates(client: &mut Client, rate: Option<&str>, done: &mut BTreeSet<i32>) -> Result<(), Error> {
-    // A broker that dies meanwhile is missing from the next attempt.
+    // Each attempt lists the brokers again, so it skips a broker that has died.
     let attempt = async |client: &mut Client| {
         for id in refresh_brokers(client).await? {
             if !done.contains(&id) {

@@ -1,4 +1,4 @@
-//! Reads the values of one scrape from what the parts publish. It takes no append lock and touches no disk.
+//! Collects the values of one scrape from the broker's components. It takes no append lock and touches no disk.
 
 mod cluster;
 mod groups;
@@ -22,7 +22,7 @@ const STARTING: i32 = 1;
 const RUNNING: i32 = 3;
 const PENDING_CONTROLLED_SHUTDOWN: i32 = 6;
 
-/// What a scrape has waited for.
+/// The data of a scrape that is gathered asynchronously, before writing begins.
 pub(super) struct Facts {
     watched: Arc<Watched>,
     detail: Detail,

@@ -1,4 +1,4 @@
-//! The built-in console: its keys, and the listener through which it is a client of this cluster.
+//! Configures the built-in console, and chooses the listener through which it connects to this cluster.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +15,10 @@ use crate::node::Node;
 const LISTENER: &str = "console.listener";
 const LISTENER_NAME: &str = "console.listener.name";
 
-/// The keys that the console takes from its listener. It never gets the node's certificate or password.
+/// The keys that the console inherits from the broker's listener. It never gets the node's certificate or password.
 const TRUST: [&str; 3] = ["ssl.truststore.", "ssl.endpoint.identification.algorithm", "ssl.enabled.protocols"];
 
-/// A console whose configuration is checked.
+/// The validated configuration of the console.
 pub(super) struct ConsolePort {
     keys: Keys,
     tls: Option<Arc<Tls>>,
@@ -29,7 +29,7 @@ pub(super) struct ConsolePort {
 }
 
 impl ConsolePort {
-    /// `None` if the node has no console.
+    /// Reads the console's configuration. Returns `None` if the node has no console.
     pub(super) fn read(config: &ServerConfig, defaults: Defaults) -> Result<Option<Self>, String> {
         let is_default = defaults == Defaults::Loopback;
         let Some(address) = value(config, LISTENER).or(is_default.then_some(DEFAULT_LISTENER)) else { return Ok(None) };
@@ -106,7 +106,8 @@ fn is_secured(config: &ServerConfig) -> bool {
         || with_tls.any(|listener| asks_for_certificates(of_listener(&config.static_config, &listener.name)))
 }
 
-/// The named listener. Otherwise one with SASL for a login, and preferably that of the brokers: this host reaches it.
+/// Returns the listener in `console.listener.name`. Otherwise prefers a SASL listener if a login is needed, and then
+/// the inter-broker listener, which this host can reach.
 fn choose_listener(config: &ServerConfig, needs_login: bool) -> Result<&Listener, String> {
     if let Some(name) = value(config, LISTENER_NAME) {
         let named = config.listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));

@@ -1,4 +1,4 @@
-//! Whether the node lives, serves, and may be stopped. An `Err` has the reason.
+//! Checks whether the node is alive, is ready, and can be stopped safely. An `Err` holds the reason why not.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the other voters have to show that they are alive.
 const VOTER_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Whether the runtimes run tasks. A recovery and a missing quorum do not count: a restart helps neither.
+/// Checks that the runtimes run tasks. Log recovery and a missing quorum pass, because a restart helps with neither.
 pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
     let controller = watched.node.get().filter(|_| !watched.is_stopping()).map(|node| node.controller.runtime());
     for (name, runtime) in [("broker", &watched.runtime)].into_iter().chain(controller.map(|it| ("controller", it))) {
@@ -25,7 +25,7 @@ pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
     Ok(())
 }
 
-/// The node, if it is ready for clients. Other nodes do not count: one failure must not make all of them unready.
+/// Returns the node if it is ready for clients. Ignores other nodes, so that one failure cannot make all nodes unready.
 pub(super) fn serving(watched: &Watched) -> Result<&Node, String> {
     let node = watched.node.get().ok_or("the node is starting")?;
     if watched.is_stopping() {
@@ -34,13 +34,14 @@ pub(super) fn serving(watched: &Watched) -> Result<&Node, String> {
     is_unfenced(node).map(|()| &**node).map_err(str::to_owned)
 }
 
-/// What `milena health` asks of a node that has started.
+/// Checks that the broker is not fenced. `milena health` uses this check on a node that has started.
 pub(crate) fn is_unfenced(node: &Node) -> Result<(), &'static str> {
     let is_fenced = node.config.process_roles.broker && !node.image().brokers.is_unfenced(node.id);
     if is_fenced { Err("the broker is fenced") } else { Ok(()) }
 }
 
-/// Whether the quorum keeps its majority without this node, and every replicated partition its `min.insync.replicas`.
+/// Checks that, without this node, the quorum keeps its majority and every replicated partition keeps its
+/// `min.insync.replicas`.
 pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
     let node = watched.node.get().ok_or("the node is starting")?;
     awaits_majority(node).await?;
@@ -56,15 +57,15 @@ pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
     })
 }
 
-/// Waits until the leader hears from a majority without this node. What it has heard before does not count: the previous node
-/// of a rolling restart may have stopped a moment ago.
+/// Waits until the leader hears from a majority without this node. Earlier contact does not count, because the previous
+/// node of a rolling restart may have stopped a moment ago.
 async fn awaits_majority(node: &Node) -> Result<(), String> {
     let (give_up, mut asked) = (Instant::now() + VOTER_PATIENCE, None);
     loop {
         let quorum = node.controller.describe_quorum(Instant::now() + PATIENCE).await;
         let since = *asked.get_or_insert(leaders_clock(&quorum).ok_or("the quorum has no leader")?);
         let behind_max = node.config.quorum.fetch_timeout.as_millis() as i64;
-        // Timestamps are rounded, so one of the same event may differ by a millisecond.
+        // Timestamps are rounded, so two reports of the same event may differ by a millisecond.
         let is_left = |voter: &&QuorumReplica| {
             voter.node.id != node.id
                 && voter.last_fetch_timestamp > since + 1
@@ -82,14 +83,14 @@ async fn awaits_majority(node: &Node) -> Result<(), String> {
     }
 }
 
-/// The time of the answer; `None` unless it is the leader's.
+/// Returns the leader's current time, or `None` if the status does not come from the leader.
 fn leaders_clock(quorum: &QuorumStatus) -> Option<i64> {
     let leader = quorum.voters.iter().find(|voter| quorum.leader.is_some_and(|leader| leader.id == voter.node.id));
     leader.map(|leader| leader.last_fetch_timestamp).filter(|now| *now >= 0)
 }
 
-/// Whether this node leads the quorum, and has heard from a majority within one and a half fetch timeouts. Kafka's leader
-/// resigns after that time; ours only stops deciding.
+/// Returns whether this node leads the quorum, and has heard from a majority within one and a half fetch timeouts.
+/// Kafka's leader resigns after that time; Milena's only stops making decisions.
 pub(super) fn is_active_controller(node: &Node, own_view: &QuorumStatus) -> bool {
     let silence_max = node.config.quorum.fetch_timeout.as_millis() as i64 * 3 / 2;
     leaders_clock(own_view).is_some_and(|now| {

@@ -7,17 +7,17 @@ use milena_tls::{Role, Settings, Tls};
 
 use crate::config::ServerConfig;
 
-/// What a node does about ports that no key names.
+/// The default for ports that are not configured.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Defaults {
-    /// It has a configuration.
+    /// The ports stay closed. This applies to a node that has a configuration.
     #[default]
     Closed,
-    /// It has none: it opens them on loopback, and takes free ports if necessary.
+    /// The ports open on loopback, with free port numbers if necessary. This applies to a node without a configuration.
     Loopback,
 }
 
-/// The TLS of the `ssl.*` keys, for an `https` address.
+/// Builds the TLS settings for an `https` address from the `ssl.*` keys. Returns `None` for an `http` address.
 pub(super) fn tls(config: &ServerConfig, address: &Address, key: &str) -> Result<Option<Arc<Tls>>, String> {
     if !address.secure {
         return Ok(None);
@@ -34,7 +34,7 @@ pub(super) fn tls(config: &ServerConfig, address: &Address, key: &str) -> Result
     Ok(Some(Arc::new(tls)))
 }
 
-/// `None` if the key is missing or empty.
+/// Returns the trimmed value of a key, or `None` if it is missing or empty.
 pub(super) fn value<'a>(config: &'a ServerConfig, key: &str) -> Option<&'a str> {
     config.static_config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
 }

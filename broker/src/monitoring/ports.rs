@@ -1,6 +1,7 @@
-//! Which ports a configuration asks for: by our own keys, by the JMX exporter's option, or by Strimzi's reporter.
+//! Finds the ports to open from Milena's own keys, the JMX exporter's option, and the keys of Strimzi's reporter.
 //!
-//! A mistake in our own keys fails the start. The other two started without a port before, so a mistake there only warns.
+//! An invalid value of Milena's own keys fails the start. An error in the other two only logs a warning, so that
+//! existing deployments keep starting.
 
 use std::fs;
 
@@ -28,12 +29,12 @@ pub(super) struct MetricsPort {
     pub(super) detail: Detail,
 }
 
-/// What has asked for a port.
+/// The setting that requested a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     OwnKey,
     Default,
-    /// A setting for a Java class.
+    /// The option of the JMX exporter, or the keys of Strimzi's reporter.
     Java,
 }
 
@@ -41,11 +42,11 @@ pub(super) enum Origin {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Detail {
     pub(super) partitions: Partitions,
-    /// Whether it has those of `kafka_exporter`.
+    /// Whether the port also serves the series of `kafka_exporter`.
     pub(super) has_exporter: bool,
 }
 
-/// `metrics.partitions`
+/// The value of `metrics.partitions`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Partitions {
     None,
@@ -54,10 +55,10 @@ pub(super) enum Partitions {
 }
 
 impl Ports {
-    /// Reads the keys and the rules files, and logs what it cannot honour.
+    /// Reads the keys and the rules files, and logs a warning for each setting that it cannot honour.
     ///
     /// # Errors
-    /// One of our own keys is invalid.
+    /// Fails if one of Milena's own keys is invalid.
     pub(crate) fn read(
         config: &ServerConfig,
         variables: &[(String, String)],
@@ -95,7 +96,7 @@ impl Ports {
     }
 }
 
-/// The port and the rules of the JMX exporter's agent: `[HOST:]PORT:FILE`.
+/// Reads the port and the rules from the arguments of the JMX exporter's agent: `[HOST:]PORT:FILE`.
 fn agent((jar, arguments): (&str, &str)) -> Result<(Address, Dialect), String> {
     let path = jar.to_lowercase();
     if !(path.contains("jmx") && ["prometheus", "exporter"].iter().any(|word| path.contains(word))) {
@@ -124,7 +125,7 @@ fn agent_address(arguments: &str) -> Option<(Address, &str)> {
     Some((Address { secure: false, host: host.to_owned(), port: port.parse().ok()? }, file))
 }
 
-/// The port of Strimzi's Metrics Reporter, if the configuration names it.
+/// Reads the port of Strimzi's Metrics Reporter, if `metric.reporters` names it.
 fn reporter(config: &ServerConfig) -> Option<Result<(Address, Dialect), String>> {
     let own = |key: &str| value(config, &format!("prometheus.metrics.reporter.{key}"));
     let is_named = value(config, "metric.reporters")?.contains(STRIMZIS_REPORTER);

@@ -1,4 +1,4 @@
-//! Every five seconds: turns counts into rates, and reads what a scrape must not wait for.
+//! Turns counts into rates every five seconds, and reads the values that are too slow to read during a scrape.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,30 +18,30 @@ use crate::metrics::traffic::Counted;
 use crate::node::Node;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// A quarter of an hour.
+/// Maximum samples in the history, which then covers 15 minutes.
 const SAMPLES_MAX: usize = 180;
 
-/// What only the sampler counts.
+/// The values that the sampler measures itself.
 #[derive(Debug, Default)]
 pub(super) struct Sampled {
     /// Nanoseconds for which an average worker thread was idle.
     pub(super) idle: Meter,
-    /// Metadata records, as the leader of the quorum and as another member.
+    /// Metadata records appended as the leader of the quorum. `fetched` counts those received from the leader.
     pub(super) appended: Meter,
     pub(super) fetched: Meter,
     pub(super) commits: Meter,
     pub(super) commit_micros: Meter,
-    /// By the number of the log dir.
+    /// The disk space of each log dir, by index.
     pub(super) space: Mutex<BTreeMap<usize, Space>>,
 }
 
-/// Runs until the node stops.
+/// Takes samples until the node stops.
 pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port: bool) {
     let mut asking: BTreeMap<usize, JoinHandle<()>> = BTreeMap::new();
     let (mut then, mut was_busy, mut offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
     while !watched.is_stopping() {
         for log_dir in (0..node.replicas.directories().len()).filter(|_| has_metrics_port) {
-            // A disk that hangs takes only one thread.
+            // Wait for the previous query, so that a hanging disk blocks only one thread.
             if asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
                 asking.insert(log_dir, ask_for_space(&node, &watched, log_dir));
             }
@@ -78,7 +78,7 @@ fn ask_for_space(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize) -> Jo
     })
 }
 
-/// How long an average worker thread has been busy.
+/// Returns how long an average worker thread has been busy.
 fn busy(runtime: &Handle) -> Duration {
     let metrics = runtime.metrics();
     let all: Duration = (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum();

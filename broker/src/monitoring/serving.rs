@@ -1,4 +1,4 @@
-//! Answers on one port: a scrape, or a health check.
+//! Serves scrapes and health checks on one port.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -20,19 +20,19 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 struct Port {
     watched: Arc<Watched>,
-    /// Its lock allows one scrape at a time.
+    /// The naming scheme. Its lock allows one scrape at a time.
     dialect: Arc<Mutex<Dialect>>,
     detail: Detail,
-    /// Java's exporters answer at every path.
+    /// Whether the port replaces a Java exporter, which serves the metrics at every path.
     is_java: bool,
 }
 
-/// `None` if a port that a Java setting names stays closed.
+/// Opens a port. A failure is an error only for `metrics.listener`; otherwise this logs it and returns `None`.
 pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watched>) -> Result<Option<Server>, String> {
     let MetricsPort { mut address, origin, dialect, detail } = port;
     let is_java = origin == Origin::Java;
     let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, is_java });
-    // A scraper that stalls keeps the others waiting.
+    // The write timeout is short, because a stalled scraper keeps the others waiting.
     let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
     let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
         let bound = Bound::new(&address.host, address.port, tls);
@@ -74,14 +74,15 @@ impl Port {
 
     async fn scrape(&self, request: &Request) -> Response {
         let mut dialect = Arc::clone(&self.dialect).lock_owned().await;
-        // On the broker's runtime, which owns the connections to other brokers.
+        // Gather on the broker's runtime, which owns the connections to other brokers.
         let Ok(facts) = self.watched.runtime.spawn(Facts::gather(Arc::clone(&self.watched), self.detail)).await else {
             return Response::text(503, "the node is stopping\n");
         };
 
         let is_zipped = request.header("accept-encoding").is_some_and(|accepted| accepted.contains("gzip"));
         let (response, chunks) = Response::streamed(TEXT_FORMAT);
-        // On a thread of its own, so that health checks are answered meanwhile. An error says that the scraper has left.
+        // Write on a separate thread, so that health checks are still answered. An error means that the scraper has
+        // left.
         tokio::task::spawn_blocking(move || {
             let mut body = BufWriter::with_capacity(CHUNK_BYTES, Body(chunks));
             let mut write = |out: &mut dyn Write| {

@@ -1,4 +1,4 @@
-//! Real nodes for tests: processes of the binary that `MILENA_BIN` names, on free ports of 127.0.0.1.
+//! Runs real nodes for tests. Each is a process of the binary in `MILENA_BIN`, on free ports of 127.0.0.1.
 //!
 //! [`Nodes::started`] is enough for most tests. Others call [`Nodes::new`], change single nodes, and call
 //! [`Nodes::start_all`]. Node ids begin at 1. Properties are `key=value` lines; a later value replaces an earlier one.
@@ -28,7 +28,7 @@ const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const STARTED: &str = "Kafka Server started";
 const LOG_LINES_SHOWN: usize = 40;
 
-/// How the controllers know each other.
+/// How the controllers find each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Voters {
     /// `controller.quorum.voters`
@@ -54,11 +54,11 @@ struct Node {
     port: u16,
     properties: BTreeMap<String, String>,
     process: Option<Child>,
-    /// How many times the node has logged its start, before its present process.
+    /// How many start messages the node's log held before its current process began.
     starts: usize,
 }
 
-/// What a command has printed.
+/// The exit code and the output of a command.
 #[derive(Debug)]
 pub struct Ran {
     /// The exit code; `None` after a signal.
@@ -78,8 +78,8 @@ impl Nodes {
         nodes
     }
 
-    /// Configures `count` combined nodes with a PLAINTEXT listener. Internal topics get three partitions, and all topics get
-    /// up to three replicas. No node runs yet.
+    /// Configures `count` combined nodes with a PLAINTEXT listener, without starting them. Internal topics get three
+    /// partitions, and all topics get up to three replicas.
     pub fn new(count: i32, voters: Voters) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let controllers: BTreeMap<i32, u16> = (1..=count).map(|id| (id, free_port())).collect();
@@ -155,7 +155,7 @@ impl Nodes {
         address
     }
 
-    /// Starts the nodes that do not run, and waits until they serve.
+    /// Starts all stopped nodes, and waits until they serve.
     pub fn start_all(&mut self) {
         let stopped: Vec<i32> = self.ids().into_iter().filter(|id| self.by_id[id].process.is_none()).collect();
         for id in &stopped {
@@ -196,13 +196,13 @@ impl Nodes {
         });
     }
 
-    /// Ends a node with SIGKILL.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, id: i32) {
         self.process(id).kill().expect("the process is a child");
         self.until_ended(id);
     }
 
-    /// Ends a node with SIGTERM, and waits for its end.
+    /// Stops a node with SIGTERM, and waits until it exits.
     pub fn stop(&mut self, id: i32) {
         self.signal(id, "TERM");
         self.until_ended(id);
@@ -226,56 +226,56 @@ impl Nodes {
         status.code()
     }
 
-    /// The process id of a running node.
+    /// Returns the process id of a running node.
     pub fn pid(&self, id: i32) -> u32 {
         self.by_id[&id].process.as_ref().expect("the node runs").id()
     }
 
-    /// The ids of all nodes, running or not.
+    /// Returns the ids of all nodes, including stopped ones.
     pub fn ids(&self) -> Vec<i32> {
         self.by_id.keys().copied().collect()
     }
 
-    /// `host:port` of a node's PLAINTEXT listener.
+    /// Returns the `host:port` of a node's PLAINTEXT listener.
     pub fn address(&self, id: i32) -> String {
         format!("127.0.0.1:{}", self.by_id[&id].port)
     }
 
-    /// `host:port` of a node's CONTROLLER listener.
+    /// Returns the `host:port` of a node's CONTROLLER listener.
     pub fn controller_address(&self, id: i32) -> String {
         format!("127.0.0.1:{}", self.controllers[&id])
     }
 
-    /// The addresses of all nodes, for `--bootstrap-server`.
+    /// Returns the addresses of all nodes, for `--bootstrap-server`.
     pub fn bootstrap(&self) -> String {
         self.ids().into_iter().map(|id| self.address(id)).collect::<Vec<_>>().join(",")
     }
 
-    /// A directory for the test's own files. It is removed with the nodes.
+    /// Returns a directory for the test's own files. It is removed with the nodes.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// A node's `log.dirs`.
+    /// Returns a node's default `log.dirs`.
     pub fn log_dir(&self, id: i32) -> PathBuf {
         self.dir().join(format!("node-{id}"))
     }
 
-    /// All that a node has printed, over all its starts.
+    /// Returns everything that a node has printed, across restarts.
     pub fn log(&self, id: i32) -> String {
         String::from_utf8_lossy(&fs::read(self.log_file(id)).unwrap_or_default()).into_owned()
     }
 
-    /// `milena SUBCOMMAND --bootstrap-server … OPTIONS`. The words are split at white space.
+    /// Builds the command `milena SUBCOMMAND --bootstrap-server … OPTIONS`. `words` is split at whitespace.
     pub fn command(&self, words: &str) -> Command {
         let mut command = milena();
         let mut words = words.split_whitespace();
-        // Some tools take the servers only before their action.
+        // Some tools accept `--bootstrap-server` only before their action.
         command.args(words.next()).arg("--bootstrap-server").arg(self.bootstrap()).args(words);
         command
     }
 
-    /// Runs [`command`](Self::command) to its end.
+    /// Runs [`command`](Self::command), and waits until it exits.
     pub fn try_run(&self, words: &str) -> Ran {
         run(&mut self.command(words))
     }
@@ -335,14 +335,14 @@ impl Drop for Nodes {
     }
 }
 
-/// The binary in `MILENA_BIN`, without input and without the variables that would configure it.
+/// Returns a command for the binary in `MILENA_BIN`, with empty input and an empty environment.
 pub fn milena() -> Command {
     let mut command = Command::new(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"));
     command.env_clear().stdin(Stdio::null());
     command
 }
 
-/// Runs a command to its end.
+/// Runs a command, and waits until it exits.
 pub fn run(command: &mut Command) -> Ran {
     let output = command.output().expect("the command starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

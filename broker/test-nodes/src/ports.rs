@@ -1,4 +1,4 @@
-//! Ports for nodes that run beside other tests.
+//! Reserves ports for nodes, so that tests can run in parallel.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -11,13 +11,13 @@ use std::{
     sync::Mutex,
 };
 
-/// Below the ports that Linux gives to outgoing connections.
+/// The range to choose from. It is below the ports that Linux gives to outgoing connections.
 const PORTS: Range<u16> = 30_000..32_700;
 
-/// A free port that no other test on this machine gets while this process runs.
+/// Returns a free port that no other test on the same host gets while this process runs.
 ///
-/// A port is unused until its node starts, and between a kill and a restart. Each port is therefore claimed as the name of
-/// an abstract socket, as `compat-tests` does. The kernel frees the name when this process ends.
+/// A port is unused until its node starts, and between a kill and a restart. Each port is therefore claimed as the name
+/// of an abstract socket, as `compat-tests` does. The kernel frees the name when this process ends.
 pub fn free_port() -> u16 {
     static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
 

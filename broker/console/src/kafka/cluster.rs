@@ -19,9 +19,9 @@ use uuid::Uuid;
 
 use crate::pool::Pool;
 
-/// An offset for each partition whose leader has named one.
+/// An offset for each partition whose leader returned one.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
-/// The outcome of a request to each broker.
+/// The result of a request to each broker, by broker id.
 pub(crate) type Each<T> = BTreeMap<i32, Result<T, Error>>;
 
 /// The answer to a Metadata request.
@@ -30,7 +30,7 @@ pub(crate) struct Layout {
     /// The brokers that are alive.
     pub(crate) brokers: BTreeMap<i32, Node>,
     pub(crate) topics: BTreeMap<String, Topic>,
-    /// Why a topic that was asked for is absent.
+    /// The error for a requested topic that is missing from the answer.
     refusal: Option<Error>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
     pub(crate) is_internal: bool,
-    /// By index.
+    /// The partitions, by index.
     pub(crate) partitions: BTreeMap<i32, Partition>,
 }
 
@@ -91,13 +91,13 @@ impl Layout {
         self.topics.values().flat_map(|topic| topic.partitions.values())
     }
 
-    /// What the leaders say for a time of ListOffsets. An offset of -1 means that no record is that new.
+    /// Asks the leaders for the offsets at `time` with ListOffsets. An offset of -1 means that no record is that new.
     pub(crate) async fn offsets(&self, pool: &Pool, partitions: &BTreeSet<TopicPartition>, time: i64) -> Offsets {
         let leader = |it: &TopicPartition| self.topics.get(&it.topic)?.partitions.get(&it.partition)?.leader;
         list_offsets(pool, partitions.iter().filter_map(|it| Some((leader(it)?, it.clone()))), time).await
     }
 
-    /// The log dirs of each broker, with the replicas of these topics or of all.
+    /// Returns the log dirs of each broker, with the replicas of the given topics or of all topics.
     pub(crate) async fn log_dirs(&self, pool: &Pool, topics: Option<&[&Topic]>) -> Each<Vec<DescribeLogDirsResult>> {
         let row = |topic: &&Topic| {
             DescribableLogDirTopic::default()
@@ -112,7 +112,7 @@ impl Layout {
         pool.read_each(self.brokers.keys().copied(), ask).await
     }
 
-    /// The bytes of the largest replica of each partition.
+    /// Returns the size in bytes of the largest replica of each partition.
     pub(crate) async fn sizes(&self, pool: &Pool, topics: &[&Topic]) -> BTreeMap<String, BTreeMap<i32, i64>> {
         let mut sizes: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
         let dirs = self.log_dirs(pool, Some(topics)).await;
@@ -126,14 +126,14 @@ impl Layout {
         sizes
     }
 
-    /// What each broker does. It is an error for a broker that is no Milena.
+    /// Returns the activity of each broker. The result is an error for a broker that is not Milena.
     pub(crate) async fn activities(&self, pool: &Pool) -> Each<Activity> {
         let absent = || Error::local("UnsupportedVersionException", "Only Milena reports rates and connections.");
         let ask = async |client: &mut Client, broker| client.activity(broker).await?.ok_or_else(absent);
         pool.read_each(self.brokers.keys().copied(), ask).await
     }
 
-    /// The rates of the topics with traffic, summed over the brokers that answer. `None` if none does.
+    /// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker answers.
     pub(crate) async fn rates(&self, pool: &Pool) -> Option<BTreeMap<String, TopicRates>> {
         let activities = self.activities(pool).await;
         activities.values().flatten().next()?;
@@ -148,7 +148,7 @@ impl Layout {
         Some(sums)
     }
 
-    /// Describes one topic, which must exist.
+    /// Describes one topic. Fails if it does not exist.
     pub(crate) async fn of_topic(pool: &Pool, name: &str) -> Result<(Self, Topic), Error> {
         let mut layout = Self::read(pool, Some(&[name])).await?;
         match (layout.topics.remove(name), layout.refusal.take()) {
@@ -160,7 +160,7 @@ impl Layout {
 }
 
 impl Topic {
-    /// As [`Layout::offsets`], for all partitions and by their index.
+    /// Like [`Layout::offsets`], but returns the offsets of all partitions of this topic by index.
     pub(crate) async fn offsets(&self, pool: &Pool, time: i64) -> BTreeMap<i32, i64> {
         let led = self.partitions.iter();
         let led = led.filter_map(|(index, it)| Some((it.leader?, TopicPartition::new(&self.name, *index))));

@@ -12,7 +12,7 @@ use crate::pool::Pool;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// The source of a value that nobody has set.
+/// The config source of a default value.
 pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
 pub(crate) type Config = DescribeConfigsResourceResult;
@@ -25,7 +25,7 @@ pub(crate) async fn of_broker(pool: &Pool, id: i32) -> Result<Vec<Config>, Error
     describe(pool, To::Node(id), BROKER, &id.to_string()).await
 }
 
-/// All configs with their documentation, those that are set first.
+/// Returns all configs with their documentation. Configs that are set come first.
 async fn describe(pool: &Pool, to: To, kind: i8, name: &str) -> Result<Vec<Config>, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)

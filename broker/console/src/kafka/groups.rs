@@ -1,6 +1,6 @@
 //! Groups and their lag.
 //!
-//! A coordinator is looked up only for a group that a broker has listed: otherwise the look-up could create
+//! The console looks up a coordinator only for a group that a broker has listed. Otherwise the lookup could create
 //! `__consumer_offsets`.
 
 use std::{
@@ -25,9 +25,9 @@ use crate::{pool::Pool, visit::missing};
 
 /// The groups of the brokers that answer.
 pub(crate) struct Listing {
-    /// By id.
+    /// The groups, sorted by id.
     pub(crate) groups: Vec<ListedGroup>,
-    /// The brokers whose groups are missing.
+    /// The brokers that failed to list their groups.
     pub(crate) failures: Vec<(i32, Error)>,
 }
 
@@ -50,7 +50,7 @@ pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
     Ok(listing)
 }
 
-/// The group with this id, which must exist.
+/// Returns the group with this id. Fails if it does not exist.
 pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
     let Listing { groups, mut failures } = list(pool).await?;
     let absent = || missing("There is no group with this id that you may see.");
@@ -66,15 +66,15 @@ pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<groups:
     pool.read(async |client| groups::describe(client, &group.group_id).await).await
 }
 
-/// What a list shows of a group.
+/// The columns of a group in the list of groups.
 pub(crate) struct Summary {
     pub(crate) members: Option<usize>,
     pub(crate) topics: Vec<String>,
-    /// `None` if the end of a partition is unknown.
+    /// The total lag. `None` if the group has no committed offsets or an end offset is unknown.
     pub(crate) lag: Option<i64>,
 }
 
-/// A summary for each group whose coordinator answers soon.
+/// Returns a summary of each group whose coordinator answers in time.
 pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<String, Summary> {
     let one = async |group: &&ListedGroup| {
         let committed = committed(pool, group).await.ok()?;
@@ -97,22 +97,22 @@ pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<
     found.into_iter().flatten().map(summary).collect()
 }
 
-/// The sum over all partitions with a committed offset.
+/// Sums the lag of all partitions that have a committed offset.
 pub(crate) fn lag(committed: &Positions, ends: &Offsets) -> Option<i64> {
     let mut lags = committed.iter().map(|(it, position)| Some(ends.get(it)?.saturating_sub(position.offset).max(0)));
     lags.try_fold(0_i64, |sum, lag| Some(sum.saturating_add(lag?))).filter(|_| !committed.is_empty())
 }
 
-/// What a group has not read of a partition.
+/// The unread part of a partition.
 #[derive(Clone, Copy)]
 pub(crate) enum Unread {
-    /// The timestamp of the first record.
+    /// The timestamp of the first unread record.
     Since(i64),
-    /// Only the ends of transactions, which consumers do not see.
+    /// Only transaction markers are unread. Consumers do not see them.
     Markers,
 }
 
-/// Reads the first unread record of each range. A partition that cannot be read soon is left out.
+/// Reads the first record of each range. Omits partitions that cannot be read in time.
 pub(crate) async fn unread(
     pool: &Pool,
     layout: &Layout,

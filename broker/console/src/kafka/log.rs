@@ -27,29 +27,29 @@ use crate::{
 };
 
 const FETCH_BYTES: i32 = 2 << 20;
-/// The most that one batch may hold after decompression, and about the most that one step decompresses.
+/// Maximum decompressed size of one batch, and the approximate limit for one step.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
-/// From this version on, Fetch and Produce name topics by their id.
+/// The first version of Fetch and Produce that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
 const HEADERS_MAX: usize = 10_000;
 
-/// Offsets by partition.
+/// A range of offsets for each partition.
 pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
 
-/// A record or a marker, with its place.
+/// A record or a marker, with its partition.
 pub(crate) struct Entry<'a> {
     pub(crate) partition: i32,
     pub(crate) record: Record<'a>,
-    /// What a control record says.
+    /// The type of a control record. `None` for a data record.
     pub(crate) marker: Option<&'static str>,
     pub(crate) is_transactional: bool,
 }
 
-/// How a reader goes on after an entry.
+/// Tells a reader how to continue after an entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flow {
     Continue,
-    /// Leave the rest of this partition's range out.
+    /// Skip the rest of this partition's range.
     NextPartition,
     /// End this step.
     Pause,
@@ -57,12 +57,12 @@ pub(crate) enum Flow {
 
 pub(crate) struct Reader<'a> {
     topic: &'a Topic,
-    /// What is left to read. No range is empty.
+    /// The offsets that remain to be read. No range is empty.
     left: Ranges,
     /// Partitions that could not be read to the end of their range.
     pub(crate) failures: BTreeMap<i32, Error>,
     pub(crate) partition_bytes: i32,
-    /// The decompressed size of the batches so far.
+    /// The decompressed size of the batches read so far.
     pub(crate) bytes_read: usize,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         self.left.is_empty()
     }
 
-    /// Sends one Fetch request to one leader, and gives `take` the entries. Each step makes progress.
+    /// Sends one Fetch request to one leader, and passes each entry to `take`. Each step makes progress.
     pub(crate) async fn step(&mut self, pool: &Pool, mut take: impl FnMut(&Entry<'_>) -> Flow) {
         let topic = self.topic;
         let leader_of = |index: &i32| topic.partitions.get(index).and_then(|partition| partition.leader);
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
             }
         }
 
-        // Compaction has removed the rest of these ranges.
+        // Nothing was read, so compaction has removed the rest of these ranges.
         if self.left == before {
             self.left.retain(|index, _| !asked.contains(index));
         }
@@ -133,14 +133,14 @@ impl<'a> Reader<'a> {
 
         let answer = pool.read(async |client| client.ask(To::Node(leader), request).await).await?;
         check(answer.error_code, None)?;
-        // A broker leaves all partitions out when it throttles.
+        // A throttled response contains no partitions.
         if answer.responses.is_empty() {
             return Err(Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
         }
         Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).collect())
     }
 
-    /// Moves the start of `range` behind each entry that `take` gets.
+    /// Passes the entries in `range` to `take`, and advances the start of `range` past each one.
     fn read(
         &mut self,
         row: &PartitionData,
@@ -183,14 +183,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What a producer sends of a record.
+/// The key, value and headers of a record.
 pub(crate) struct Content {
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// A whole entry.
+/// A record or a marker that was read from the log.
 pub(crate) struct Stored {
     pub(crate) content: Content,
     pub(crate) timestamp: i64,
@@ -223,7 +223,7 @@ pub(crate) async fn one(pool: &Pool, topic: &Topic, partition: i32, offset: i64)
     }
 }
 
-/// Appends a record with `acks=all`. Without a partition the key chooses one.
+/// Produces a record with `acks=all`. If no partition is given, the key selects one.
 pub(crate) async fn produce(
     client: &mut Client,
     topic: &Topic,

@@ -1,4 +1,4 @@
-//! The requests behind the pages. None of those that read creates a topic or joins a group.
+//! The Kafka requests that pages send. Requests that read never create a topic or join a group.
 
 pub(crate) mod cluster;
 pub(crate) mod configs;

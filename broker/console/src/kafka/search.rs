@@ -1,7 +1,7 @@
 //! Finds one page of records in the partitions of a topic, from the oldest or from the newest.
 //!
-//! A search reads a window of offsets of each partition, and widens it until the page is full or its time is over. What
-//! it has not shown or not read is left in the ranges, from which the next page continues.
+//! A search reads a window of offsets from each partition, and widens the window until the page is full or the time is
+//! over. Offsets that it has not read or not shown stay in the ranges, and the next page continues from them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -19,26 +19,27 @@ use super::{
 use crate::{pool::Pool, view::payload::snippet};
 
 const ROWS_MAX: usize = 50;
-/// After this time no further window is begun.
+/// After this time a search starts no new window.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
-/// A window of more bytes does not grow.
+/// The window stops growing once it contains this many bytes.
 const WINDOW_BYTES: usize = 8 << 20;
 const WINDOW_OFFSETS_MAX: i64 = 1 << 20;
 const PATTERN_BYTES_MAX: usize = 1 << 20;
-/// A larger value is not parsed to search its fields.
+/// Maximum size of a value that is parsed as JSON for a field search.
 const JSON_BYTES_MAX: usize = 1 << 20;
 
-/// Which records are wanted.
+/// Selects the records that a search returns.
 pub(crate) enum Filter {
     All,
-    /// In the key, the value or a header.
+    /// Matches a pattern in the key, the value or a header.
     Pattern(Regex),
-    /// A field of the JSON value, by the names that lead to it, or a header.
+    /// Matches a header or a field of the JSON value. Holds the header's name or the field's path, and the expected
+    /// value.
     Field(String, String),
 }
 
 impl Filter {
-    /// `mode` is `regex`, `field`, or anything else for plain text.
+    /// Parses a query. `mode` is `regex` or `field`; any other mode searches for plain text.
     pub(crate) fn new(mode: &str, query: &str) -> Result<Self, String> {
         let pattern = |text: &str, ignores_case| {
             let built = RegexBuilder::new(text).case_insensitive(ignores_case).size_limit(PATTERN_BYTES_MAX).build();
@@ -85,7 +86,7 @@ pub(crate) enum Order {
     NewestFirst,
 }
 
-/// What a list shows of a record.
+/// The columns of a record in the list of records.
 #[derive(Debug, Default)]
 pub(crate) struct Row {
     pub(crate) partition: i32,
@@ -107,7 +108,7 @@ pub(crate) struct Found {
 
 pub(crate) async fn search(pool: &Pool, topic: &Topic, mut left: Ranges, order: Order, filter: &Filter) -> Found {
     let (began, mut failures) = (Instant::now(), BTreeMap::new());
-    // Each in the order of the search.
+    // The rows of each partition are in search order.
     let mut matches: BTreeMap<i32, VecDeque<Row>> = BTreeMap::new();
     let mut width = (2500 / left.len().max(1)).clamp(2, ROWS_MAX + 1) as i64;
 
@@ -136,7 +137,7 @@ pub(crate) async fn search(pool: &Pool, topic: &Topic, mut left: Ranges, order: 
     Found { rows, left, failures }
 }
 
-/// Takes `width` offsets from the end of each range at which the search begins.
+/// Removes `width` offsets from each range, on the side where the search begins, and returns them.
 fn take_windows(left: &mut Ranges, width: i64, order: Order) -> Ranges {
     let windows = left.iter_mut().map(|(partition, range)| {
         let width = width.min(range.end.saturating_sub(range.start)).max(0);
@@ -152,7 +153,7 @@ fn take_windows(left: &mut Ranges, width: i64, order: Order) -> Ranges {
     windows.collect()
 }
 
-/// Keeps one row more of a partition than a page can show. That row tells where the next page begins.
+/// Keeps a matching entry. A partition keeps one more row than a page shows, which marks the start of the next page.
 fn keep(window: &mut BTreeMap<i32, VecDeque<Row>>, entry: &Entry<'_>, order: Order, filter: &Filter) -> Flow {
     if !filter.accepts(entry) {
         return Flow::Continue;
@@ -172,7 +173,7 @@ fn keep(window: &mut BTreeMap<i32, VecDeque<Row>>, entry: &Entry<'_>, order: Ord
     Flow::Continue
 }
 
-/// One page by time, in which each partition keeps its order. The other rows go back into `left`.
+/// Merges one page of rows by timestamp, and keeps the order within each partition. Other rows go back into `left`.
 fn merge(mut matches: BTreeMap<i32, VecDeque<Row>>, left: &mut Ranges, order: Order) -> Vec<Row> {
     let mut rows = Vec::new();
     while rows.len() < ROWS_MAX {
@@ -195,13 +196,13 @@ fn merge(mut matches: BTreeMap<i32, VecDeque<Row>>, left: &mut Ranges, order: Or
     rows
 }
 
-/// Ranges as a parameter of a link.
+/// Encodes ranges as a link parameter.
 pub(crate) fn write_ranges(ranges: &Ranges) -> String {
     let parts = ranges.iter().map(|(partition, range)| format!("{partition}.{}.{}", range.start, range.end));
     parts.collect::<Vec<_>>().join("_")
 }
 
-/// Reads [`write_ranges`], and leaves malformed parts out.
+/// Decodes the output of [`write_ranges`], and ignores malformed parts.
 pub(crate) fn read_ranges(text: &str) -> Ranges {
     let part = |text: &str| {
         let mut numbers = text.split('.').map(|number| number.parse::<i64>().ok().filter(|number| *number >= 0));

@@ -16,7 +16,7 @@ use milena_metadata::{
 
 use crate::pool::Pool;
 
-/// Each user with its mechanisms, by name.
+/// Returns the SCRAM users with their mechanisms, sorted by name.
 pub(crate) async fn users(pool: &Pool) -> Result<Vec<(String, Vec<ScramMechanism>)>, Error> {
     let request = |_| DescribeUserScramCredentialsRequest::default().with_users(None);
     let answer = pool.read(async |client| client.ask(To::Any, request).await).await?;
@@ -31,7 +31,7 @@ pub(crate) async fn users(pool: &Pool) -> Result<Vec<(String, Vec<ScramMechanism
     Ok(users)
 }
 
-/// Sets the password of one mechanism, or deletes its credential. The broker gets the password salted and hashed.
+/// Sets or deletes a user's password for one mechanism. The broker receives only the salted hash.
 pub(crate) async fn set_password(
     client: &mut Client,
     user: &str,
@@ -40,7 +40,7 @@ pub(crate) async fn set_password(
 ) -> Result<(), Error> {
     let mut request = AlterUserScramCredentialsRequest::default();
     if let Some(password) = password {
-        // Text, as Kafka's salts are: some clients treat a salt as a C string.
+        // The salt is text, as in Kafka, because some clients treat it as a C string.
         let (salt, iterations) = (format!("{:032x}", rand::random::<u128>()), *ITERATIONS.start());
         let upsertion = ScramCredentialUpsertion::default()
             .with_name(text(user))
@@ -56,7 +56,7 @@ pub(crate) async fn set_password(
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
-/// All ACLs, by principal.
+/// Returns all ACLs, sorted by principal.
 pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
     let request = |_| {
         DescribeAclsRequest::default()
@@ -113,10 +113,10 @@ pub(crate) async fn delete_acl(client: &mut Client, acl: &Acl) -> Result<(), Err
     answer.filter_results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
-/// Kinds, such as `user`, with their names. `None` stands for the default of a kind.
+/// A quota entity: pairs of a type, such as `user`, and a name. The name `None` means the default entity.
 pub(crate) type Entity = Vec<(String, Option<String>)>;
 
-/// One limit of an entity.
+/// One quota of an entity.
 pub(crate) struct Quota {
     pub(crate) entity: Entity,
     pub(crate) key: String,
@@ -141,7 +141,7 @@ pub(crate) async fn quotas(pool: &Pool) -> Result<Vec<Quota>, Error> {
     Ok(quotas)
 }
 
-/// Sets a limit, or removes it.
+/// Sets a quota, or removes it if `value` is `None`.
 pub(crate) async fn set_quota(
     client: &mut Client,
     entity: &Entity,

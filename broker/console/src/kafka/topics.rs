@@ -1,4 +1,4 @@
-//! Changes of topics.
+//! Requests that create, change and delete topics.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::pool::CHANGE_TIME;
 
 const TIMEOUT_MS: i32 = CHANGE_TIME.as_millis() as i32;
 
-/// `None` takes the broker's default.
+/// Creates a topic. The broker uses its default for a count that is `None`.
 pub(crate) async fn create(
     client: &mut Client,
     name: &str,
@@ -56,7 +56,7 @@ pub(crate) async fn delete(client: &mut Client, name: &str) -> Result<(), Error>
     answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 
-/// Deletes the records before the offset of each partition.
+/// Deletes the records before the given offset in each partition.
 pub(crate) async fn delete_records(
     client: &mut Client,
     topic: &Topic,

@@ -21,9 +21,9 @@ use crate::{
     visit::{Visit, link, missing},
 };
 
-/// What is known about the nodes. All but `registered` waits for [`Visit::wants_all`].
+/// The data about the nodes. All fields except `registered` are loaded only if [`Visit::wants_all`] is true.
 pub(super) struct Nodes {
-    /// Each broker, and whether it is alive.
+    /// Whether each broker is alive, by id.
     registered: BTreeMap<i32, bool>,
     quorum: Option<describe_quorum_response::PartitionData>,
     log_dirs: Each<Vec<DescribeLogDirsResult>>,
@@ -41,7 +41,7 @@ impl Nodes {
         )
         .await;
 
-        // Older brokers do not name fenced ones, but their replicas do.
+        // Older brokers do not list fenced brokers, but the replica lists still contain their ids.
         let fenced = cluster.iter().flat_map(|cluster| &cluster.brokers).map(|broker| broker.broker_id.0);
         let ids = fenced.chain(layout.partitions().flat_map(|partition| partition.replicas.iter().copied()));
         let ids = ids.chain(layout.brokers.keys().copied());

@@ -1,4 +1,4 @@
-//! Who is connected, who was refused, and which transactions are open.
+//! The page that lists connected clients, refused clients and open transactions.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -42,7 +42,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Clients", content))
 }
 
-/// A list of what the brokers have answered, with a notice for each that has not.
+/// Renders the brokers' answers as a list, with a notice for each broker that failed.
 fn from_brokers<T>(outcomes: &Each<T>, list: impl FnOnce(&[(i32, &T)]) -> Markup) -> Markup {
     let answers: Vec<_> = outcomes.iter().filter_map(|(id, outcome)| Some((*id, outcome.as_ref().ok()?))).collect();
     let mut failures = outcomes.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));

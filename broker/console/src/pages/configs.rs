@@ -15,7 +15,7 @@ use crate::{
     visit::{Visit, link},
 };
 
-/// The configs of a `topic` can be edited.
+/// Renders a table of configs. If `topic` is given, each config has an Edit button.
 pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic: Option<&str>) -> Markup {
     let configs = match configs {
         Ok(configs) => configs,
@@ -40,7 +40,7 @@ pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic
     }
 }
 
-/// The exact value, and what a large number of bytes or milliseconds means.
+/// Renders the exact value, and a readable form of a large number of bytes or milliseconds.
 pub(super) fn value(config: &Config) -> Markup {
     let number = config.value.as_ref().and_then(|value| value.parse::<i64>().ok());
     let meaning = number.filter(|number| (1000..i64::MAX).contains(number)).and_then(|number| {
@@ -59,7 +59,7 @@ pub(super) fn value(config: &Config) -> Markup {
     }
 }
 
-/// Apache Kafka sends HTML, whose tags are left out.
+/// Renders the documentation of a config, without the HTML tags that Apache Kafka sends.
 pub(super) fn documentation(config: &Config) -> Markup {
     static TAG: LazyLock<Regex> = LazyLock::new(|| Regex::new("</?[a-z][^>]*>").expect("the pattern is valid"));
     let text = config.documentation.as_deref().unwrap_or("The broker has no documentation for this config.");

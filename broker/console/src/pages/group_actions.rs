@@ -141,7 +141,7 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Delete group"))
 }
 
-/// An old broker names no state, and refuses the change itself.
+/// Returns whether a group has members. An old broker reports no state, and refuses the change itself.
 fn is_active(state: &str) -> bool {
     !["Empty", "Dead", ""].contains(&state)
 }

@@ -25,7 +25,7 @@ use crate::{
     visit::{Visit, link},
 };
 
-/// The groups whose lag a user's chart remembers.
+/// Maximum groups whose lag history is kept for one user.
 const HISTORIES_MAX: usize = 100;
 const SAMPLES_MAX: usize = 180;
 const SAMPLE_MS: i64 = 4000;
@@ -70,7 +70,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let listed = groups::find(pool, id).await?;
     let (described, committed) = join(groups::describe(pool, &listed), groups::committed(pool, &listed)).await;
     let committed = committed?;
-    // A group of another kind, such as Connect's, has no members that can be described.
+    // The members of other group types, such as Connect's, cannot be described.
     let group = described.as_ref().ok().cloned().unwrap_or_default();
 
     let owned = group.members.iter().flat_map(|member| &member.partitions);

@@ -86,7 +86,7 @@ pub(crate) async fn answer(visit: &Visit<'_>) -> Response {
 
     outcome.unwrap_or_else(|error| {
         let status = view::status_of(&error);
-        // Such a page comes back by itself with the cluster.
+        // This error page refreshes itself, so the content returns when the cluster answers again.
         let frame = if status == 502 && is_page(visit.route) { frame::live } else { frame::still };
         view::html(status, frame(visit, "Error", view::card("", view::failure(&error))))
     })

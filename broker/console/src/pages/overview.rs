@@ -1,4 +1,4 @@
-//! The overview: whether all is well, the traffic, the doctor's findings and the nodes.
+//! The overview page: cluster health, traffic, the doctor's findings and the nodes.
 
 use std::{
     collections::BTreeMap,
@@ -67,7 +67,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Overview", content))
 }
 
-/// The doctor's last report. A new one is made in the background, because a dead broker can delay it.
+/// Returns the doctor's last report. A new report is made in the background, because a dead broker can delay it.
 async fn report(visit: &Visit<'_>) -> Option<Rc<Report>> {
     let younger_than = |age| visit.account.report.borrow().clone().filter(|(made, _)| made.elapsed() < age);
     if younger_than(REPORT_INTERVAL).is_none() && visit.wants_all() && !visit.account.is_examined.replace(true) {
@@ -128,7 +128,7 @@ fn charts(visit: &Visit<'_>, activities: &Each<Activity>) -> Markup {
     }
 }
 
-/// Joins the brokers' samples. They are not taken at the same moments, so each history is counted back from its end.
+/// Combines the brokers' samples. Brokers sample at different times, so the histories are aligned at their ends.
 fn combine(
     histories: &[&[Sample]],
     value: impl Fn(&Sample) -> Option<f64>,

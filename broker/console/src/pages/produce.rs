@@ -1,4 +1,4 @@
-//! Produces a new record, or one that exists again.
+//! Produces a new record, or sends an existing record again.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::html;
@@ -78,7 +78,7 @@ pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Send"))
 }
 
-/// Produces if the form is ready, and leads to the topic. A refusal goes beside `field`.
+/// Produces the record if the form is ready, and redirects to the topic. Shows an error beside `field`.
 async fn send(
     visit: &Visit<'_>,
     form: &mut Form<'_>,

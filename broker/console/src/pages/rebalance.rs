@@ -1,4 +1,4 @@
-//! Running moves, and the rebalance with its preview.
+//! Shows running reassignments, and previews and starts a rebalance.
 
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ use crate::{
     visit::{LOGGER, Rebalance, Visit},
 };
 
-/// The state of the user's rebalance, and all reassignments under way.
+/// Renders the state of the user's rebalance and all running reassignments.
 pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     if !visit.wants_all() {
         return html! { .empty { span.loading {} } };
@@ -53,7 +53,7 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
 }
 
 pub(super) async fn start(visit: &Visit<'_>) -> Outcome {
-    // The plan that runs is the one that was shown, although sizes have changed since.
+    // Run the plan that the user saw, even if partition sizes have changed since.
     let shown = visit.account.plan.borrow().clone().filter(|_| visit.is_post());
     let plan = match shown {
         Some(plan) => plan,

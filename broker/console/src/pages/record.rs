@@ -1,4 +1,4 @@
-//! One whole record, and its raw bytes.
+//! Shows one record, and downloads its raw bytes.
 
 use maud::html;
 use milena_client::Error;
@@ -19,7 +19,7 @@ use crate::{
     visit::{Visit, link, missing},
 };
 
-/// The record that the parameters `name`, `partition` and `offset` name.
+/// Reads the record that the parameters `name`, `partition` and `offset` identify.
 pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
     let place = visit.text("partition").parse().ok().zip(visit.text("offset").parse().ok());

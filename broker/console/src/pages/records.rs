@@ -24,12 +24,12 @@ use crate::{
     visit::{Account, Visit, link},
 };
 
-/// A search covers so many partitions at most. Its place in each is part of a link.
+/// Maximum partitions in one search, because a link must hold the position in each of them.
 const PARTITIONS_MAX: usize = 500;
 const EXPORT_CHUNK_BYTES: usize = 2 << 20;
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
-/// What the parameters of a request ask for.
+/// A search for records, parsed from the parameters of a request.
 struct Query {
     filter: Filter,
     order: Order,
@@ -40,7 +40,7 @@ struct Query {
 }
 
 impl Query {
-    /// The error names a parameter and its problem.
+    /// Parses the parameters. The error holds the name of the invalid parameter and a message.
     async fn read(visit: &Visit<'_>, topic: &Topic) -> Result<Self, (&'static str, String)> {
         let filter = Filter::new(visit.text("mode"), visit.text("q")).map_err(|problem| ("q", problem))?;
         let partitions: Vec<i32> = match visit.text("partition").trim() {
@@ -73,7 +73,7 @@ impl Query {
         Ok(Self { filter, order, failures: failures.collect(), ranges })
     }
 
-    /// The parts of the ranges that also lie in the ranges of a parameter.
+    /// Intersects the query's ranges with the ranges in a parameter.
     fn within(&self, parameter: &str) -> Ranges {
         let shared = read_ranges(parameter).into_iter().filter_map(|(index, asked)| {
             self.ranges.get(&index).map(|range| (index, asked.start.max(range.start)..asked.end.min(range.end)))
@@ -81,7 +81,7 @@ impl Query {
         shared.collect()
     }
 
-    /// The offsets that are yet to be written, as a parameter.
+    /// Encodes the offsets after the end of each range as a parameter.
     fn future(&self) -> String {
         write_ranges(&self.ranges.iter().map(|(index, range)| (*index, range.end..i64::MAX)).collect())
     }
@@ -140,13 +140,13 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     }
 }
 
-/// The newest matches in the ranges of `rest`, and the ranges for the next call.
+/// Renders the newest matches in the ranges of `rest`, and the ranges for the next call.
 pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
     let query = Query::read(visit, &topic).await.map_err(invalid)?;
     let found = search(visit.pool(), &topic, query.within(visit.text("rest")), Order::NewestFirst, &query.filter).await;
 
-    // A partition that has not answered keeps its place.
+    // A partition that failed keeps its position.
     let mut rest = read_ranges(visit.text("rest"));
     rest.extend(read_ranges(&query.future()).into_iter().filter(|(index, _)| !found.failures.contains_key(index)));
     let rows = html! {
@@ -160,11 +160,11 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     Ok(view::html(200, rows))
 }
 
-/// All matches as JSON Lines.
+/// Streams all matches as JSON Lines.
 pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
     let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
     let mut query = Query::read(visit, &topic).await.map_err(invalid)?;
-    // A denial shows as a page, and not as a broken download.
+    // Read once before streaming, so that a denial appears as an error page instead of a broken download.
     let mut probe = Reader::new(&topic, query.ranges.clone());
     probe.step(visit.pool(), |_| Flow::Pause).await;
     if let Some((_, error)) = probe.failures.pop_first().or_else(|| query.failures.pop_first()) {
@@ -216,7 +216,7 @@ fn write_line(lines: &mut String, Entry { partition, record, is_transactional, .
     lines.push_str("]}\n");
 }
 
-/// JSON would make a control character six times as long.
+/// Returns the bytes as text, unless they contain control characters, which JSON would make six times as long.
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|_| bytes.iter().all(|byte| *byte >= b' ' || byte.is_ascii_whitespace()))
 }

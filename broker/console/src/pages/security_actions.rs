@@ -22,7 +22,7 @@ use crate::{
 const USERS: &str = "./security";
 const ACLS: &str = "./security?tab=acls";
 const QUOTAS: &str = "./security?tab=quotas";
-/// The kinds of entities: their name in requests, their label, and their name in `kafka-configs.sh`.
+/// The quota entity types: the name in requests, the label, and the name in `kafka-configs.sh`.
 const ENTITY_KINDS: [(&str, &str, &str); 3] =
     [("user", "User", "users"), ("client-id", "Client id", "clients"), ("ip", "Address", "ips")];
 
@@ -224,7 +224,7 @@ fn quota_command(form: &mut Form<'_>, entity: &Entity, change: [&str; 2]) {
     form.command("configs", &arguments);
 }
 
-/// A field for one of these values, which are not empty.
+/// Adds a list of `values` to the form, and returns the selected one. `values` must not be empty.
 fn pick<T: Copy>(
     form: &mut Form<'_>,
     field: &'static str,

@@ -23,7 +23,7 @@ use crate::{
 
 const PARTITIONS_MAX: i64 = 100_000;
 const CONFIGS_MAX: usize = 100;
-/// The configs whose change can delete records.
+/// Changing one of these configs can delete records.
 const RETENTION_KEYS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
 pub(super) async fn create(visit: &Visit<'_>) -> Outcome {
@@ -201,7 +201,7 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Delete topic"))
 }
 
-/// A field for a partition of the topic, which may stay empty.
+/// Adds an optional field for a partition of the topic, and returns its value.
 pub(super) fn partition_field(form: &mut Form<'_>, topic: &Topic) -> Option<i32> {
     form.number("partition", "Partition", 0..=topic.partitions.len() as i64 - 1, "").map(|index| index as i32)
 }

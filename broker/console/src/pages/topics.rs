@@ -85,7 +85,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     Ok(live(visit, "Topics", content))
 }
 
-/// Badges for what is special about a topic.
+/// Renders badges for a topic that is internal, offline or under-replicated.
 pub(super) fn health(topic: &Topic) -> Markup {
     let offline = topic.partitions.values().filter(|partition| partition.leader.is_none()).count();
     let under_replicated = topic.partitions.values().filter(|partition| partition.is_under_replicated()).count();
@@ -99,13 +99,13 @@ pub(super) fn health(topic: &Topic) -> Markup {
     }
 }
 
-/// The bytes of one replica of each partition, if all are known.
+/// Sums the size of one replica of each partition. Returns `None` if a size is unknown.
 pub(super) fn size(topic: &Topic, sizes: &BTreeMap<String, BTreeMap<i32, i64>>) -> Option<f64> {
     let sizes = sizes.get(&topic.name)?;
     topic.partitions.keys().map(|index| sizes.get(index).map(|size| *size as f64)).sum()
 }
 
-/// The offsets between the starts and the ends, if all are known.
+/// Counts the offsets in all partitions of a topic. Returns `None` if a start or end offset is unknown.
 fn records(topic: &Topic, starts: &Offsets, ends: &Offsets) -> Option<i128> {
     topic.all_partitions().map(|it| Some(i128::from(*ends.get(&it)?) - i128::from(*starts.get(&it)?))).sum()
 }

@@ -1,18 +1,18 @@
-//! Charts of values over time, as SVG that stretches to its box.
+//! Renders values over time as SVG charts that stretch to fill their box.
 
 use std::fmt::Write;
 
 use jiff::Timestamp;
 use maud::{Markup, html};
 
-/// Width and height in the units of the drawing.
+/// Width and height of the drawing in SVG units.
 const SIZE: f64 = 1000.0;
 const TIPS_MAX: usize = 60;
 
-/// A line with its name. Points are milliseconds since 1970 and values, oldest first.
+/// A named line. Each point is a time in milliseconds since 1970 and a value, oldest first.
 pub(crate) struct Series<'a>(pub(crate) &'a str, pub(crate) Vec<(i64, f64)>);
 
-/// A card with one or two lines, their last values, and an axis from 0.
+/// Renders a card with one or two lines, their last values, and an axis that starts at 0.
 pub(crate) fn chart(title: &str, series: &[Series<'_>], unit: fn(f64) -> String) -> Markup {
     let points = || series.iter().flat_map(|series| &series.1);
     let first = points().map(|point| point.0).min().unwrap_or_default();
@@ -73,7 +73,7 @@ fn clock(milliseconds: i64) -> String {
     Timestamp::from_millisecond(milliseconds).map(|time| time.strftime("%H:%M:%S").to_string()).unwrap_or_default()
 }
 
-/// The top of an axis: a round number whose half is round, too.
+/// Rounds the maximum of an axis up to a round number whose half is also round.
 fn round_up(highest: f64) -> f64 {
     if highest <= 0.0 {
         return 2.0;

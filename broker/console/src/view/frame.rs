@@ -1,11 +1,11 @@
-//! What surrounds every page: the head, the navigation, and the report of an action.
+//! The frame of every page: the head, the navigation, and the message after an action.
 
 use maud::{DOCTYPE, Markup, Render, html};
 
 use super::text::{Lines, Text};
 use crate::visit::Visit;
 
-/// Route, label, the routes below it, and an icon as a path in a box of 24 by 24.
+/// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
 const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
     ("", "Overview", &[], "M3 12h4l3-8 4 16 3-8h4"),
     ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
@@ -21,7 +21,7 @@ const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
     ("brokers", "Brokers", &["broker"], "M4 4h16v7H4zM4 13h16v7H4zM7.5 7.5h.01M7.5 16.5h.01"),
 ];
 
-/// What a page says after an action. The link names only the action, so it cannot bring its own text.
+/// The message after each action. A link names only the action, so it cannot inject its own text.
 const REPORTS: [(&str, &str); 16] = [
     ("create-topic", "The topic was created."),
     ("configure-topic", "The config was changed."),
@@ -41,7 +41,7 @@ const REPORTS: [(&str, &str); 16] = [
     ("rebalance", "The rebalance has begun."),
 ];
 
-/// A page that the script keeps up to date.
+/// Renders a page that the script refreshes.
 pub(crate) fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
     let everything = html! {
         @if !visit.wants_all() {
@@ -51,12 +51,12 @@ pub(crate) fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
     page(visit, title, html! { main data-refresh { (content) (everything) } })
 }
 
-/// A page that stays as it is.
+/// Renders a page that is not refreshed.
 pub(crate) fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Markup {
     page(visit, title, html! { main { (content) } })
 }
 
-/// The title of a page, with a link to the list above it and its buttons.
+/// Renders the title of a page, with a link to its parent page and its buttons.
 pub(crate) fn heading(above: Option<(&str, &str)>, title: impl Render, actions: Markup) -> Markup {
     html! {
         header.heading {

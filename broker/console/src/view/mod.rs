@@ -1,4 +1,4 @@
-//! The parts that pages are made of. No IO.
+//! Components for rendering pages. This module does no IO.
 
 pub(crate) mod chart;
 pub(crate) mod frame;
@@ -14,7 +14,7 @@ use text::{Lines, count};
 
 const ROWS_PER_PAGE: usize = 50;
 
-/// The style sheet, the script or the icon.
+/// Serves the style sheet, the script or the icon.
 pub(crate) fn asset(route: &str) -> Option<Response> {
     let (content_type, content) = match route {
         "console.css" => ("text/css; charset=utf-8", include_str!("../../assets/console.css")),
@@ -29,7 +29,7 @@ pub(crate) fn html(status: u16, markup: Markup) -> Response {
     Response::new(status, "text/html; charset=utf-8", markup.into_string())
 }
 
-/// The HTTP status for a request that has met this error.
+/// Returns the HTTP status for an error.
 pub(crate) fn status_of(error: &Error) -> u16 {
     let is = |classes: &[&str]| classes.iter().any(|class| error.class.ends_with(class));
     if is(&["AuthorizationException"]) {
@@ -43,7 +43,7 @@ pub(crate) fn status_of(error: &Error) -> u16 {
     }
 }
 
-/// Stands in for something that could not be read.
+/// Renders an error in place of content that could not be read.
 pub(crate) fn failure(error: &Error) -> Markup {
     let title = match status_of(error) {
         403 => "You lack the permission to see this",
@@ -58,7 +58,7 @@ pub(crate) fn empty(title: &str, advice: &str) -> Markup {
     html! { .empty { strong { (title) } span { (advice) } } }
 }
 
-/// A value that comes later, or that may be unknown.
+/// Renders a value, or a placeholder if the value is still loading or unknown.
 pub(crate) fn cell(visit: &Visit<'_>, value: Option<impl Render>) -> Markup {
     html! {
         @match value {
@@ -69,7 +69,7 @@ pub(crate) fn cell(visit: &Visit<'_>, value: Option<impl Render>) -> Markup {
     }
 }
 
-/// `tone` is `good`, `warn`, `bad` or `plain`.
+/// Renders a badge. `tone` is `good`, `warn`, `bad`, `accent` or `plain`.
 pub(crate) fn badge(tone: &str, label: impl Render) -> Markup {
     html! { span.badge.(tone) { (label) } }
 }
@@ -78,7 +78,7 @@ pub(crate) fn figure(label: &str, value: impl Render) -> Markup {
     html! { .figure { span { (label) } strong { (value) } } }
 }
 
-/// A link to the form of an action, unless the console is read-only. `style` is a class of buttons.
+/// Renders a link to the form of an action, unless the console is read-only. `style` is the button's CSS class.
 pub(crate) fn action(visit: &Visit<'_>, style: &str, label: &str, link: &str) -> Markup {
     html! { @if visit.may_change { a.button.(style) href=(link) data-dialog { (label) } } }
 }
@@ -93,7 +93,7 @@ pub(crate) fn command(line: &str) -> Markup {
     }
 }
 
-/// A table, or `otherwise` if it has no rows. A column whose name begins with `>` holds numbers.
+/// Renders a table, or `otherwise` if it has no rows. A column whose name begins with `>` holds numbers.
 pub(crate) fn table(columns: &[&str], rows: Markup, otherwise: Markup) -> Markup {
     if rows.0.is_empty() {
         return otherwise;
@@ -112,7 +112,7 @@ pub(crate) fn card(title: &str, content: Markup) -> Markup {
     html! { section.card { @if !title.is_empty() { header { h2 { (title) } } } (content) } }
 }
 
-/// Links to the views of one page, by the value of `tab`. The first one has the empty value.
+/// Renders the tabs of a page. Each tab is a value of the parameter `tab`, and the first value is empty.
 pub(crate) fn tabs(visit: &Visit<'_>, base: &str, tabs: &[(&str, &str)]) -> Markup {
     let joint = if base.contains('?') { '&' } else { '?' };
     html! {
@@ -125,7 +125,7 @@ pub(crate) fn tabs(visit: &Visit<'_>, base: &str, tabs: &[(&str, &str)]) -> Mark
     }
 }
 
-/// A box that narrows a list. `more` are further controls.
+/// Renders a search box that filters a list. `more` holds additional controls.
 pub(crate) fn filter(visit: &Visit<'_>, placeholder: &str, more: Markup) -> Markup {
     html! {
         form.toolbar data-filter data-keep {
@@ -139,7 +139,7 @@ pub(crate) fn filter(visit: &Visit<'_>, placeholder: &str, more: Markup) -> Mark
     }
 }
 
-/// Whether one of the texts contains what the filter box asks for.
+/// Returns whether one of the texts contains the text in the filter box.
 pub(crate) fn is_wanted(visit: &Visit<'_>, texts: &[&str]) -> bool {
     let wanted = visit.text("q").trim().to_lowercase();
     wanted.is_empty() || texts.iter().any(|text| text.to_lowercase().contains(&wanted))
@@ -153,7 +153,7 @@ pub(crate) fn select(visit: &Visit<'_>, name: &str, options: &[(&str, &str)]) ->
     }
 }
 
-/// The rows of the page that is asked for, and links to the others.
+/// Returns the rows of the requested page, and links to the previous and next pages.
 pub(crate) fn paged<'a, T>(visit: &Visit<'_>, rows: &'a [T]) -> (&'a [T], Markup) {
     let pages = rows.len().div_ceil(ROWS_PER_PAGE).max(1);
     let page = visit.text("page").parse().unwrap_or(1).clamp(1, pages);
@@ -171,13 +171,13 @@ pub(crate) fn paged<'a, T>(visit: &Visit<'_>, rows: &'a [T]) -> (&'a [T], Markup
     (&rows[start..end], pager)
 }
 
-/// At most the first rows of a long list, and a line about the others.
+/// Returns the first rows of a long list, and a line that counts the other rows.
 pub(crate) fn first<T>(rows: &[T]) -> (&[T], Markup) {
     let (shown, others) = rows.split_at(rows.len().min(4 * ROWS_PER_PAGE));
     (shown, html! { @if !others.is_empty() { .pager { span { "and " (count(others.len())) " more" } } } })
 }
 
-/// A bar for a share, which turns yellow and red as it fills.
+/// Renders a usage bar that turns yellow and then red as it fills.
 pub(crate) fn gauge(used: i64, total: i64) -> Markup {
     let percent = (used as f64 / total.max(1) as f64 * 100.0).round();
     html! { span.gauge { meter max="100" low="80" high="90" optimum="0" value=(percent) {} (percent) " %" } }

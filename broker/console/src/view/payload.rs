@@ -1,4 +1,4 @@
-//! Keys, values and headers as text, JSON or hex. Numbers in JSON keep their exact digits.
+//! Renders keys, values and headers as text, JSON or hex. Numbers in JSON keep their exact digits.
 
 use std::fmt::Write;
 
@@ -8,10 +8,10 @@ use super::text::{Lines, bytes};
 
 const PREVIEW_BYTES_MAX: usize = 64 * 1024;
 const SNIPPET_BYTES_MAX: usize = 200;
-/// Deeper levels of JSON are indented no further.
+/// Maximum indentation depth of JSON.
 const INDENT_MAX: usize = 16;
 
-/// The start of some bytes, for one line of a table.
+/// Formats the start of a payload for one line of a table.
 pub(crate) fn snippet(payload: &[u8]) -> String {
     let start = &payload[..payload.len().min(SNIPPET_BYTES_MAX)];
     let mut snippet = as_text(start, start.len() < payload.len()).map_or_else(|| hex_line(start), str::to_owned);
@@ -19,7 +19,7 @@ pub(crate) fn snippet(payload: &[u8]) -> String {
     snippet
 }
 
-/// The bytes if they are UTF-8 without a zero. A cut may have split the last character.
+/// Returns the bytes as text if they are UTF-8 without NUL. If `is_cut`, ignores an incomplete last character.
 fn as_text(payload: &[u8], is_cut: bool) -> Option<&str> {
     let text = match str::from_utf8(payload) {
         Err(error) if is_cut && error.error_len().is_none() => str::from_utf8(&payload[..error.valid_up_to()]),
@@ -28,7 +28,7 @@ fn as_text(payload: &[u8], is_cut: bool) -> Option<&str> {
     text.ok().filter(|text| !text.contains('\0'))
 }
 
-/// At most 64 KiB as `text` or `hex`. Any other format takes the first of JSON, text and hex that fits.
+/// Renders at most 64 KiB in the format `text` or `hex`. Any other format tries JSON, then text, then hex.
 pub(crate) fn preview(payload: Option<&[u8]>, format: &str) -> Markup {
     let Some(payload) = payload else { return html! { pre.payload.faint { "null" } } };
     let start = &payload[..payload.len().min(PREVIEW_BYTES_MAX)];
@@ -62,7 +62,7 @@ fn hex_dump(payload: &[u8]) -> String {
     dump
 }
 
-/// Indents valid JSON. Each token is copied as it is.
+/// Indents valid JSON, and copies each token unchanged.
 fn json(text: &str) -> Markup {
     let (mut rest, mut depth, mut parts) = (text.trim(), 0_usize, Vec::new());
     while let Some(first) = rest.chars().next() {
@@ -97,7 +97,7 @@ fn json(text: &str) -> Markup {
     }
 }
 
-/// The bytes of the first token of valid JSON.
+/// Returns the length in bytes of the first token of valid JSON.
 fn token_length(text: &str) -> usize {
     if text.starts_with(['{', '}', '[', ']', ',', ':']) {
         return 1;
@@ -118,7 +118,7 @@ fn token_length(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// The text that a browser would show.
+    /// Returns the text that a browser would show.
     fn shown(payload: &[u8], format: &str) -> String {
         let markup = preview(Some(payload), format).into_string();
         let text: String = markup.split('<').filter_map(|part| Some(part.split_once('>')?.1)).collect();

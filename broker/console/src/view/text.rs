@@ -1,4 +1,4 @@
-//! Names, numbers and times as people read them.
+//! Formats names, numbers and times for display.
 
 use std::fmt::{self, Write};
 
@@ -7,10 +7,10 @@ use maud::{Markup, Render, html};
 
 const NAME_CHARS_MAX: usize = 300;
 
-/// Somebody else's text on one line. Hidden characters become visible, and a long text is cut.
+/// Displays untrusted text on one line. Makes hidden characters visible, and truncates a long text.
 pub(crate) struct Text<'a>(pub(crate) &'a str);
 
-/// Somebody else's text with its line breaks and tabs. Other hidden characters become visible.
+/// Displays untrusted text with its line breaks and tabs. Makes other hidden characters visible.
 pub(crate) struct Lines<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Text<'_> {
@@ -44,7 +44,7 @@ impl Render for Lines<'_> {
 
 fn write_visibly(formatter: &mut fmt::Formatter<'_>, character: char) -> fmt::Result {
     match character {
-        // Unicode has a picture for each of these.
+        // Unicode has a visible symbol for each of these control characters.
         '\0'..='\x1f' => formatter.write_char(char::from_u32(0x2400 + character as u32).unwrap_or('?')),
         '\x7f'..='\u{9f}'
         | '\u{ad}'
@@ -58,7 +58,7 @@ fn write_visibly(formatter: &mut fmt::Formatter<'_>, character: char) -> fmt::Re
     }
 }
 
-/// `1,234,567`
+/// Formats a number with thousands separators, such as `1,234,567`.
 pub(crate) fn count(number: impl TryInto<i64>) -> String {
     let number: i64 = number.try_into().unwrap_or(i64::MAX);
     let digits = number.unsigned_abs().to_string();
@@ -70,13 +70,13 @@ pub(crate) fn count(number: impl TryInto<i64>) -> String {
     grouped
 }
 
-/// `1 topic`, `2 topics`
+/// Formats a number with a noun, such as `1 topic` or `2 topics`.
 pub(crate) fn counted(number: impl TryInto<i64>, noun: &str) -> String {
     let number = count(number);
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
-/// A number with about three digits and one of these units, each a thousand times the one before.
+/// Formats a number with about three digits and a unit. Each unit is a thousand times the previous one.
 fn scaled(mut number: f64, units: &[&str]) -> String {
     let mut unit = 0;
     while number >= 999.5 && unit + 1 < units.len() {
@@ -102,7 +102,7 @@ pub(crate) fn byte_rate(number: f64) -> String {
     bytes(number) + "/s"
 }
 
-/// A span of time in its largest unit.
+/// Formats a duration in the largest unit that fits.
 pub(crate) fn span(milliseconds: f64) -> String {
     let units = [(86_400_000.0, " d"), (3_600_000.0, " h"), (60_000.0, " min"), (1000.0, " s"), (1.0, " ms")];
     let smallest = if milliseconds > 0.0 { (0.001, " µs") } else { (1.0, " ms") };
@@ -114,12 +114,12 @@ pub(crate) fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// The span from then to now.
+/// Formats the time that has passed since `then_ms`.
 pub(crate) fn age(then_ms: i64) -> String {
     span((now_ms().saturating_sub(then_ms) / 1000) as f64 * 1000.0).replace("0 ms", "0 s")
 }
 
-/// A time in UTC. A number that is no time stays a number.
+/// Renders a timestamp in UTC, or as a plain number if it is out of range.
 pub(crate) fn time(milliseconds: i64) -> Markup {
     html! {
         @match Timestamp::from_millisecond(milliseconds).ok().filter(|_| milliseconds >= 0) {
@@ -129,9 +129,9 @@ pub(crate) fn time(milliseconds: i64) -> Markup {
     }
 }
 
-/// Reads a time in UTC or with an offset, milliseconds since 1970, or a span before now such as `15m`.
+/// Parses a time in UTC or with an offset, milliseconds since 1970, or an age such as `15m`.
 pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
-    // Nothing is before 1970, and jiff asserts on some negative years.
+    // Times before 1970 are invalid here, and jiff panics on some negative years.
     let text = Some(text.trim()).filter(|text| !text.starts_with('-'))?;
     let since_1970 = || text.parse().ok();
     let exact = || text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
@@ -147,7 +147,7 @@ pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
     since_1970().or_else(exact).or_else(utc).or_else(ago).filter(|time| *time >= 0)
 }
 
-/// What [`parse_time`] reads.
+/// The message that tells the user which formats [`parse_time`] accepts.
 pub(crate) const TIME_FORMS: &str = "Enter a time in UTC such as 2026-01-31 12:00, or a span before now such as 15m.";
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use crate::setup::Running;
 
-/// Chromium reads descriptor 3 and writes descriptor 4. It resolves no name, so it reaches only 127.0.0.1.
+/// Starts Chromium, which reads descriptor 3 and writes descriptor 4. It resolves no names, so it reaches only
+/// 127.0.0.1.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
     --no-proxy-server --disable-background-networking --disable-component-update --window-size=1000,700 \
     --force-prefers-reduced-motion --renderer-process-limit=1 --disable-extensions --disable-breakpad \
@@ -46,7 +47,7 @@ impl Browser {
         browser
     }
 
-    /// The result is null if the call fails, as it may while a page loads.
+    /// Calls a DevTools method. Returns null if the call fails, which can happen while a page loads.
     fn call(&mut self, method: &str, parameters: Value) -> Value {
         self.calls += 1;
         let mut call = json!({"id": self.calls, "method": method, "params": parameters});
@@ -86,7 +87,7 @@ impl Browser {
         self.wait(&format!("{} != null", find(selector, text)));
     }
 
-    /// Does something that loads another page, and waits for that page.
+    /// Runs a step that loads another page, and waits for that page.
     #[track_caller]
     pub(crate) fn leave(&mut self, step: impl FnOnce(&mut Self)) {
         self.wait("window.isOld = true");
@@ -137,14 +138,14 @@ impl Drop for Browser {
         if thread::panicking() {
             return;
         }
-        // Chromium removes its temporary files only if it ends by itself.
+        // Chromium removes its temporary files only if it exits normally.
         _ = self.input.write_all(b"{\"id\":0,\"method\":\"Browser.close\"}\0");
         _ = std::io::copy(&mut self.output, &mut std::io::sink());
         _ = self.process.0.wait();
     }
 }
 
-/// An expression for the first visible element that has the text.
+/// Returns a JavaScript expression for the first visible element that has the text.
 fn find(selector: &str, text: &str) -> String {
     let (selector, text) = (json!(selector), json!(text));
     format!(

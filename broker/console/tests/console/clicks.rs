@@ -10,7 +10,7 @@ use crate::{
     setup::{PASSWORD, Running, Secured, consume, kcat, keys, produce, until_output},
 };
 
-/// It has no blank, so that it passes as one word of a command.
+/// HTML that pages must escape. It has no spaces, so that it is one word in a command.
 const MARKUP: &str = "\"'><mark>x</mark>";
 const PREVIEW_IS_CURRENT: &str = "document.querySelector('dialog .preview:not([aria-busy])') != null";
 

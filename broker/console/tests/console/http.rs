@@ -22,7 +22,7 @@ pub(crate) struct Answer {
 }
 
 impl Http {
-    /// Has the `Host` and the `Origin` of the console's own pages.
+    /// Creates a client that sends the `Host` and `Origin` of the console's own pages.
     pub(crate) fn to(console: &Console) -> Self {
         Self::at(console.port())
     }
@@ -40,7 +40,7 @@ impl Http {
         Self { port: self.port, headers }
     }
 
-    /// Takes the cookie that an answer sets.
+    /// Returns a client that sends the cookie from this answer.
     pub(crate) fn after(&self, answer: &Answer) -> Self {
         assert_eq!(answer.status, 303, "{}", answer.body);
         self.with("cookie", answer.header("set-cookie").split(';').next().unwrap())
@@ -77,7 +77,7 @@ impl Http {
         stream
     }
 
-    /// HTTP/1.0 has no chunks, and ends with the connection.
+    /// Sends a request with HTTP/1.0, so that the response has no chunks and ends with the connection.
     pub(crate) fn send(&self, stream: &mut (impl Read + Write), method: &str, target: &str, body: &str) -> Answer {
         let headers: Vec<String> = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let (target, headers, length) = (target.trim_start_matches("./"), headers.concat(), body.len());
@@ -93,12 +93,12 @@ impl Http {
 }
 
 impl Answer {
-    /// The value of a header, or an empty text.
+    /// Returns the value of a header, or an empty string.
     pub(crate) fn header(&self, name: &str) -> &str {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
     }
 
-    /// Every text between these two.
+    /// Returns every part of the body between `start` and `end`.
     pub(crate) fn between(&self, start: &str, end: &str) -> Vec<String> {
         let parts = self.body.split(start).skip(1);
         parts.map(|part| part.split(end).next().unwrap().replace("&amp;", "&")).collect()

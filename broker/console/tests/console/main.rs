@@ -1,4 +1,4 @@
-//! The console against real nodes: its safety rules over HTTP, and every action in Chromium.
+//! Tests the console against real nodes: its safety rules over HTTP, and every action in Chromium.
 //!
 //! `cargo test -p milena-console -- --include-ignored` runs them. `MILENA_BIN` must name the binary, and `MILENA_TOOLS`
 //! the directory `target/tools` that `cargo xtask tools` fills. That command also installs `kcat` and `chromium`.

@@ -1,4 +1,4 @@
-//! What the pages show of records, of lag, and of a cluster with a dead broker.
+//! Tests how pages show records, lag, and a cluster with a dead broker.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::{
     setup::{fill, keys, open_console, produce, views},
 };
 
-/// The links of the records on all pages of a query.
+/// Returns the links to the records on all pages of a query.
 fn records(http: &Http, query: &str) -> Vec<String> {
     let (mut found, mut next) = (Vec::new(), Some(format!("topic?name=t&{query}")));
     while let Some(target) = next {

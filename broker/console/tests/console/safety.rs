@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// Fields with which each action but the rebalance changes something.
+/// Valid form fields for every action except the rebalance.
 const CHANGES: [(&str, &[(&str, &str)]); 15] = [
     ("create-topic", &[("topic", "new")]),
     ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
@@ -99,7 +99,7 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
         admin.with("host", "other.test").with("x-forwarded-host", "localhost").get(&view).expect(403, "host name");
         admin.with("host", "").get(&view).expect(403, "host name");
 
-        // The admin goes first, so that anything that the console remembers would leak.
+        // The admin goes first, so that the test notices if cached data leaks to the other user.
         let answer = admin.get(&view);
         assert!(answer.status == 200 || answer.status == 404, "{view}: {answer:?}");
         assert_eq!(answer.header("x-content-type-options"), "nosniff");
@@ -286,7 +286,7 @@ fn the_command_guards_its_own_credentials_with_a_token() {
     let holder = http.after(&http.get(console.url().rsplit('/').next().unwrap()));
     holder.act("create-topic", &[("topic", "t")]).expect(303, "");
 
-    // With a login, the credentials in the file count for nothing.
+    // With a login, the console ignores the credentials in the file.
     let console = run("--listener http://127.0.0.1:0 --login").unwrap();
     let http = Http::to(&console);
     http.after(&http.log_in("nobody", PASSWORD)).get("topic?name=t").expect(403, "permission");
@@ -336,7 +336,7 @@ fn reading_creates_nothing_and_bad_input_gets_a_message() {
     http.act("configure-topic?name=orders&key=retention.ms", &[("value", "1")]).expect(422, "not the name");
     http.act("add-partitions?name=orders", &[("total", "2")]).expect(422, "not the name");
 
-    // A page does not grow with its form.
+    // A large form does not produce a large page.
     let (quotes, blanks) = ("\"".repeat(1_000_000), format!("a={}b", " ".repeat(200_000)));
     http.post("create-topic", &[("configs", &quotes)]).expect(413, "too large");
     assert!(http.post("create-topic", &[("configs", &blanks)]).body.len() < 20_000);
@@ -376,7 +376,7 @@ fn records_that_arrive_after_the_preview_are_neither_skipped_nor_deleted() {
     let group = nodes.run("consumer-groups --describe --group readers");
     assert!(group.split_whitespace().collect::<Vec<_>>().join(" ").contains("orders 0 1 2 1"), "{group}");
 
-    // Another topic of the same name was not shown.
+    // The preview does not apply to a new topic with the same name.
     nodes.run("topics --delete --topic orders");
     nodes.run("topics --create --topic orders --partitions 1");
     http.confirm(&previews[1], delete, &[("confirm", "orders")]).expect(422, "confirm again");

@@ -56,7 +56,7 @@ impl Secured {
     }
 }
 
-/// Makes what [`PARAMETERS`] name: a topic with a record, a group, a user and a quota.
+/// Creates the resources that [`PARAMETERS`] names: a topic with a record, a group, a user and a quota.
 pub(crate) fn fill(nodes: &Nodes) {
     nodes.run("topics --create --topic orders --partitions 1");
     produce(nodes, "-t orders", b"the-key:the-value\n");
@@ -65,10 +65,10 @@ pub(crate) fn fill(nodes: &Nodes) {
     nodes.run("configs --alter --user carol --add-config producer_byte_rate=1000");
 }
 
-/// With these, every route has something to show or to change.
+/// Query parameters that give every route something to show or to change.
 pub(crate) const PARAMETERS: &str = "name=orders&id=readers&partition=0&offset=0&user=carol&rest=0.0.9&all=1";
 
-/// Every route of the list `PAGES` or `ACTIONS` in the source.
+/// Returns every route of the list `PAGES` or `ACTIONS` in the source.
 pub(crate) fn routes(list: &str) -> Vec<&'static str> {
     let source = include_str!("../../src/pages/mod.rs").split_once(&format!("const {list}")).unwrap().1;
     let routes: Vec<_> = source.split_once("};").unwrap().0.split('"').skip(1).step_by(2).collect();
@@ -76,7 +76,7 @@ pub(crate) fn routes(list: &str) -> Vec<&'static str> {
     routes
 }
 
-/// Every page with each of its tabs, and the form of every action.
+/// Returns the links to every page, every tab, and the form of every action.
 pub(crate) fn views() -> Vec<String> {
     let tabs = ["topic?tab=partitions", "topic?tab=configs", "broker?id=1", "broker?id=1&tab=configs"];
     let more = ["clients?tab=refusals", "clients?tab=transactions", "security?tab=acls", "security?tab=quotas"];
@@ -84,7 +84,7 @@ pub(crate) fn views() -> Vec<String> {
     views.iter().map(|view| format!("{view}{}{PARAMETERS}", if view.contains('?') { '&' } else { '?' })).collect()
 }
 
-/// Everything that an action could change.
+/// Describes all cluster state that an action could change.
 pub(crate) fn state(nodes: &Nodes) -> String {
     let commands = [
         "topics --describe",
@@ -102,20 +102,20 @@ pub(crate) fn kcat(nodes: &Nodes, options: &str) -> Command {
     command
 }
 
-/// Produces each line `key:value`.
+/// Produces a record for each `key:value` line.
 pub(crate) fn produce(nodes: &Nodes, options: &str, lines: &[u8]) {
     let mut producer = kcat(nodes, &format!("-P -K: {options}")).spawn().unwrap();
     producer.stdin.take().unwrap().write_all(lines).unwrap();
     assert!(producer.wait().unwrap().success());
 }
 
-/// All records of a topic, as lines of `partition key value headers`.
+/// Returns all records of a topic, as lines of `partition key value headers`.
 pub(crate) fn consume(nodes: &Nodes, topic: &str) -> String {
     let mut consumer = kcat(nodes, &format!("-C -e -X fetch.wait.max.ms=10 -t {topic}"));
     String::from_utf8(consumer.args(["-f", "%p %k %s %h\n"]).output().unwrap().stdout).unwrap()
 }
 
-/// Waits until the output of a command has the text, or lacks it.
+/// Waits until the output of a command contains the text or, if `is_present` is false, no longer contains it.
 #[track_caller]
 pub(crate) fn until_output(nodes: &Nodes, command: &str, text: &str, is_present: bool) {
     let look = || (nodes.run(command).contains(text) == is_present).then_some(());

@@ -1,4 +1,4 @@
-//! The broker's own view: the clients that it has refused, and its certificates. Only Milena reports these.
+//! Checks the brokers' certificates and the clients that they have refused. Only Milena reports these.
 
 use jiff::Timestamp;
 use milena_client::{
@@ -13,7 +13,7 @@ use crate::{
 };
 
 const HOUR_MS: i64 = 3_600_000;
-/// How long before its end a certificate is reported.
+/// How long before its expiry a certificate is reported.
 const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
 
 pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
@@ -43,11 +43,11 @@ fn judge_certificates(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     seen.findings()
 }
 
-/// The refusals of the last hour, the newest first. Their age is measured by their broker's clock.
+/// Reports the refusals of the last hour, newest first. Each age is measured by the clock of its broker.
 fn judge_refusals(brokers: &[(i32, Activity)]) -> Vec<Finding> {
     let mut recent: Vec<(i64, i32, &Refusal)> = Vec::new();
     for (id, activity) in brokers {
-        // A doctor without permissions causes a dozen denials, which would hide the others.
+        // Skip the doctor's own denials: without permissions it causes a dozen, which would hide the others.
         let others = activity.refusals.iter().filter(|it| it.denied.is_none() || it.peer.client_id != CLIENT_ID);
         let all = others.map(|it| (activity.now_ms.saturating_sub(it.time_ms), *id, it));
         recent.extend(all.filter(|(age_ms, ..)| *age_ms < HOUR_MS));

@@ -1,4 +1,5 @@
-//! The configs of brokers and topics: minimum in-sync replicas, throttles, and the factors of internal topics.
+//! Checks the configs of brokers and topics: minimum in-sync replicas, throttles, and the replication factors of
+//! internal topics.
 
 use std::collections::BTreeMap;
 
@@ -25,22 +26,22 @@ use crate::{
 /// Resource types of DescribeConfigs.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// The source of a value that is set for all brokers.
+/// The config source of a dynamic value that is set for all brokers.
 const DYNAMIC_DEFAULT: i8 = 3;
 
 const MIN_ISR: &str = "min.insync.replicas";
-/// The internal topics that brokers create on demand, with the key of their factor.
+/// The internal topics that brokers create on demand, with the config key of their replication factor.
 const ON_DEMAND: [(&str, &str, &Kind); 2] = [
     ("__consumer_offsets", "offsets.topic.replication.factor", &kinds::GROUPS_IMPOSSIBLE),
     ("__transaction_state", "transaction.state.log.replication.factor", &kinds::TRANSACTIONS_IMPOSSIBLE),
 ];
 
-/// The values of one broker or topic, by key.
+/// The configs of one broker or topic, by key.
 type Configs = BTreeMap<String, Value>;
 
 #[derive(Debug)]
 struct Value {
-    /// `None` if the broker hides it.
+    /// The value. `None` if the broker hides it.
     text: Option<String>,
     source: i8,
 }
@@ -109,7 +110,7 @@ fn judge_broker(seen: &mut Observations, layout: &Layout, id: i32, configs: &Con
     }
 
     for key in [LEADER_RATE, FOLLOWER_RATE].into_iter().filter(|_| layout.is_reassigning == Some(false)) {
-        // Sources above the dynamic ones are the file and the default.
+        // Higher source ids mean the properties file or the default, so they are not dynamic throttles.
         let Some(rate) = configs.get(key).filter(|rate| rate.source <= DYNAMIC_DEFAULT) else { continue };
         let entity =
             if rate.source == DYNAMIC_DEFAULT { "--entity-default".to_owned() } else { format!("--entity-name {id}") };

@@ -1,4 +1,4 @@
-//! Log dirs: failed ones, and the room on their disks.
+//! Checks log dirs for failures and for free disk space.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -11,7 +11,7 @@ use crate::{
     report::{Observations, Report, tool, word},
 };
 
-/// A disk is full if less than 1 % is free, and less than this: the default size of a segment.
+/// A disk counts as full if its free space is below both 1 % and this size, which is the default segment size.
 const FULL_BYTES: i64 = 1 << 30;
 
 pub(super) async fn examine(client: &mut Client, layout: &Layout, free_percent: u8, report: &mut Report) {
@@ -53,7 +53,7 @@ fn judge(seen: &mut Observations, broker: i32, log_dir: &DescribeLogDirsResult, 
     seen.add(kind, format!("{place} has {} of {} free{}", size(free), size(total), hint.unwrap_or_default()), command);
 }
 
-/// Leaves out internal topics, whose retention must stay.
+/// Returns the largest topic and its size. Ignores internal topics, whose retention must not change.
 fn largest_topic(log_dir: &DescribeLogDirsResult) -> Option<(&str, i64)> {
     let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
     for topic in log_dir.topics.iter().filter(|topic| !topic.name.starts_with("__")) {

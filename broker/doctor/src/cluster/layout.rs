@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::{BrokerId, DescribeClusterResponse};
 use milena_client::{Client, Error, Node, TopicPartition, reassignments::Ongoing};
 
-/// What Metadata and a few other answers say.
+/// The state of the cluster according to Metadata and a few other requests.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     /// The brokers that are not fenced.
     pub(super) nodes: BTreeMap<i32, Node>,
-    /// Those of them that do not answer this client.
+    /// The unfenced brokers that do not answer this client.
     pub(super) silent: BTreeSet<i32>,
     /// The fenced brokers, with their racks.
     pub(super) fenced: BTreeMap<i32, Option<String>>,
     pub(super) topics: BTreeMap<String, Topic>,
-    /// Whether a reassignment runs; `None` if that is unknown.
+    /// Whether a reassignment is running. `None` if that is unknown.
     pub(super) is_reassigning: Option<bool>,
 }
 
@@ -29,14 +29,14 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) name: TopicPartition,
     pub(super) leader: Option<i32>,
-    /// Without those that a reassignment is adding.
+    /// The replicas, except those that a reassignment is adding.
     pub(super) replicas: Vec<i32>,
     pub(super) in_sync_replicas: Vec<i32>,
 }
 
 impl Layout {
     pub(super) async fn gather(client: &mut Client) -> Result<Self, Error> {
-        // This renews the nodes that the client remembers.
+        // This request refreshes the client's cached list of nodes.
         client.topics(Some(&[]), false).await?;
         let nodes = client.cluster().await?.nodes.clone();
 
@@ -75,24 +75,24 @@ impl Layout {
         self.topics.values().flat_map(|topic| &topic.partitions)
     }
 
-    /// The partitions whose leader answers this client.
+    /// Returns the partitions whose leader answers this client.
     pub(super) fn served(&self) -> impl Iterator<Item = &TopicPartition> {
         let answers = |id: i32| self.nodes.contains_key(&id) && !self.silent.contains(&id);
         self.partitions().filter(move |it| it.leader.is_some_and(answers)).map(|partition| &partition.name)
     }
 
-    /// The rack of each registered broker, fenced or not.
+    /// Returns the rack of each registered broker, including fenced brokers.
     pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
         let fenced = self.fenced.iter().map(|(id, rack)| (*id, rack.as_deref()));
         self.nodes.values().map(|node| (node.id, node.rack.as_deref())).chain(fenced).collect()
     }
 
-    /// How many brokers are registered.
+    /// Returns the number of registered brokers.
     pub(super) fn broker_count(&self) -> usize {
         self.racks().len()
     }
 
-    /// Fails if a check cannot ask all brokers.
+    /// Fails if an unfenced broker does not answer.
     pub(super) fn require_all_brokers(&self) -> Result<(), Error> {
         let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not answer")));
         self.silent.first().map_or(Ok(()), silent)
@@ -100,7 +100,7 @@ impl Layout {
 }
 
 impl Topic {
-    /// The fewest replicas of a partition.
+    /// Returns the lowest replica count among the partitions.
     pub(super) fn replication_factor(&self) -> usize {
         self.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or_default()
     }
@@ -108,7 +108,8 @@ impl Topic {
 
 #[cfg(test)]
 impl Layout {
-    /// Brokers from 1 on in these racks, and a topic `t` with one partition, which the first in-sync replica leads.
+    /// Builds a layout with one broker for each rack entry, with ids from 1, and a topic `t` with one partition. The
+    /// first in-sync replica is the leader.
     pub(super) fn of(racks: &[&str], replicas: &[i32], in_sync_replicas: &[i32]) -> Self {
         let node = |(id, rack): (i32, &&str)| {
             let address = milena_client::Address { host: String::new(), port: 0 };

@@ -1,4 +1,4 @@
-//! The checks of a cluster. Each file gathers the facts of one check, and has the rules that judge them.
+//! The checks of a cluster. Each file gathers the facts for one check, and has the rules that evaluate them.
 
 mod activity;
 mod configs;
@@ -32,7 +32,7 @@ pub async fn examine(client: &mut Client) -> Report {
     examine_with(client, FREE_DISK_PERCENT, &[]).await
 }
 
-/// As [`examine`], without waiting again for brokers that are known to be `unusable`.
+/// Like [`examine`], but does not wait for the brokers in `unusable`, which have already failed.
 pub(crate) async fn examine_with(client: &mut Client, free_disk_percent: u8, unusable: &[i32]) -> Report {
     let mut report = Report::default();
     Box::pin(run_checks(client, free_disk_percent, unusable, &mut report)).await;
@@ -86,7 +86,7 @@ async fn within<T>(limit: Duration, asked: impl Future<Output = Result<T, Error>
     }
 }
 
-/// Asks each broker that answers. Returns the answers, and a reason for each broker without one.
+/// Asks each reachable broker. Returns the answers, and a reason for each broker that gave none.
 async fn ask_brokers<T>(
     client: &mut Client,
     layout: &Layout,

@@ -1,4 +1,4 @@
-//! Committed offsets that lie below the start of their partition.
+//! Finds committed offsets that are below the log start offset of their partition.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     report::{Observations, Report, tool, word},
 };
 
-/// The protocols of groups that commit offsets. A group without members may have none.
+/// The protocol types of groups that commit offsets. A group without members may have an empty type.
 const PROTOCOLS: [&str; 3] = ["", "consumer", "streams"];
 
 type Starts = BTreeMap<TopicPartition, ListedOffset>;
@@ -40,7 +40,7 @@ async fn examine_groups(
         return Ok(());
     }
 
-    // The starts come first: Kafka Streams deletes records right after it has committed them.
+    // Read the log start offsets first, because Kafka Streams deletes records right after it commits them.
     let starts = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::EARLIEST)).collect()).await?;
     gaps.extend(starts.iter().filter_map(|(partition, start)| Some(format!("{partition}: {}", start.as_ref().err()?))));
 

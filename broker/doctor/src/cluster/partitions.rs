@@ -1,4 +1,4 @@
-//! Rules about brokers, leaders and the places of replicas.
+//! Checks brokers, leaders and the placement of replicas.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ fn judge_racks(seen: &mut Observations, layout: &Layout) {
     }
 }
 
-/// The command that gives a topic more replicas.
+/// Returns the command that gives a topic more replicas.
 pub(super) fn replicate(topic: &str, factor: usize) -> String {
     tool("replicate", format_args!("--replication-factor {factor} --topic {}", word(topic)))
 }

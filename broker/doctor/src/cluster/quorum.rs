@@ -1,4 +1,4 @@
-//! The quorum of the controllers.
+//! Checks the controller quorum.
 
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use milena_client::{Client, Error, error::code, quorum};
@@ -10,7 +10,7 @@ use crate::{
     report::{Finding, Observations, list, tool},
 };
 
-/// How long a voter may be silent. Voters of both Kafka and Milena are heard at least twice a second.
+/// How long a voter may be silent. In both Kafka and Milena, the leader hears from a voter at least twice a second.
 const SILENCE_MAX_MS: i64 = 5_000;
 
 pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<Finding>, Error> {
@@ -48,7 +48,7 @@ fn judge(seen: &mut Observations, quorum: &PartitionData, brokers: usize) {
         seen.add(&kinds::TOO_FEW_VOTERS, format!("there are {brokers} brokers, and the voters are {ids}"), []);
     }
 
-    // The leader's own time is the present. Only the leader knows it.
+    // The leader's own timestamp is its current time. Only an answer from the leader contains it.
     let leader = voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let Some(now) = leader.map(|leader| leader.last_fetch_timestamp).filter(|now| *now >= 0) else {
         return seen.add(&kinds::QUORUM_LOST, format!("no leader answers; the voters are {ids}"), []);

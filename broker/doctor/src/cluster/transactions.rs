@@ -1,4 +1,4 @@
-//! Hanging transactions, as `kafka-transactions.sh find-hanging` finds them.
+//! Finds hanging transactions in the same way as `kafka-transactions.sh find-hanging`.
 
 use jiff::Timestamp;
 use kafka_protocol::messages::describe_producers_response::ProducerState;

@@ -1,6 +1,7 @@
-//! The client's way to the brokers: DNS, TCP, TLS, SASL and Metadata, for each bootstrap server and each advertised address.
+//! Checks the client's connection to each bootstrap server and each advertised address: DNS, TCP, TLS, SASL and
+//! Metadata.
 //!
-//! `walk` takes the steps. The rules here judge where they ended.
+//! `walk` makes the connections. The rules in this file turn their results into findings.
 
 mod walk;
 
@@ -18,11 +19,11 @@ use walk::{Stop, Walk, walk};
 /// Maximum addresses that are tried concurrently.
 const WALKS_AT_ONCE: usize = 64;
 
-/// How far a client comes at each address.
+/// The result of connecting to each address.
 #[derive(Debug)]
 pub(crate) struct Way {
     bootstrap: Vec<Walk>,
-    /// By the id of the broker, as the first usable bootstrap server names them.
+    /// The results for the addresses that the first usable bootstrap server advertises, by broker id.
     advertised: BTreeMap<i32, Walk>,
 }
 
@@ -36,12 +37,12 @@ impl Way {
         Self { bootstrap, advertised: nodes.into_keys().zip(advertised).collect() }
     }
 
-    /// The first bootstrap server that answers Metadata.
+    /// Returns the first bootstrap server that answers Metadata.
     pub(crate) fn entrance(&self) -> Option<&Address> {
         self.first_usable().map(|walk| &walk.address)
     }
 
-    /// Why the answers at the advertised addresses may come from other brokers than the intended ones.
+    /// Returns a reason if the advertised addresses may lead to the wrong brokers.
     pub(crate) fn confusion(&self) -> Option<&'static str> {
         if self.clusters().len() > 1 {
             return Some("the addresses lead to different clusters");
@@ -49,7 +50,7 @@ impl Way {
         self.shared_addresses().next().map(|_| "several brokers advertise the same address")
     }
 
-    /// The brokers that a client cannot use.
+    /// Returns the ids of the brokers that the client cannot use.
     pub(crate) fn unusable_brokers(&self) -> Vec<i32> {
         self.advertised.iter().filter(|(_, walk)| walk.end.is_err()).map(|(id, _)| *id).collect()
     }
@@ -92,7 +93,7 @@ impl Way {
         self.bootstrap.iter().find(|walk| walk.end.is_ok())
     }
 
-    /// The addresses that have answered, by cluster id.
+    /// Returns the addresses that have answered, by cluster id.
     fn clusters(&self) -> BTreeMap<&str, Vec<&Address>> {
         let mut clusters: BTreeMap<&str, Vec<&Address>> = BTreeMap::new();
         for walk in self.bootstrap.iter().chain(self.advertised.values()) {
@@ -130,7 +131,7 @@ fn kind_of(stop: &Stop) -> &'static Kind {
         Stop::Controller => &kinds::CONTROLLER_PORT,
         Stop::OnlyTls => &kinds::TLS_REQUIRED,
         Stop::OnlyPlainText => &kinds::TLS_NOT_OFFERED,
-        // These are the words of `milena-tls`, whose errors are only text.
+        // `milena-tls` reports errors only as text, so these arms match its messages.
         Stop::Tls(reason) if reason.contains("no authority in the truststore") => &kinds::TLS_UNTRUSTED,
         Stop::Tls(reason) if reason.contains("No name matching") => &kinds::TLS_WRONG_NAME,
         Stop::Tls(reason) if reason.contains("has expired or is not valid yet") => &kinds::TLS_EXPIRED,
@@ -142,7 +143,7 @@ fn kind_of(stop: &Stop) -> &'static Kind {
     }
 }
 
-/// A command that shows more about the step.
+/// Returns a command that shows details of the failed step.
 fn command(stop: &Stop, address: &Address) -> Option<String> {
     let connect = format!("openssl s_client -connect {} </dev/null", word(&address.to_string()));
     matches!(stop, Stop::Tls(_)).then(|| format!("{connect} | openssl x509 -noout -issuer -dates -ext subjectAltName"))

@@ -1,7 +1,7 @@
 //! Connects to one address as a client does, and finds the first step that fails.
 //!
-//! A port that expects TLS or SASL only closes the connection. Further connections then try what the port expects. They
-//! carry no credentials.
+//! A port that expects TLS or SASL closes the connection without giving a reason. The doctor then opens more
+//! connections, without credentials, to find out what the port expects.
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr};
 
@@ -13,14 +13,14 @@ use tokio::{net::lookup_host, time::timeout};
 use crate::{errors::is_of_class, report::list};
 
 const TLS_FAILURE: &str = "SslAuthenticationException";
-/// What `milena-tls` says if the answer to its first message is not TLS.
+/// Part of the error message of `milena-tls` when the peer's first answer is not TLS.
 const NOT_TLS: &str = "does not speak TLS";
 
-/// How far a client comes at one address.
+/// The result of connecting to one address.
 #[derive(Debug)]
 pub(super) struct Walk {
     pub(super) address: Address,
-    /// Empty if the name does not resolve.
+    /// The IP addresses of the host. Empty if the name does not resolve.
     pub(super) resolved: Vec<IpAddr>,
     pub(super) end: Result<Cluster, Stop>,
 }
@@ -35,7 +35,7 @@ pub(super) enum Stop {
     OnlyTls,
     OnlyPlainText,
     Tls(String),
-    /// With the mechanisms of the port.
+    /// The port requires SASL. Holds the mechanisms that it offers.
     OnlySasl(String),
     NoSasl,
     Mechanism(String),
@@ -82,7 +82,7 @@ struct Port<'a> {
 }
 
 impl Port<'_> {
-    /// The step behind the error of a Metadata request.
+    /// Finds the step that caused a Metadata request to fail.
     async fn explain(&self, error: Error) -> Stop {
         match error.class.rsplit('.').next().unwrap_or_default() {
             TLS_FAILURE if !error.message.contains(NOT_TLS) => return Stop::Tls(error.message),
@@ -114,7 +114,7 @@ impl Port<'_> {
         self.mechanisms(connector).await.is_ok()
     }
 
-    /// A refused certificate shows that the port speaks TLS, too.
+    /// Returns whether the port speaks TLS. A refused certificate also proves that it does.
     async fn answers_tls(&self) -> bool {
         let properties = BTreeMap::from([("security.protocol".to_owned(), "SSL".to_owned())]);
         let Ok(Settings { connector, .. }) = Settings::read(&properties) else { return false };
@@ -125,7 +125,8 @@ impl Port<'_> {
         }
     }
 
-    /// The port's SASL mechanisms, which it lists when it refuses an unknown one. Every listener answers this request.
+    /// Returns the port's SASL mechanisms, which it lists when it refuses an unknown one. Every listener answers this
+    /// request.
     async fn mechanisms(&self, connector: Connector) -> Result<String, Error> {
         let request = SaslHandshakeRequest::default().with_mechanism(text("MILENA-DOCTOR"));
         Ok(list(self.client(connector).ask(To::Any, |_| request).await?.mechanisms))

@@ -1,4 +1,4 @@
-//! `--topic` and `--group`.
+//! Tests the options `--topic` and `--group`.
 
 use milena_doctor::Diagnosis;
 use milena_test_nodes::{Nodes, Voters, milena, run};
@@ -58,7 +58,7 @@ fn a_missing_acl_is_named_and_its_command_adds_it() {
     }
     assert_eq!(nodes.run("topics --list"), "hidden\nnew\nread\nseen\nwritten\n", "the doctor has created a topic");
 
-    // The broker's view has the denials of applications, and not those of the doctor.
+    // The reported refusals include the denials of applications, but not those of the doctor.
     assert_eq!(doctor(&nodes.address(1), "").report.findings, []);
     let file = nodes.dir().join("shop.properties");
     std::fs::write(&file, format!("{SHOP}\nclient.id=till")).unwrap();

@@ -7,7 +7,7 @@ use milena_test_nodes::{Nodes, Voters};
 
 use crate::{assert_evidence, block_on, client, cure, finding, ids, until_diagnosis, until_findings};
 
-/// Creates `__consumer_offsets`.
+/// Commits an offset, which also creates `__consumer_offsets`.
 pub(crate) fn commit(nodes: &Nodes, group: &str, topic: &str, offset: i64) {
     let offsets = BTreeMap::from([(TopicPartition::new(topic, 0), offset)]);
     let mut client = client(&nodes.bootstrap());
@@ -50,7 +50,7 @@ fn a_healthy_cluster_has_no_finding_and_each_dead_node_adds_some() {
         cure(&finding(&diagnosis, id).commands);
     }
 
-    // The console sees the same.
+    // The function that the console calls reports the same finding.
     let report = block_on(milena_doctor::examine(&mut client(&nodes.address(1))));
     assert!(report.findings.iter().any(|finding| finding.id == "partitions-offline"), "{report:#?}");
 

@@ -17,7 +17,7 @@ use milena_test_nodes::{Nodes, PATIENCE, Voters, run};
 
 use crate::{assert_evidence, block_on, cluster::commit, cure, finding, ids, until_diagnosis, until_findings};
 
-/// In the newest versions the broker tells the coordinator about the transaction (KIP-890).
+/// An old version, because in the newest ones the broker tells the coordinator about the transaction (KIP-890).
 const PRODUCE_VERSION: i16 = 8;
 
 /// Appends a record of this age. With a producer id, it opens a transaction that no coordinator knows.

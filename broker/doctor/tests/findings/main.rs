@@ -1,4 +1,5 @@
-//! Causes each finding on real nodes. Where a finding has a curing command, the test runs it and sees the finding go.
+//! Causes each finding on real nodes. If a finding suggests a command, the test runs it and checks that the finding
+//! disappears.
 
 mod access;
 mod cluster;
@@ -33,7 +34,8 @@ fn properties(lines: &str) -> BTreeMap<String, String> {
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-/// The words begin with the bootstrap servers. The room on this machine's disk counts only if they say so.
+/// Parses a command line that begins with the bootstrap servers. Turns off the free disk warning unless `words` sets
+/// `--min-free-disk`.
 fn arguments(words: &str) -> Arguments {
     let disk = if words.contains("--min-free-disk") { "" } else { "--min-free-disk 0" };
     Line::parse_from(format!("doctor {disk} --bootstrap-server {words}").split_whitespace()).arguments
@@ -66,7 +68,7 @@ fn assert_evidence(diagnosis: &Diagnosis, id: &str, part: &str) {
     assert!(evidence.iter().any(|line| line.contains(part)), "{evidence:#?} lacks {part}");
 }
 
-/// Runs the doctor until its diagnosis is the awaited one.
+/// Runs the doctor until its diagnosis satisfies `is_awaited`.
 #[track_caller]
 fn until_diagnosis(words: &str, is_awaited: impl Fn(&Diagnosis) -> bool) -> Diagnosis {
     let give_up = Instant::now() + PATIENCE;
@@ -80,7 +82,7 @@ fn until_diagnosis(words: &str, is_awaited: impl Fn(&Diagnosis) -> bool) -> Diag
     }
 }
 
-/// Runs the doctor until it has exactly these findings, in the order of the alphabet, and has run all checks.
+/// Runs the doctor until it completes all checks and reports exactly these findings, given in alphabetical order.
 #[track_caller]
 fn until_findings(words: &str, expected: &[&str]) -> Diagnosis {
     until_diagnosis(words, |diagnosis| ids(diagnosis) == expected && diagnosis.report.skipped.is_empty())

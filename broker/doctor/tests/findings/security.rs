@@ -23,7 +23,7 @@ fn authority(dir: &Path, name: &str) -> (Authority, String) {
     (authority, format!("ssl.truststore.type=PEM\nssl.truststore.location={}", file.display()))
 }
 
-/// Gives node 1 a listener with TLS, whose certificate for `host` ends in about so many days.
+/// Gives node 1 a TLS listener, whose certificate for `host` expires in about `days` days.
 fn tls_listener(nodes: &mut Nodes, authority: &Authority, name: &str, host: &str, days: i64) -> String {
     let end = (Timestamp::now() + SignedDuration::from_hours(24 * days)).to_zoned(TimeZone::UTC);
     let mut parameters = CertificateParams::new([host.to_owned()]).expect("a host");

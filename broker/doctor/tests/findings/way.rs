@@ -1,4 +1,4 @@
-//! Addresses: those that the client is given, and those that brokers advertise.
+//! Tests the findings about bootstrap addresses and advertised addresses.
 
 use std::{io::Write as _, net::TcpListener, process::ExitCode, thread};
 
@@ -6,7 +6,7 @@ use milena_test_nodes::{Nodes, Voters, free_port};
 
 use crate::{arguments, assert_evidence, doctor, ids, properties, until_diagnosis, until_findings};
 
-/// A label of more than 63 characters fails without a question to a name server.
+/// Returns a name that fails without a DNS query, because its label is longer than 63 characters.
 fn unknown_host() -> String {
     "container".repeat(8)
 }
@@ -75,7 +75,7 @@ fn a_wrong_advertised_address_is_named() {
         assert_eq!((ids(&diagnosis), &diagnosis.report.checked[..]), (vec!["two-clusters"], &["connection"][..]));
     }
 
-    // 0.0.0.0 leads to this machine, and is no loopback address.
+    // 0.0.0.0 reaches the local host, but is not a loopback address.
     until_findings(&nodes.address(1).replace("127.0.0.1", "0.0.0.0"), &["advertised-localhost"]);
 }
 

@@ -11,7 +11,7 @@ impl Rules {
     /// Parses a file of the JMX exporter.
     ///
     /// # Errors
-    /// The file is malformed, or asks for a login or TLS. The port must then stay closed.
+    /// Fails if the file is malformed, or asks for a login or TLS. The port must then stay closed.
     pub fn parse(text: &str) -> Result<Self, String> {
         let documents =
             YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
@@ -62,7 +62,7 @@ fn rule(rule: &Yaml) -> Result<Rule, String> {
     })
 }
 
-/// Leaves out `(?=…)`, `(?!…)`, `(?<=…)` and `(?<!…)`. Each only narrows a pattern, and makes it many times slower.
+/// Removes `(?=…)`, `(?!…)`, `(?<=…)` and `(?<!…)`. A lookaround only narrows a pattern, but makes it much slower.
 fn without_lookarounds(pattern: &str) -> String {
     let (mut kept, mut depth, mut is_escaped, mut is_in_class) = (String::new(), 0, false, false);
     for (at, char) in pattern.char_indices() {
@@ -83,7 +83,7 @@ fn objects(file: &Yaml, keys: &[&str]) -> Result<Vec<ObjectPattern>, String> {
     list(file, keys)?.iter().map(|name| ObjectPattern::parse(&text(name).unwrap_or_default())).collect()
 }
 
-/// The list under the first of `keys` that the file has.
+/// Returns the list under the first of `keys` that the file has.
 fn list<'a>(file: &'a Yaml, keys: &[&str]) -> Result<&'a [Yaml], String> {
     let Some(key) = keys.iter().find(|key| !matches!(file[**key], Yaml::BadValue | Yaml::Null)) else { return Ok(&[]) };
     file[*key].as_vec().map(Vec::as_slice).ok_or_else(|| format!("{key} is not a list"))
@@ -98,7 +98,7 @@ fn text(value: &Yaml) -> Option<String> {
     }
 }
 
-/// Java reads YAML 1.1, which has more words for it.
+/// Parses a boolean as YAML 1.1 does, which Java uses: `yes` and `on` are also true.
 fn is_true(value: &Yaml) -> bool {
     text(value).is_some_and(|word| ["true", "yes", "on"].contains(&word.to_lowercase().as_str()))
 }

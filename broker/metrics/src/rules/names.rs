@@ -1,4 +1,4 @@
-//! Names as Java's exporter makes and selects them.
+//! Builds and matches names in the same way as the JMX exporter.
 
 use fancy_regex::{Captures, Regex};
 
@@ -64,7 +64,7 @@ pub(super) fn expand(template: &str, found: &Captures<'_>) -> String {
     text
 }
 
-/// Replaces each run of characters that Prometheus does not allow by one underscore.
+/// Replaces each run of characters that Prometheus does not allow with one underscore.
 pub(super) fn safe_name(name: &str) -> String {
     let mut safe = String::from(if name.starts_with(|char: char| char.is_ascii_digit()) { "_" } else { "" });
     for char in name.chars() {
@@ -77,7 +77,7 @@ pub(super) fn safe_name(name: &str) -> String {
     safe
 }
 
-/// `OneMinuteRate` becomes `one_minute_rate`.
+/// Converts a name such as `OneMinuteRate` to `one_minute_rate`.
 pub(super) fn snake_case(name: &str) -> String {
     let (mut snake, mut is_at_start) = (String::new(), true);
     for char in name.chars() {

@@ -1,4 +1,4 @@
-//! A real fault makes each alert fire, and none fires before.
+//! Tests that each alert fires after a real fault, and not before it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -92,7 +92,7 @@ fn a_real_fault_makes_each_alert_fire() {
     fs::write(disk.0.join("filler"), vec![1; free - 6_000_000]).unwrap();
     until_firing(&["LogDirOffline", "DiskAlmostFull"]);
 
-    // The leader survives: it has lost its majority, and nobody has told it.
+    // The leader keeps running, but loses its majority without being notified.
     let leader = prometheus.query("max(kafka_server_raftmetrics_current_leader)")[0] as i32;
     (1..=3).filter(|id| *id != leader).for_each(|id| nodes.kill(id));
     until_firing(&["NoActiveController"]);

@@ -56,7 +56,7 @@ fn counters_equal_what_the_clients_did_and_every_query_has_data() {
     });
 }
 
-/// Kafka's own names do not pass.
+/// Runs `promtool` on Milena's own metric names only, because Kafka's names do not pass it.
 fn assert_own_names_pass_promtool(nodes: &Nodes, port: &str) {
     let (_, text) = get(port, "/metrics").expect("the port is open");
     let own: String = text.split_inclusive('\n').filter(|line| line.contains("milena_")).collect();

@@ -1,4 +1,4 @@
-//! The health checks, and mistakes in our own keys.
+//! Tests the health checks, and invalid values of Milena's own keys.
 
 use std::net::TcpListener;
 use std::process::Command;

@@ -18,7 +18,7 @@ impl Drop for Node {
     }
 }
 
-/// Starts the stopped node of `nodes` with an agent, and returns what it has logged.
+/// Starts the stopped node with a Java agent option, and returns the node and its log.
 fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Node, String) {
     let log = nodes.dir().join("with-agent.log");
     let option =

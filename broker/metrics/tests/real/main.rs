@@ -22,14 +22,14 @@ fn open_ports(nodes: &mut Nodes) -> BTreeMap<i32, String> {
     ids.into_iter().map(open).collect()
 }
 
-/// Status and body; `None` if nobody answers.
+/// Returns the status and the body of a response, or `None` if the request fails.
 fn get(address: &str, path: &str) -> Option<(u16, String)> {
     let agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().new_agent();
     let mut response = agent.get(format!("http://{address}{path}")).call().ok()?;
     Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
 }
 
-/// The value of each series, by its name with its labels.
+/// Returns the value of each series, by name and labels.
 fn scrape(address: &str) -> BTreeMap<String, f64> {
     let (_, text) = get(address, "/metrics").expect("the port is open");
     let lines = text.lines().filter(|line| !line.starts_with('#'));

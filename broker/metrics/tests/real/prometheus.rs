@@ -1,4 +1,4 @@
-//! A Prometheus that scrapes nodes and evaluates our alert rules, without their waiting times.
+//! Runs a Prometheus that scrapes nodes and evaluates our alert rules without their delays.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ pub(crate) struct Prometheus {
     address: String,
 }
 
-/// `prometheus` or `promtool`.
+/// Returns the command for `prometheus` or `promtool`.
 pub(crate) fn program(name: &str) -> Command {
     let tools = PathBuf::from(std::env::var_os("MILENA_TOOLS").expect("MILENA_TOOLS names the tools"));
     Command::new(tools.join("prometheus/usr/bin").join(name))
@@ -41,7 +41,7 @@ impl Prometheus {
         Self { process, address }
     }
 
-    /// The values of a query that are numbers.
+    /// Runs a query, and returns its numeric values.
     pub(crate) fn query(&self, query: &str) -> Vec<f64> {
         let path =
             format!("/api/v1/query?query={}", form_urlencoded::byte_serialize(query.as_bytes()).collect::<String>());

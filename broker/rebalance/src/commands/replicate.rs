@@ -1,4 +1,4 @@
-//! `milena replicate`: gives the partitions of a cluster more replicas. It starts all copies at once, and waits for them.
+//! `milena replicate`: gives partitions more replicas. It starts all copies at once, and waits for them.
 
 use std::{fmt::Display, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -37,7 +37,7 @@ pub struct Replicate {
 }
 
 impl Replicate {
-    /// Asks for the replicas and waits until they are in sync.
+    /// Adds the replicas, and waits until they are in sync.
     pub fn run(&self, read: ReadProperties) -> ExitCode {
         run(async {
             let file = self.command_config.as_deref();
@@ -48,7 +48,7 @@ impl Replicate {
     async fn replicate(&self, client: &mut Client) -> Result<(), Error> {
         let factor = usize::from(self.replication_factor);
         loop {
-            // A partition that is moving has replicas that it will not keep.
+            // Wait first, because a partition that is being reassigned lists replicas that it will not keep.
             wait(client).await?;
             let layout = layout_of(&client.operation("metadata", async |client| client.metadata(None).await).await?);
             if let Some(unknown) =
@@ -83,7 +83,7 @@ async fn reassign(client: &mut Client, moves: &[Move]) -> Result<(), Error> {
     errors.first().map_or(Ok(()), |(partition, error)| Err(refused(partition, error)))
 }
 
-/// Waits until no reassignment runs, including those from before.
+/// Waits until all reassignments have ended, including those that this command did not start.
 async fn wait(client: &mut Client) -> Result<(), Error> {
     let (mut left_before, mut changed) = (0, Instant::now());
     loop {

@@ -1,4 +1,4 @@
-//! What the commands print and ask. A terminal gets a progress bar; a pipe or a file gets a line now and then.
+//! The output and prompts of the commands. A terminal gets a progress bar; a pipe or a file gets periodic lines.
 
 use std::{
     fmt::Display,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(super) const MOVES_SHOWN: usize = 10;
-/// After this time without progress a command says so.
+/// Time without progress after which a command prints a warning.
 pub(super) const STUCK: Duration = Duration::from_mins(1);
 const LINE_EVERY: Duration = Duration::from_secs(10);
 const BAR_WIDTH: usize = 24;
@@ -22,7 +22,7 @@ pub(super) fn say(line: impl Display) {
     let _ = writeln!(io::stdout(), "{line}");
 }
 
-/// Whether the user answers with yes.
+/// Asks a question, and returns whether the user answers yes.
 pub(super) fn ask(question: &str) -> bool {
     let mut answer = String::new();
     let _ = write!(io::stdout(), "{question} [y/N] ").and_then(|()| io::stdout().flush());
@@ -33,7 +33,7 @@ pub(super) fn ask(question: &str) -> bool {
     ["y", "yes"].contains(&&*answer.trim().to_lowercase())
 }
 
-/// A table of what each broker has before and after a plan.
+/// Formats a table of each broker's load before and after a plan.
 pub(super) fn brokers(plan: &Plan) -> Vec<String> {
     let rows = plan.brokers.iter().map(|broker| {
         let change = |cell: fn(Load) -> String| match (cell(broker.before), cell(broker.after)) {
@@ -51,7 +51,7 @@ pub(super) fn brokers(plan: &Plan) -> Vec<String> {
     table(["BROKER", "RACK", "REPLICAS", "LEADERS", "SIZE"], rows)
 }
 
-/// A table of the largest moves.
+/// Formats a table of the largest moves.
 pub(super) fn moves(plan: &Plan, count_max: usize) -> Vec<String> {
     let mut moves: Vec<_> = plan.moves.iter().collect();
     moves.sort_by_key(|it| std::cmp::Reverse(it.bytes));
@@ -80,7 +80,7 @@ fn table<const N: usize>(headers: [&str; N], rows: impl Iterator<Item = [String;
 /// Shows the progress of a plan.
 pub(super) struct Meter {
     is_on_terminal: bool,
-    /// The moves and bytes that were done at the last change, and its time.
+    /// The completed moves and bytes at the last progress, and the time of that progress.
     last_change: ((usize, u64), Instant),
     next_line: Instant,
 }

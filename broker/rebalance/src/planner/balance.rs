@@ -1,14 +1,14 @@
 //! Evens out the open brokers by single moves from a fuller broker to an emptier one.
 //!
-//! The search ends, because each move lowers one of these values and raises no earlier one: replicas of a partition that
-//! share a rack, the excess of bytes, the spread of replica counts. Whether a move is allowed depends only on the present
-//! layout, so the result needs no further move.
+//! The search ends because each move lowers one of these values and raises no earlier one: the replicas of a partition
+//! that share a rack, the excess of bytes, and the spread of replica counts. Whether a move is allowed depends only on
+//! the current layout, so a second search on the result finds no move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{Broker, Model};
 
-/// Brokers count as even if their bytes differ by at most this share of the mean, or by at most these MiB.
+/// Brokers count as balanced if their bytes differ by at most this percentage of the mean, or by `TOLERANCE_MIN` MiB.
 const TOLERANCE_PERCENT: i64 = 10;
 const TOLERANCE_MIN: i64 = 16;
 /// How many allowed moves are compared before one is chosen.
@@ -31,7 +31,7 @@ impl Goal {
     }
 }
 
-/// The range of weights around the mean in which brokers count as even.
+/// The range of weights around the mean in which brokers count as balanced.
 #[derive(Clone, Copy)]
 struct Band {
     mean: i64,
@@ -39,7 +39,7 @@ struct Band {
 }
 
 impl Band {
-    /// The square of the distance from the band.
+    /// Returns the square of a weight's distance from the band.
     fn excess(self, weight: i64) -> i128 {
         i128::from(((weight - self.mean).abs() - self.width / 2).max(0)).pow(2)
     }
@@ -51,7 +51,7 @@ impl Model {
         let mean = open.iter().map(|broker| self.brokers[*broker].weight).sum::<i64>() / open.len().max(1) as i64;
         let band = Band { mean, width: (mean * TOLERANCE_PERCENT / 100).max(TOLERANCE_MIN) };
 
-        // Replicas go before bytes: chosen by size, their moves even out most of the bytes, too.
+        // Balance replica counts before bytes: those moves are chosen by size, so they also balance most of the bytes.
         while self.spread_over_racks()
             + self.even_out(Goal::Replicas, &open, band)
             + self.even_out(Goal::Bytes, &open, band)
@@ -79,7 +79,8 @@ impl Model {
         moves
     }
 
-    /// Serves the most uneven pair of brokers until each uneven pair has lacked a move once. Returns the number of moves.
+    /// Repeatedly makes a move between the most uneven pair of brokers, and drops a pair once it has no allowed move.
+    /// Returns the number of moves.
     fn even_out(&mut self, goal: Goal, open: &[usize], band: Band) -> usize {
         let allowed_gap = if goal == Goal::Bytes { band.width } else { 1 };
         let (mut order, mut exhausted, mut moves) = (open.to_vec(), BTreeSet::new(), 0);
@@ -104,9 +105,9 @@ impl Model {
         }
     }
 
-    /// The best of a few allowed moves between two brokers; `None` only if no move is allowed.
+    /// Chooses the best of a few allowed moves between two brokers. Returns `None` only if no move is allowed.
     fn choose(&mut self, goal: Goal, from: usize, to: usize, band: Band) -> Option<usize> {
-        // Each search begins at another partition, so that none passes the same refused ones again and again.
+        // Each search begins at a different partition, so that the same rejected ones are not examined every time.
         let start = self.examined.wrapping_mul(7919) % self.partitions.len();
         let (source, sink) = (&self.brokers[from], &self.brokers[to]);
         let mut examined = 0;

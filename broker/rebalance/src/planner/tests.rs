@@ -39,13 +39,13 @@ fn applied(mut layout: Layout, target: &Target) -> Layout {
     layout
 }
 
-/// Partitions with three replicas on the first three brokers.
+/// Builds a layout whose partitions have three replicas, on the first three brokers.
 fn on_three(racks: &str, count: usize) -> Layout {
     let replicas: Vec<&[i32]> = [&[1, 2, 3][..], &[2, 3, 1], &[3, 1, 2]].into_iter().cycle().take(count).collect();
     Layout::of(racks, &replicas)
 }
 
-/// Up to seven brokers in any state, and up to forty partitions of very different sizes.
+/// Generates up to seven brokers in any state, and up to forty partitions of very different sizes.
 fn layouts() -> impl Strategy<Value = Layout> {
     let state = prop_oneof![6 => Just(State::Open), 1 => Just(State::Cordoned), 1 => Just(State::Down)];
     let room = prop_oneof![3 => Just(u64::MAX), 1 => 0..3000 * MIB];
@@ -69,7 +69,7 @@ fn layouts() -> impl Strategy<Value = Layout> {
     })
 }
 
-/// What holds for every rebalance and decommission.
+/// Asserts the invariants of every rebalance and decommission.
 fn check_safety(layout: &Layout, target: &Target) {
     for (partition, to) in layout.partitions.iter().zip(target) {
         assert_eq!(to.len(), partition.replicas.len(), "the factor of {}", partition.name);

@@ -1,4 +1,4 @@
-//! The commands against real nodes. They need `MILENA_BIN`.
+//! Tests the commands against real nodes. The tests need `MILENA_BIN`.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
@@ -13,7 +13,7 @@ use std::{
 use milena_client::{Client, Servers, Settings, addresses};
 use milena_test_nodes::{Nodes, until};
 
-/// The machine's disk may be nearly full.
+/// Turns off the disk reserve, because the disk of the test machine may be nearly full.
 const ANY_DISK: &str = "--keep-free 0";
 
 fn client(bootstrap: &str) -> Client {
@@ -32,7 +32,7 @@ struct Row {
     in_sync: usize,
 }
 
-/// The running brokers and all partitions, as one node sees them.
+/// Returns the running brokers and all partitions, as one node sees them.
 fn metadata(nodes: &Nodes, asked: i32) -> (Vec<i32>, Vec<Row>) {
     let mut answer = block_on(client(&nodes.address(asked)).metadata(None)).unwrap();
     answer.topics.sort_by(|one, other| one.name.cmp(&other.name));

@@ -1,4 +1,4 @@
-//! A command that refuses says why, and changes nothing.
+//! Tests that a command that refuses to run gives the reason and changes nothing.
 
 use milena_test_nodes::{Nodes, Voters, free_port, milena, run, until};
 

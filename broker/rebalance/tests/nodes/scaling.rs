@@ -1,4 +1,4 @@
-//! A cluster grows and shrinks.
+//! Tests adding brokers to a cluster and removing them.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +21,7 @@ use crate::{ANY_DISK, Background, Row, are_in_sync, block_on, client, metadata, 
 const SMALL_FETCHES: &str = "replica.fetch.max.bytes=16384
     replica.fetch.response.max.bytes=16384
     replication.quota.window.num=2";
-/// Above the rate of the load, which counts against a throttle.
+/// A low throttle that is still above the rate of the load, which counts against the throttle.
 const SLOW: u64 = 30_000;
 const FAST: u64 = 1_000_000_000;
 const RECORDS_AT_ONCE: usize = 10;
@@ -63,7 +63,7 @@ impl Load {
         Self { stop, thread: thread::spawn(write) }
     }
 
-    /// The values that were acknowledged.
+    /// Stops the load, and returns the values that were acknowledged.
     fn end(self) -> Vec<String> {
         drop(self.stop);
         self.thread.join().unwrap().into_iter().map(|number| format!("load {number}")).collect()
@@ -91,7 +91,7 @@ fn until_half_way(nodes: &Nodes) -> i32 {
     })
 }
 
-/// Changes the throttle behind the back of a command. Broker 5 is first, because the command may unregister it at any time.
+/// Changes the throttle while a command runs. Broker 5 comes first, because the command may unregister it at any time.
 fn set_rates(nodes: &Nodes, rate: u64) {
     let rates = format!("leader.replication.throttled.rate={rate},follower.replication.throttled.rate={rate}");
     for id in (1..=5).rev() {
@@ -139,7 +139,7 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() {
     until("the throttle is gone", || (!has_throttle(&nodes)).then_some(()));
     assert!(nodes.run(&format!("rebalance {ANY_DISK}")).ends_with("The cluster is balanced.\n"));
 
-    // A broker that receives a copy is killed half-way, and then the one that leaves. The same run goes on.
+    // Kill a broker that receives a copy, and then the broker that is leaving. The same command continues.
     let decommission = Background::start(&nodes, &format!("decommission 5 --yes --throttle {SLOW} {ANY_DISK}"));
     let receiver = until_half_way(&nodes);
     set_rates(&nodes, 1);
@@ -152,7 +152,7 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() {
     nodes.stop(5);
     until_all_see(&nodes, &[1, 2, 3, 4], |rows| count(rows, 5) == 0 && are_in_sync(rows));
 
-    // A broker that is dead for good can be removed, too.
+    // A broker that never returns can also be removed.
     nodes.kill(4);
     until_all_see(&nodes, &[1, 2, 3], |rows| rows.iter().all(|row| row.leader > 0));
     nodes.run(&format!("decommission 4 --yes {ANY_DISK}"));

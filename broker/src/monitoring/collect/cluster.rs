@@ -1,4 +1,4 @@
-//! The metadata quorum, and the cluster as a controller sees it.
+//! Collects the metrics of the metadata quorum and of the controller.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -13,7 +13,7 @@ use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
 use crate::node::Node;
 
-/// A series for each partition, from this detail on.
+/// A per-partition metric, with the lowest level of `metrics.partitions` that includes it.
 type OfPartition = (Partitions, &'static Metric, fn(&PartitionRegistration) -> i64);
 
 static OF_PARTITIONS: [OfPartition; 5] = [
@@ -24,7 +24,7 @@ static OF_PARTITIONS: [OfPartition; 5] = [
     (Partitions::All, &table::PARTITION_LEADER, |it| it.leader.into()),
 ];
 
-/// As in Kafka, a replica that a reassignment adds is not missing yet.
+/// Returns whether a partition is under-replicated. As in Kafka, replicas that a reassignment is adding do not count.
 pub(super) fn is_under_replicated(partition: &PartitionRegistration) -> bool {
     partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len()
 }
@@ -50,7 +50,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled, detai
     }
 }
 
-/// Returns whether this node is the active controller.
+/// Writes the metrics of the quorum, and returns whether this node is the active controller.
 fn write_quorum(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) -> bool {
     let (quorum, statistics) = (node.controller.quorum(), node.controller.statistics());
     let is_active = is_active_controller(node, &quorum);

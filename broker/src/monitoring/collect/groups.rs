@@ -1,6 +1,6 @@
-//! The groups that this broker coordinates, and their lag.
+//! Collects the metrics of the groups that this broker coordinates, including their lag.
 //!
-//! A scrape asks each leader once for its high watermarks. A lag that is unknown is absent, never 0.
+//! A scrape asks each leader once for its high watermarks. An unknown lag is omitted, and never reported as 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use super::Out;
 use crate::monitoring::ports::{Detail, Partitions};
 use crate::node::Node;
 
-/// How long a shard or a leader may take. Prometheus waits ten seconds for the whole scrape.
+/// Time limit for the answer of a shard or a leader. Prometheus waits ten seconds for the whole scrape.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Clients choose the names of groups. Further groups get no series.
+/// Maximum series for all groups, because clients can create any number of groups. Groups beyond it get no series.
 const SERIES_MAX: usize = 100_000;
-/// A series counts once more for each so many bytes of its group's name.
+/// Each time this many bytes fit into a group's name, its series count once more towards `SERIES_MAX`.
 const NAME_BYTES: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Groups {
     all: Vec<GroupSummary>,
-    /// How many of them get series of their own.
+    /// The number of groups, from the start of `all`, that get their own series.
     shown: usize,
     dropped_series: usize,
     high_watermarks: BTreeMap<Arc<str>, BTreeMap<i32, Offset>>,
@@ -42,7 +42,7 @@ impl Groups {
             return Self { all, ..Self::default() };
         }
 
-        // Small groups first, so that one huge group displaces no other.
+        // Sort small groups first, so that one huge group cannot displace the others.
         let weight = |group: &GroupSummary| 1 + group.name.len() / NAME_BYTES;
         all.sort_by_key(|group| (1 + group.offsets.len()) * weight(group));
         let (mut shown, mut all_series, mut dropped_series) = (0, 0, 0);

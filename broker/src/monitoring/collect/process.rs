@@ -1,4 +1,4 @@
-//! What Linux knows of this process.
+//! Collects the metrics of this process from `/proc`.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub(super) fn write(out: &mut Out<'_, '_>) {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let (stat, status, io) = (read("/proc/self/stat"), read("/proc/self/status"), read("/proc/self/io"));
-    // The numbers are those of proc(5). The second field is a name, which may contain anything.
+    // Fields are numbered as in proc(5). The second field is the process name, which may contain any character.
     let field = |number: usize| stat.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse::<f64>().ok();
     let booted = named(&read("/proc/stat"), "btime");
 
@@ -35,12 +35,12 @@ pub(super) fn write(out: &mut Out<'_, '_>) {
     }
 }
 
-/// The number in the line that begins with `name`.
+/// Returns the number in the line that begins with `name`.
 fn named(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
 }
 
-/// From Linux 6.2 on, the size of the directory is the count. That spares a listing.
+/// Counts the open files. Since Linux 6.2 the size of the directory is the count, which avoids listing it.
 fn open_files() -> Option<u64> {
     let size = fs::metadata("/proc/self/fd").ok()?.len();
     if size > 0 { Some(size) } else { Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64) }

@@ -1,4 +1,4 @@
-//! The replicas of this broker, their traffic, and their log dirs.
+//! Collects the metrics of this broker's replicas, their traffic, and their log dirs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Row<'_> {
     }
 }
 
-/// A series for each replica, from this detail on.
+/// A per-replica metric, with the lowest level of `metrics.partitions` that includes it.
 type OfReplica = (Partitions, &'static Metric, fn(&Row<'_>) -> i64);
 
 static OF_REPLICAS: [OfReplica; 9] = [
@@ -87,7 +87,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, d
     }
 }
 
-/// The replicas that have not failed.
+/// Returns the replicas that have not failed.
 fn rows<'a>(node: &Node, image: &'a MetadataImage) -> Vec<Row<'a>> {
     let mut min_in_sync = BTreeMap::new();
     let rows = node.replicas.all().into_iter().filter(|partition| !partition.is_offline()).filter_map(|partition| {
@@ -120,7 +120,7 @@ fn write_sums<'a>(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, row
     }
 }
 
-/// As in Kafka, a topic gets a series at its first event.
+/// Writes the traffic metrics. As in Kafka, a topic gets a series at its first event.
 fn write_traffic(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage) {
     let traffic = &node.replicas.host().traffic;
     let topics = traffic.topics();
@@ -154,7 +154,7 @@ pub(super) fn write_log_dirs(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampl
     }
 
     for log_dir in 0..directories.len() {
-        // JMX quotes a value with such characters, and the exporter keeps the quotes.
+        // JMX quotes a value that contains a path, and the exporter keeps the quotes.
         out.put(
             &table::UNCLEANABLE,
             &[&format!("\"{}\"", path(log_dir))],

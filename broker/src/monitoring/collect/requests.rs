@@ -1,4 +1,4 @@
-//! Requests, connections and the threads that serve them.
+//! Collects the metrics of requests, connections and the threads that serve them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::metrics::requests::error_name;
 use crate::monitoring::sampler::Sampled;
 use crate::node::Node;
 
-/// Clients choose the name of their software. Connections with further names count as `other`.
+/// Maximum distinct software names, which clients choose. Connections with additional names count as `other`.
 const SOFTWARE_MAX: usize = 100;
 
 pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) {
@@ -21,7 +21,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) {
         }
     }
     for (api, answered) in counters.requests.all() {
-        // Copied: writing may wait for the scraper, and requests take this lock.
+        // Copy the rates first, because writing may wait for the scraper while requests need this lock.
         let errors: Vec<_> = answered.errors.lock().iter().map(|(code, meter)| (*code, meter.rates())).collect();
         for (code, rates) in
             [(0, answered.without_error.rates())].into_iter().chain(errors).filter(|(_, it)| it.count > 0)
