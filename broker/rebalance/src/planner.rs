@@ -1,7 +1,7 @@
 //! Decides which brokers get which replicas. This module does no IO.
 //!
 //! The planner changes a model of the cluster one replica at a time; the plan is the difference at the end. Only open
-//! brokers with room get replicas. A partition that is moving or has no leader stays as it is.
+//! brokers with room get replicas. `rebalance` and `empty` do not change a partition that is moving or has no leader.
 
 mod balance;
 #[cfg(test)]
