@@ -61,9 +61,11 @@ pub struct RegisterBrokerRecord {
 impl RegisterBrokerRecord {
     pub(super) const VERSION: u32 = 4;
 
-    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
+    pub(super) fn encode(&self, writer: &mut Writer<'_>, version: u32) {
         writer.int32(self.broker_id);
-        writer.boolean(self.is_migrating_zk_broker);
+        if version >= 2 {
+            writer.boolean(self.is_migrating_zk_broker);
+        }
         writer.uuid(self.incarnation_id);
         writer.int64(self.broker_epoch);
         writer.array(&self.end_points, |writer, end_point| {
@@ -83,9 +85,9 @@ impl RegisterBrokerRecord {
         writer.boolean(self.fenced);
         writer.boolean(self.in_controlled_shutdown);
         let mut tagged = writer.tagged_fields();
-        tagged.field_if(!self.log_dirs.is_empty(), 0, |field| field.uuids(&self.log_dirs));
+        tagged.field_if(version >= 3 && !self.log_dirs.is_empty(), 0, |field| field.uuids(&self.log_dirs));
         if let Some(dirs) = &self.cordoned_log_dirs {
-            tagged.field_if(true, 1, |field| field.uuids(dirs));
+            tagged.field_if(version >= 4, 1, |field| field.uuids(dirs));
         }
     }
 

@@ -213,18 +213,34 @@ impl Record {
 
     /// The record's bytes, as Kafka would write them.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_version(self.version())
+    }
+
+    /// The bytes of a snapshot's record, as a Kafka at this `metadata.version` would write them. Fields of later versions are left out.
+    pub fn encode_for_snapshot(&self, metadata_version: i16) -> Vec<u8> {
+        // `MetadataVersion.registerBrokerRecordVersion` and `partitionRecordVersion`
+        self.encode_version(match (self, metadata_version) {
+            (Record::Partition(_), ..=16) => 0,
+            (Record::RegisterBroker(_), ..=7) | (Record::Partition(_), 17..=22) => 1,
+            (Record::RegisterBroker(_), 8..=16) => 2,
+            (Record::RegisterBroker(_), 17..=29) => 3,
+            _ => self.version(),
+        })
+    }
+
+    fn encode_version(&self, version: u32) -> Vec<u8> {
         let mut bytes = BytesMut::new();
         let mut writer = Writer::new(&mut bytes, Encoding::Flexible);
         writer.unsigned_varint(FRAME_VERSION);
         writer.unsigned_varint(self.api_key());
-        writer.unsigned_varint(self.version());
+        writer.unsigned_varint(version);
         match self {
-            Record::RegisterBroker(record) => record.encode(&mut writer),
+            Record::RegisterBroker(record) => record.encode(&mut writer, version),
             Record::UnregisterBroker(record) => {
                 broker::encode_id_and_epoch(&mut writer, record.broker_id, record.broker_epoch);
             }
             Record::Topic(record) => record.encode(&mut writer),
-            Record::Partition(record) => record.encode(&mut writer),
+            Record::Partition(record) => record.encode(&mut writer, version),
             Record::Config(record) => {
                 writer.int8(record.resource_type);
                 writer.string(&record.resource_name);

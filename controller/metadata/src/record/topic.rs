@@ -111,7 +111,7 @@ pub struct PartitionRecord {
 impl PartitionRecord {
     pub(super) const VERSION: u32 = 2;
 
-    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
+    pub(super) fn encode(&self, writer: &mut Writer<'_>, version: u32) {
         writer.int32(self.partition_id);
         writer.uuid(self.topic_id);
         writer.int32s(&self.replicas);
@@ -121,14 +121,16 @@ impl PartitionRecord {
         writer.int32(self.leader);
         writer.int32(self.leader_epoch);
         writer.int32(self.partition_epoch);
-        writer.uuids(&self.directories);
+        if version >= 1 {
+            writer.uuids(&self.directories);
+        }
         let mut tagged = writer.tagged_fields();
         tagged.field_if(self.leader_recovery_state != 0, 0, |field| field.int8(self.leader_recovery_state));
         if let Some(replicas) = &self.eligible_leader_replicas {
-            tagged.field_if(true, 1, |field| field.int32s(replicas));
+            tagged.field_if(version >= 2, 1, |field| field.int32s(replicas));
         }
         if let Some(replicas) = &self.last_known_elr {
-            tagged.field_if(true, 2, |field| field.int32s(replicas));
+            tagged.field_if(version >= 2, 2, |field| field.int32s(replicas));
         }
     }
 
