@@ -2,6 +2,16 @@
 //!
 //! Absent: the agreement between nodes, which is the controller's, and any change of a file.
 
+pub mod adopt;
+mod batches;
+mod gone;
+pub mod kraft;
+mod names;
+pub mod release;
+mod survey;
+
+pub use gone::leave_out;
+
 /// Why a cluster cannot move. Neither text ends with a full stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}. {remedy}")]

@@ -1,0 +1,146 @@
+//! Checks that Milena can take over a Kafka's metadata and log dirs, and makes the image that it begins with.
+//!
+//! No feature level rises, and no config is added. ISRs, ELRs and all epochs stay as Kafka left them.
+
+mod dirs;
+mod groups;
+mod report;
+
+use std::ops::RangeInclusive;
+
+use milena_metadata::image::{LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES};
+use milena_metadata::record::{
+    AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
+};
+use milena_metadata::{ConfigResourceType, MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
+
+use crate::kraft::KraftLog;
+use crate::names::Names;
+use crate::{Findings, Refusal};
+pub use dirs::check_dirs;
+pub use report::report;
+
+/// Features that Kafka 4.2 and newer finalize by default, and that Milena does not serve. Their highest level is 1.
+const KEPT_FEATURES: [&str; 2] = ["share.version", "streams.version"];
+const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// The lowest `metadata.version` that only Kafka 4 runs.
+const KAFKA_4: i16 = 22;
+/// Kafka 4 ignores these topic configs, which may still be in its log.
+const REMOVED_IN_KAFKA_4: [&str; 3] =
+    ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
+
+/// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.
+pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
+    let kafka = &log.image;
+    let mut records = kafka.records();
+    if records.is_empty() {
+        // Without bootstrap records, Kafka begins with its highest level.
+        records.extend(supported(METADATA_VERSION).map(|levels| feature(METADATA_VERSION, *levels.end())));
+    } else {
+        let refusals = check(kafka).refusals;
+        if !refusals.is_empty() {
+            return Err(refusals);
+        }
+    }
+
+    let mut kept_features = Vec::new();
+    records.retain_mut(|record| {
+        match record {
+            Record::FeatureLevel(feature) if KEPT_FEATURES.contains(&&*feature.name) => {
+                kept_features.push(feature.clone());
+                return false;
+            }
+            Record::Config(config) if config.resource_type == ConfigResourceType::Topic.id() => {
+                return kafka.features.metadata_version() < KAFKA_4 || !REMOVED_IN_KAFKA_4.contains(&&*config.name);
+            }
+            Record::RegisterBroker(broker) if !broker.fenced => await_successor(broker),
+            Record::Partition(partition) => forget_unknown_directories(partition),
+            _ => {}
+        }
+        true
+    });
+
+    let adopted = AdoptedRecord { end_offset: log.end_offset, epoch: log.epoch, kept_features };
+    records.extend([feature(MILENA_VERSION, MILENA_VERSION_MAX), Record::Adopted(adopted), Record::Guard]);
+    Ok(MetadataImage::from_records(&records, kafka.offset, kafka.epoch))
+}
+
+fn feature(name: &str, feature_level: i16) -> Record {
+    Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
+}
+
+/// The levels of a feature of Kafka that can be adopted.
+fn supported(name: &str) -> Option<RangeInclusive<i16>> {
+    let served = SUPPORTED_FEATURES.iter().find(|(feature, ..)| *feature == name && name != MILENA_VERSION);
+    served.map(|(_, min, max)| *min..=*max).or(KEPT_FEATURES.contains(&name).then_some(0..=1))
+}
+
+/// Marks a Kafka that was running as stopping: it is elected nowhere, and its successor need not wait for its session to end.
+/// The successor reports its logs, so after a crash the best log leads.
+fn await_successor(broker: &mut RegisterBrokerRecord) {
+    broker.in_controlled_shutdown = true;
+    let reports = BrokerFeature { name: LOG_REPORTS.into(), min_supported_version: 0, max_supported_version: 0 };
+    broker.features.push(reports);
+}
+
+/// Milena takes every directory but the unassigned one for a disk.
+fn forget_unknown_directories(partition: &mut PartitionRecord) {
+    if partition.directories.len() != partition.replicas.len() {
+        partition.directories = vec![UNASSIGNED_DIRECTORY; partition.replicas.len()];
+    }
+    for directory in partition.directories.iter_mut().filter(|directory| **directory == MIGRATING_DIRECTORY) {
+        *directory = UNASSIGNED_DIRECTORY;
+    }
+}
+
+fn check(image: &MetadataImage) -> Findings {
+    let mut findings = Findings::default();
+    let is_supported = |name: &str, level| supported(name).is_some_and(|levels| levels.contains(&level));
+
+    let metadata_version = image.features.metadata_version();
+    if let Some(levels) = supported(METADATA_VERSION).filter(|levels| !levels.contains(&metadata_version)) {
+        let (min, max) = levels.into_inner();
+        let reason = format!("{METADATA_VERSION} is {metadata_version}, and Milena supports {min} to {max}");
+        let raise = "Run Kafka 3.3 or newer, and raise it with \"kafka-features.sh upgrade --metadata 3.3\"";
+        findings.refusals.push(Refusal::new(reason, if metadata_version < min { raise } else { "Try a newer Milena" }));
+    }
+
+    let unknown =
+        image.features.iter().filter(|(name, level)| &***name != METADATA_VERSION && !is_supported(name, *level));
+    unknown.map(|(name, level)| format!("{name}={level}")).collect::<Names>().refuse(
+        &mut findings,
+        "Milena does not know these features",
+        "Lower them with kafka-features.sh, or try a newer Milena",
+    );
+
+    let is_tiered = |name: &str| {
+        let value = image.configs.topic(name).get("remote.storage.enable");
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    image.topics.iter().map(|topic| &topic.name).filter(|name| is_tiered(name)).collect::<Names>().refuse(
+        &mut findings,
+        "Milena cannot read the remote segments of topics with tiered storage",
+        "Copy their records to other topics, and delete them",
+    );
+
+    if image.topics.by_name(SHARE_STATE_TOPIC).is_some() {
+        findings.refusals.push(Refusal::new(
+            "The cluster has used share groups, which Milena does not serve",
+            format!("If they are no longer needed, delete them and the topic {SHARE_STATE_TOPIC}"),
+        ));
+    }
+
+    // These classes decide who a client is.
+    let of_brokers = image.configs.iter().filter(|(resource, _)| resource.resource_type == ConfigResourceType::Broker);
+    let is_plug_in = |key: &str, class: &str| {
+        key.rsplit('.').next() == Some("class") && !class.is_empty() && !class.starts_with("org.apache.kafka.")
+    };
+    let plug_ins = of_brokers.flat_map(|(_, configs)| configs).filter(|(key, class)| is_plug_in(key, class.trim()));
+    plug_ins.map(|(key, class)| format!("{key}={class}")).collect::<Names>().refuse(
+        &mut findings,
+        "These dynamic broker configs name plug-ins in Java, which Milena cannot run",
+        "Delete them with kafka-configs.sh",
+    );
+    findings
+}

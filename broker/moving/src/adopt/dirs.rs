@@ -1,0 +1,89 @@
+//! Checks a Kafka's log dirs against the metadata that is to be adopted.
+//!
+//! A crash can come between a record of the controller and its effect on the broker's disk. Such states pass.
+
+use std::collections::BTreeSet;
+
+use milena_metadata::{MetadataImage, PartitionRegistration};
+use milena_protocol::{TopicPartition, kafka_uuid};
+use milena_storage::LogDir;
+use milena_storage::log_dir::PartitionDirKind;
+
+use super::groups;
+use crate::Findings;
+use crate::names::Names;
+use crate::survey::{Survey, findings_of};
+
+/// Checks this node's log dirs against an image that [`image`](super::image) returned.
+///
+/// It only reads. Of all segments it reads only a bounded part of `__consumer_offsets`, and only if Kafka served streams groups.
+pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
+    findings_of(|findings| {
+        let survey = Survey::of(image, node_id, dirs)?;
+        let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
+        if image.topics.is_empty() && image.brokers.is_empty() {
+            strays.refuse(
+                findings,
+                "Kafka's metadata was never used, but partitions exist",
+                "Check that metadata.log.dir and the controllers are those of this cluster",
+            );
+            return Ok(());
+        }
+
+        survey.check_contradictions(findings)?;
+        check_missing(&survey, node_id, dirs, findings);
+        if image.adopted.as_ref().is_some_and(|adopted| !adopted.kept_features.is_empty()) {
+            groups::check(&survey, findings)?;
+        }
+
+        strays.warn(findings, "The metadata does not place these logs here, so they are renamed to -stray");
+        let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
+        unknown.warn(findings, "These directories are no partitions, and stay as they are");
+        let configs = [image.configs.default_broker(), image.configs.broker(node_id)];
+        let reporters = configs.iter().filter_map(|configs| configs.get("metric.reporters"));
+        let reporters: Names = reporters.filter(|classes| !classes.trim().is_empty()).collect();
+        reporters.warn(findings, "The dynamic config metric.reporters has no effect");
+        Ok(())
+    })
+}
+
+/// Judges the replicas that could be elected, and have no log.
+fn check_missing(survey: &Survey<'_>, node_id: i32, dirs: &[LogDir], findings: &mut Findings) {
+    let of_other_topics: BTreeSet<_> = survey.strays.iter().map(|(_, found)| &found.topic_partition).collect();
+    let futures = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Future);
+    let moving: BTreeSet<_> = futures.map(|(_, found)| &found.topic_partition).collect();
+    let (checkpointed, is_clean) = (survey.checkpointed(), survey.has_stopped_cleanly());
+
+    let is_here = |id| dirs.iter().any(|dir| dir.meta_properties().is_some_and(|meta| meta.directory_id == Some(id)));
+    let has_existed = |name: &TopicPartition, partition: &PartitionRegistration| {
+        checkpointed.contains(name)
+            || partition.directory(node_id).is_some_and(|id| kafka_uuid::is_usable(id) && !is_here(id))
+    };
+
+    let [mut other_id, mut lost, mut copied] = <[Names; 3]>::default();
+    for (name, partition) in survey.missing().filter(|(name, _)| !moving.contains(name)) {
+        let is_alone = partition.replicas.len() == 1;
+        if of_other_topics.contains(&name) {
+            // Otherwise the topic was deleted and created again just before the crash.
+            if is_clean || partition.partition_epoch > 0 {
+                other_id.add(name);
+            }
+        } else if is_clean || (is_alone && has_existed(&name, partition)) {
+            lost.add(name);
+        } else if !is_alone {
+            copied.add(name);
+        }
+    }
+
+    other_id.refuse(
+        findings,
+        "These in-sync replicas have another topic id on the disk than in the metadata",
+        "Check that the metadata is this cluster's newest. If it is, start Kafka once and stop it cleanly",
+    );
+    lost.refuse(
+        findings,
+        "These in-sync replicas are in no log dir",
+        "Check that log.dirs names all of Kafka's directories. To go on without these records, start Kafka once and stop it cleanly",
+    );
+    copied.warn(findings, "These replicas are in no log dir, and are copied from other brokers");
+}

@@ -1,0 +1,113 @@
+//! Checks that a Kafka can take over Milena's metadata and log dirs, and writes the snapshot that it starts from.
+
+mod dirs;
+mod leaders;
+mod snapshot;
+
+use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
+use milena_metadata::{ConfigResourceType, MetadataImage};
+
+use crate::names::Names;
+use crate::{Findings, Refusal};
+pub use dirs::check_dirs;
+pub use snapshot::snapshot;
+
+/// The lowest `metadata.version` of each release of Kafka.
+const RELEASES: [(i16, &str); 11] = [
+    (7, "3.3"),
+    (8, "3.4"),
+    (9, "3.5"),
+    (KAFKA_3_6, "3.6"),
+    (KAFKA_3_7, "3.7"),
+    (KAFKA_3_8, "3.8"),
+    (KAFKA_3_9, "3.9"),
+    (KAFKA_4_0, "4.0"),
+    (KAFKA_4_1, "4.1"),
+    (28, "4.2"),
+    (30, "4.3"),
+];
+const KAFKA_3_6: i16 = 12;
+const KAFKA_3_7: i16 = 15;
+const KAFKA_3_8: i16 = 20;
+const KAFKA_3_9: i16 = 21;
+const KAFKA_4_0: i16 = 22;
+const KAFKA_4_1: i16 = 26;
+
+/// What forbids a release, and what Kafka will not understand. Pure.
+pub fn check(image: &MetadataImage) -> Findings {
+    let mut findings = Findings::default();
+    let level = image.features.metadata_version();
+    if level < RELEASES[0].0 {
+        findings.refusals.push(Refusal::new("The metadata has no metadata.version", "Start Milena once"));
+        return findings;
+    }
+
+    // Kafka ends when it cannot write its metadata at the finalized level.
+    let needs = [
+        (image.scram.users().next().is_some(), 11, "SCRAM credentials"),
+        (image.delegation_tokens.iter().next().is_some(), 14, "delegation tokens"),
+        (image.features.elr_enabled(), 23, "eligible leader replicas"),
+    ];
+    for (_, needed, what) in needs.into_iter().filter(|(is_used, needed, _)| *is_used && level < *needed) {
+        findings.refusals.push(Refusal::new(
+            format!("Kafka cannot store {what} at metadata.version {level}"),
+            format!(
+                "Start Milena and remove them, or run \"kafka-features.sh upgrade --feature metadata.version={needed}\" and use Kafka {} or newer",
+                release_of(needed)
+            ),
+        ));
+    }
+
+    let mut undecided = Names::default();
+    for topic in image.topics.iter() {
+        let waiting = topic.partitions.iter().filter(|(_, partition)| leaders::is_undecided(image, partition));
+        waiting.for_each(|(index, _)| undecided.add(format_args!("{}-{index}", topic.name)));
+    }
+    undecided.refuse(
+        &mut findings,
+        "These partitions have no in-sync replica, and Kafka would not elect the best log",
+        "Start Milena until they have a leader. If a broker is gone, run an unclean election with kafka-leader-election.sh",
+    );
+
+    let oldest = oldest_level(image, false);
+    let configs = image.configs.iter().flat_map(|(resource, configs)| configs.keys().map(move |key| (resource, key)));
+    let newer = configs.filter(|(resource, key)| known_since(resource.resource_type, key) > oldest);
+    let newer: Names = newer.map(|(resource, key)| format!("{key} of {}", resource.name)).collect();
+    newer.warn(&mut findings, &format!("Kafka {} ignores these configs", release_of(oldest)));
+    findings
+}
+
+/// The oldest release of Kafka that can start from the [`snapshot()`], such as "3.3".
+pub fn oldest_kafka(image: &MetadataImage, is_dynamic: bool) -> &'static str {
+    release_of(oldest_level(image, is_dynamic))
+}
+
+/// A `metadata.version` of the oldest release that knows all finalized features.
+fn oldest_level(image: &MetadataImage, is_dynamic: bool) -> i16 {
+    let of_kafka_4 = [GROUP_VERSION, TRANSACTION_VERSION, ELIGIBLE_LEADER_REPLICAS_VERSION];
+    let needs = [
+        (is_dynamic, KAFKA_3_9),
+        (of_kafka_4.iter().any(|name| image.features.level(name) > 0), KAFKA_4_0),
+        (image.adopted.as_ref().is_some_and(|adopted| !adopted.kept_features.is_empty()), KAFKA_4_1),
+    ];
+    let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
+    levels.fold(image.features.metadata_version(), i16::max)
+}
+
+fn release_of(level: i16) -> &'static str {
+    RELEASES.iter().rfind(|(lowest, _)| *lowest <= level).unwrap_or(&RELEASES[0]).1
+}
+
+/// The first release that knows a dynamic config.
+fn known_since(resource_type: ConfigResourceType, key: &str) -> i16 {
+    match (resource_type, key) {
+        (ConfigResourceType::Topic, "message.timestamp.before.max.ms" | "message.timestamp.after.max.ms") => KAFKA_3_6,
+        (ConfigResourceType::ClientMetrics, _) => KAFKA_3_7,
+        (ConfigResourceType::Topic, "compression.gzip.level" | "compression.lz4.level" | "compression.zstd.level") => {
+            KAFKA_3_8
+        }
+        (ConfigResourceType::Topic, "remote.log.copy.disable" | "remote.log.delete.on.disable") => KAFKA_3_9,
+        (ConfigResourceType::Group, _) => KAFKA_4_0,
+        _ => 0,
+    }
+}

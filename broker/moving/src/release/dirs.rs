@@ -1,0 +1,97 @@
+//! Checks Milena's log dirs for what would stop Kafka or make it lose records. Source: `LogManager`, `BrokerMetadataPublisher`.
+
+use std::collections::BTreeSet;
+
+use milena_metadata::MetadataImage;
+use milena_storage::LogDir;
+use milena_storage::log_dir::PartitionDirKind;
+
+use super::{KAFKA_3_6, oldest_level};
+use crate::Findings;
+use crate::names::Names;
+use crate::survey::{Survey, findings_of};
+
+/// This file lies in the copy of a partition that moves to another log dir, until the copy is complete.
+const UNFINISHED_MOVE: &str = "unfinished-move";
+
+/// Checks this node's log dirs. It only reads, and leaves out the directories of Milena's own metadata.
+pub fn check_dirs(image: &MetadataImage, dirs: &[LogDir]) -> Findings {
+    // A node that is only a controller loads no logs.
+    let node_id = dirs.iter().find_map(|dir| dir.meta_properties()?.node_id);
+    let is_replica = |id: &i32| image.topics.iter().any(|it| it.partitions.values().any(|it| it.replicas.contains(id)));
+    let Some(node_id) = node_id.filter(|id| image.brokers.get(*id).is_some() || is_replica(id)) else {
+        return Findings::default();
+    };
+
+    findings_of(|findings| {
+        let survey = Survey::of(image, node_id, dirs)?;
+        survey.check_contradictions(findings)?;
+        check_names(image, &survey, findings);
+        check_replicas(&survey, node_id, findings);
+        Ok(())
+    })
+}
+
+fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findings) {
+    let of_kind = |kind| survey.renamed.iter().filter(move |(_, found)| found.kind == kind);
+
+    let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();
+    unknown.refuse(
+        findings,
+        "Kafka does not start beside directories that are no partitions",
+        "Move them out of the log dir",
+    );
+
+    if oldest_level(image, false) < KAFKA_3_6 {
+        of_kind(PartitionDirKind::Stray).map(|(_, found)| found.path.display()).collect::<Names>().refuse(
+            findings,
+            "Kafka before 3.6 does not start beside these directories",
+            "Move them out of the log dir",
+        );
+    }
+
+    // Milena begins such a copy anew, and Kafka would trust it.
+    let futures = of_kind(PartitionDirKind::Future);
+    let unfinished = futures.filter(|(dir, found)| dir.disk().metadata(&found.path.join(UNFINISHED_MOVE)).is_ok());
+    unfinished.map(|(_, found)| found.path.display()).collect::<Names>().refuse(
+        findings,
+        "These copies of partitions that move between log dirs are not complete",
+        "Start Milena until the moves have finished",
+    );
+
+    let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
+    strays.warn(findings, "The metadata does not place these logs here, so Kafka deletes or renames them");
+}
+
+fn check_replicas(survey: &Survey<'_>, node_id: i32, findings: &mut Findings) {
+    // An only replica without any trace was never created, or has nothing left to lose.
+    let mut traces: BTreeSet<_> = survey.checkpointed();
+    let renamed = survey.renamed.iter().filter(|(_, found)| survey.registration(found).is_some());
+    traces.extend(renamed.map(|(_, found)| found.topic_partition.clone()));
+    let missing = survey.missing().filter(|(name, partition)| partition.replicas.len() > 1 || traces.contains(name));
+    missing.map(|(name, _)| name).collect::<Names>().refuse(
+        findings,
+        "These in-sync replicas are in no log dir, and Kafka could elect an empty log",
+        "Start Milena until they are back, and stop it cleanly",
+    );
+
+    let (mut nameless, mut unsure) = (Names::default(), Names::default());
+    for (name, (_, found)) in &survey.logs {
+        let Some(partition) = survey.registration(found).filter(|it| survey.is_trusted(it)) else { continue };
+        if found.topic_id.is_none() {
+            nameless.add(found.path.display());
+        }
+        if partition.leader == node_id && partition.isr.len() > 1 && !survey.has_stopped_cleanly() {
+            unsure.add(name);
+        }
+    }
+    nameless.refuse(
+        findings,
+        "Kafka discards these logs, because they have no readable partition.metadata",
+        "Start Milena once, which writes that file, and stop it cleanly",
+    );
+    unsure.warn(
+        findings,
+        "This node did not stop cleanly. If its machine lost power, start Milena once before the release, or Kafka may lose the last records of",
+    );
+}

@@ -1,0 +1,103 @@
+//! Writes an image as a KRaft snapshot. Pure: every voter must write the same bytes.
+//!
+//! The file has a control batch with the header and the voters, batches of metadata records, and a control batch with the footer.
+//! The records have the versions of the image's `metadata.version`: an older Kafka that cannot read one starts without topics, and
+//! deletes their logs. Source: `RecordsSnapshotWriter`, `MetadataImage.write`.
+
+use bytes::BytesMut;
+use milena_metadata::image::KRAFT_VERSION;
+use milena_metadata::{MetadataImage, Record};
+use milena_protocol::control_record::ControlRecordType;
+use milena_protocol::records::BatchBuilder;
+use milena_protocol::wire::{Encoding, Writer};
+
+use super::leaders::take_leader;
+use crate::kraft::{Voter, snapshot_name, voters};
+
+/// A batch ends at this size. Kafka's limit is 8 MiB.
+const BATCH_BYTES: usize = 512 << 10;
+/// The prefix of Milena's own features.
+const OWN_FEATURES: &str = "milena.";
+
+/// The name of the snapshot in [`DIRECTORY`](crate::kraft::DIRECTORY), and its bytes. `voters` are those of a dynamic quorum.
+///
+/// All brokers are fenced. The end offset lies above all offsets of the image, and the epoch above that of an adopted log.
+pub fn snapshot(image: &MetadataImage, epoch: i32, voters: Option<&[Voter]>) -> (String, Vec<u8>) {
+    let (adopted_offset, adopted_epoch) = image.adopted.as_ref().map_or((0, 0), |it| (it.end_offset, it.epoch));
+    let last_offset = image.brokers.iter().map(|broker| broker.epoch).fold(image.offset.max(adopted_offset), i64::max);
+    let mut file = File { bytes: Vec::new(), next_offset: 0, epoch: epoch.max(adopted_epoch.saturating_add(1)) };
+
+    let mut batch = file.batch().control(true);
+    append_control(&mut batch, ControlRecordType::SnapshotHeader, |writer| writer.int64(0));
+    if let Some(voters) = voters {
+        append_control(&mut batch, ControlRecordType::KraftVersion, |writer| writer.int16(1));
+        append_control(&mut batch, ControlRecordType::KraftVoters, |writer| voters::encode(writer, voters));
+    }
+    file.append(&batch);
+
+    let mut records = records_for_kafka(image).into_iter().peekable();
+    while records.peek().is_some() {
+        let mut batch = file.batch();
+        while let Some(record) = records.next_if(|_| batch.uncompressed_bytes() < BATCH_BYTES) {
+            batch.append(0, None, Some(&record.encode_for_snapshot(image.features.metadata_version())), []);
+        }
+        file.append(&batch);
+    }
+
+    let mut batch = file.batch().control(true);
+    append_control(&mut batch, ControlRecordType::SnapshotFooter, |_| {});
+    file.append(&batch);
+    (snapshot_name(last_offset.saturating_add(1), file.epoch), file.bytes)
+}
+
+fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
+    let mut records = Vec::new();
+    for record in image.records() {
+        match record {
+            Record::Cluster(_) | Record::Guard => {}
+            Record::Adopted(adopted) => records.extend(adopted.kept_features.into_iter().map(Record::FeatureLevel)),
+            Record::FeatureLevel(it) if it.name.starts_with(OWN_FEATURES) || &*it.name == KRAFT_VERSION => {}
+            // Older releases demand that this number rises, and begin with 0.
+            Record::ProducerIds(ids) if ids.next_producer_id <= 0 => {}
+            Record::RegisterBroker(mut broker) => {
+                // Kafka would wait for the session of an unfenced broker to end.
+                broker.fenced = true;
+                broker.features.retain(|feature| !feature.name.starts_with(OWN_FEATURES));
+                records.push(Record::RegisterBroker(broker));
+            }
+            Record::Partition(mut partition) => {
+                take_leader(image, &mut partition);
+                records.push(Record::Partition(partition));
+            }
+            other => records.push(other),
+        }
+    }
+    records
+}
+
+/// Appends a control record of version 0.
+fn append_control(batch: &mut BatchBuilder, kind: ControlRecordType, write_fields: impl FnOnce(&mut Writer<'_>)) {
+    let mut value = BytesMut::new();
+    let mut writer = Writer::new(&mut value, Encoding::Flexible);
+    writer.int16(0);
+    write_fields(&mut writer);
+    writer.no_tagged_fields();
+    batch.append(0, Some(&kind.key()), Some(&value), []);
+}
+
+struct File {
+    bytes: Vec<u8>,
+    next_offset: i64,
+    epoch: i32,
+}
+
+impl File {
+    fn batch(&self) -> BatchBuilder {
+        BatchBuilder::new().base_offset(self.next_offset).leader_epoch(self.epoch)
+    }
+
+    fn append(&mut self, batch: &BatchBuilder) {
+        self.bytes.extend_from_slice(&batch.build().expect("only compression can fail"));
+        self.next_offset += batch.count() as i64;
+    }
+}
