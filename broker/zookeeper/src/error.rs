@@ -1,4 +1,4 @@
-//! Why a meeting fails.
+//! Why a meeting fails, or the reading of a Kafka's znodes.
 
 use std::io;
 
@@ -31,6 +31,9 @@ pub enum Error {
     /// Another program wrote the roster.
     #[error("{0} cannot be read; delete it, or name another chroot in zookeeper.connect")]
     Unreadable(String),
+    /// The znodes of a Kafka exceed this many bytes.
+    #[error("Kafka's znodes take more than {0} bytes")]
+    TooLarge(usize),
     /// Neither Milena nor Apache Kafka has registered a broker.
     #[error("no broker is registered in ZooKeeper at {0}; check the chroot, or use --bootstrap-server")]
     NoBrokers(String),

@@ -3,13 +3,14 @@
 //! Files of the ZooKeeper era name no controllers. Their nodes find each other in one znode, the [`Roster`], which
 //! changes only by compare-and-set. `roster` decides without IO, and `meeting_point` reads and writes the znodes. `store`
 //! finds them in ZooKeeper (`session`, `wire`) or in files of this machine (`local`). `kafka` reads the registrations of
-//! an Apache Kafka.
+//! an Apache Kafka, and `kafka_cluster` its metadata.
 //!
-//! Absent: topics or any other metadata in ZooKeeper, watches, ZooKeeper's TLS and SASL.
+//! Absent: Milena's own topics or other metadata in ZooKeeper, watches, ZooKeeper's TLS and SASL.
 
 mod ensemble;
 mod error;
 mod kafka;
+mod kafka_cluster;
 mod local;
 mod meeting_point;
 mod roster;
@@ -19,6 +20,7 @@ mod wire;
 
 pub use ensemble::{Address, DEFAULT_PORT, Ensemble};
 pub use error::Error;
+pub use kafka_cluster::{KafkaCluster, KafkaZnode, read_kafka};
 pub use local::LocalRosters;
 pub use meeting_point::{GENERATED_IDS, MeetingPoint, brokers};
 pub use roster::{Member, Newcomer, Roster};

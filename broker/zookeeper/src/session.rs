@@ -1,8 +1,8 @@
-//! One session with one server of an ensemble: a request and its answer at a time.
+//! One session with one server of an ensemble. Only [`Session::read_each`] has several requests under way.
 //!
 //! Requests keep the session alive. A session whose connection broke is not resumed; the caller opens a new one.
 
-use std::{io, time::Duration};
+use std::{collections::VecDeque, io, time::Duration};
 
 use bytes::Bytes;
 use milena_net::PeerStream;
@@ -18,8 +18,10 @@ use crate::{
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a server or a controller may take to accept a connection: Kafka's `socket.connection.setup.timeout.ms`.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Twice ZooKeeper's `jute.maxbuffer`.
-const ANSWER_BYTES_MAX: usize = 2 << 20;
+/// Twice the `jute.maxbuffer` of Kafka's client. The list of all topics is one answer.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Half of the `globalOutstandingLimit` at which a server throttles all its clients.
+const REQUESTS_UNDER_WAY_MAX: usize = 500;
 
 // `KeeperException.Code`
 const CONNECTION_LOSS: i32 = -4;
@@ -55,7 +57,7 @@ impl Session {
     /// `None` if there is no such znode.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Znode>, Error> {
         let body = self.call(path, Request::GetData).await?;
-        Ok(body.map(|body| understood(wire::znode(body))).transpose()?)
+        Ok(body.map(|body| understood(wire::znode(body))).transpose()?.map(|described| described.znode))
     }
 
     /// The names of the children in their order; none if there is no such znode.
@@ -64,6 +66,33 @@ impl Session {
         let mut names = understood(wire::children(body))?;
         names.sort();
         Ok(names)
+    }
+
+    /// Sends `request` for each path below `chroot`, without waiting for answers in between. `take` gets the path and the body for
+    /// each znode that exists.
+    pub(crate) async fn read_each(
+        &mut self,
+        request: Request<'_>,
+        chroot: &str,
+        paths: &[String],
+        mut take: impl FnMut(&str, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (mut unsent, mut under_way) = (paths.iter(), VecDeque::new());
+        loop {
+            for path in unsent.by_ref().take(REQUESTS_UNDER_WAY_MAX - under_way.len()) {
+                let xid = self.next_xid();
+                let frame = request.encode(xid, &format!("{chroot}{path}"));
+                timeout(SESSION_TIMEOUT, self.stream.send(&frame)).await.map_err(io::Error::from)??;
+                under_way.push_back((xid, path));
+            }
+
+            let Some((xid, path)) = under_way.pop_front() else { return Ok(()) };
+            let frame = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, SESSION_TIMEOUT).await?;
+            let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+            if let Some(body) = body_of(frame, xid, &format!("{chroot}{path}"))? {
+                take(path, body)?;
+            }
+        }
     }
 
     /// Creates a znode and those above it. Returns false if it exists.
@@ -100,26 +129,31 @@ impl Session {
         let _ = self.call("", Request::CloseSession).await;
     }
 
-    /// The body of the answer; `None` if the znode is absent, present or changed against the request's expectation.
     async fn call(&mut self, path: &str, request: Request<'_>) -> Result<Option<Bytes>, Error> {
+        let (xid, sent) = (self.next_xid(), Instant::now());
+        let frame = exchange(&mut self.stream, &request.encode(xid, path)).await?;
+        self.round_trip = self.round_trip.min(sent.elapsed());
+        body_of(frame, xid, path)
+    }
+
+    fn next_xid(&mut self) -> i32 {
         // Negative numbers are reserved.
         self.xid = self.xid % i32::MAX + 1;
-        let sent = Instant::now();
-        let frame = exchange(&mut self.stream, &request.encode(self.xid, path)).await?;
-        self.round_trip = self.round_trip.min(sent.elapsed());
-
-        let (code, body) = understood(wire::reply(frame, self.xid))?;
-        let reason = match code {
-            0 => return Ok(Some(body)),
-            NO_NODE | NODE_EXISTS | BAD_VERSION => return Ok(None),
-            CONNECTION_LOSS | SESSION_EXPIRED => return Err(io::Error::other("the session has ended").into()),
-            NO_AUTH | AUTH_REQUIRED => {
-                "it asks for authentication, which Milena does not offer to ZooKeeper".to_owned()
-            }
-            code => format!("error {code}"),
-        };
-        Err(Error::Refused { path: path.to_owned(), reason })
+        self.xid
     }
+}
+
+/// The body of an answer; `None` if the znode is absent, present or changed against the request's expectation.
+fn body_of(frame: Bytes, xid: i32, path: &str) -> Result<Option<Bytes>, Error> {
+    let (code, body) = understood(wire::reply(frame, xid))?;
+    let reason = match code {
+        0 => return Ok(Some(body)),
+        NO_NODE | NODE_EXISTS | BAD_VERSION => return Ok(None),
+        CONNECTION_LOSS | SESSION_EXPIRED => return Err(io::Error::other("the session has ended").into()),
+        NO_AUTH | AUTH_REQUIRED => "it asks for authentication, which Milena does not offer to ZooKeeper".to_owned(),
+        code => format!("error {code}"),
+    };
+    Err(Error::Refused { path: path.to_owned(), reason })
 }
 
 async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> {
@@ -130,7 +164,7 @@ async fn exchange(stream: &mut PeerStream, request: &[u8]) -> io::Result<Bytes> 
     timeout(SESSION_TIMEOUT, answer).await?
 }
 
-fn understood<T>(decoded: Option<T>) -> io::Result<T> {
+pub(crate) fn understood<T>(decoded: Option<T>) -> io::Result<T> {
     decoded.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer is not ZooKeeper's"))
 }
 

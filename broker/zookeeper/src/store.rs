@@ -12,7 +12,7 @@ use crate::{
     wire::{Lifetime, Znode},
 };
 
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const TRY_AGAIN: Duration = Duration::from_millis(200);
 /// How long a killed process may take to release the locks of its files.
 const LOCAL_EXPIRY: Duration = Duration::from_secs(1);
 /// Upper bound of the requests with which a member restores its roster.

@@ -1,4 +1,4 @@
-//! The few messages of ZooKeeper's client protocol that a meeting needs, as bytes.
+//! The few messages of ZooKeeper's client protocol that Milena needs, as bytes.
 //!
 //! Numbers are big-endian. Texts, buffers and lists begin with a 32-bit length, which is -1 for null. Source: `zookeeper.jute`, `ZooDefs`.
 
@@ -71,13 +71,22 @@ impl Request<'_> {
     }
 }
 
-/// The answer to [`Request::GetData`].
+/// What a meeting needs of a znode.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Znode {
     pub(crate) data: Bytes,
     pub(crate) version: i32,
     /// The session of an ephemeral znode.
     pub(crate) owner: Option<i64>,
+}
+
+/// The answer to [`Request::GetData`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Described {
+    pub(crate) znode: Znode,
+    /// `czxid`: the transaction that created the znode.
+    pub(crate) created: i64,
+    pub(crate) has_children: bool,
 }
 
 /// Asks for a new session.
@@ -106,12 +115,15 @@ pub(crate) fn reply(mut frame: Bytes, xid: i32) -> Option<(i32, Bytes)> {
     Some((frame.try_get_i32().ok()?, frame))
 }
 
-pub(crate) fn znode(mut body: Bytes) -> Option<Znode> {
+pub(crate) fn znode(mut body: Bytes) -> Option<Described> {
     let data = get_buffer(&mut body)?;
-    take(&mut body, 32)?; // czxid, mzxid, ctime, mtime
+    let created = body.try_get_i64().ok()?;
+    take(&mut body, 24)?; // mzxid, ctime, mtime
     let version = body.try_get_i32().ok()?;
     take(&mut body, 8)?; // cversion, aversion
-    Some(Znode { data, version, owner: Some(body.try_get_i64().ok()?).filter(|owner| *owner != 0) })
+    let owner = Some(body.try_get_i64().ok()?).filter(|owner| *owner != 0);
+    take(&mut body, 4)?; // dataLength
+    Some(Described { znode: Znode { data, version, owner }, created, has_children: body.try_get_i32().ok()? > 0 })
 }
 
 pub(crate) fn children(mut body: Bytes) -> Option<Vec<String>> {
@@ -139,9 +151,11 @@ mod tests {
 
     #[test]
     fn a_znode_that_is_cut_anywhere_is_not_read() {
-        let parts: [&[u8]; 5] = [b"\0\0\0\x02hi", &[1; 32], &7_i32.to_be_bytes(), &[1; 8], &9_i64.to_be_bytes()];
+        let (created, version, owner) = (5_i64.to_be_bytes(), 7_i32.to_be_bytes(), 9_i64.to_be_bytes());
+        let parts: [&[u8]; 8] = [b"\0\0\0\x02hi", &created, &[1; 24], &version, &[1; 8], &owner, &[1; 4], &[0; 4]];
         let whole = Bytes::from(parts.concat());
-        assert_eq!(znode(whole.clone()), Some(Znode { data: "hi".into(), version: 7, owner: Some(9) }));
+        let expected = Znode { data: "hi".into(), version: 7, owner: Some(9) };
+        assert_eq!(znode(whole.clone()), Some(Described { znode: expected, created: 5, has_children: false }));
         assert!((0..whole.len()).all(|length| znode(whole.slice(..length)).is_none()));
     }
 
