@@ -27,7 +27,7 @@ const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The lowest `metadata.version` that only Kafka 4 runs.
 const KAFKA_4: i16 = 22;
 /// Kafka 4 ignores these topic configs, which may still be in its log.
-const REMOVED_IN_KAFKA_4: [&str; 3] =
+pub(crate) const REMOVED_IN_KAFKA_4: [&str; 3] =
     ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
 
 /// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.

@@ -9,6 +9,7 @@ pub mod kraft;
 mod names;
 pub mod release;
 mod survey;
+pub mod zookeeper;
 
 pub use gone::leave_out;
 
