@@ -1,0 +1,91 @@
+//! The image that Milena begins with.
+
+use std::collections::BTreeSet;
+
+use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
+use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
+use milena_moving::leave_out;
+use uuid::Uuid;
+
+use crate::support::{GOLDEN, adopt, assert_says, broker, cluster, config, feature, golden, partition, read, topic};
+
+#[test]
+fn default_kafkas_are_adopted_and_no_feature_rises() {
+    for release in GOLDEN {
+        let log = read(&golden(release)).unwrap();
+        let image = milena_moving::adopt::image(&log).unwrap();
+        let adopted = image.adopted.as_ref().unwrap();
+        assert!(image.is_guarded);
+        assert_eq!((adopted.end_offset, adopted.epoch), (log.end_offset, log.epoch));
+        assert_eq!((&image.topics, &image.configs), (&log.image.topics, &log.image.configs));
+        assert_eq!(image.producer_ids, log.image.producer_ids);
+
+        let kept: Vec<_> = adopted.kept_features.iter().map(|feature| &*feature.name).collect();
+        assert_eq!(kept, if release == "4.3.1" { &["share.version", "streams.version"][..] } else { &[] });
+        let served = log.image.features.iter().filter(|(name, _)| !kept.contains(&&***name));
+        assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(served));
+        assert_eq!(image.features.milena_version(), 2);
+    }
+    assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 30);
+}
+
+#[test]
+fn what_milena_cannot_serve_is_refused() {
+    let cases = [
+        (feature("metadata.version", 0), "metadata.version is 0"),
+        (feature("metadata.version", 6), "upgrade --metadata 3.3"),
+        (feature("metadata.version", 31), "metadata.version is 31"),
+        (feature("confluent.metadata.version", 120), "confluent.metadata.version=120"),
+        (feature("group.version", 2), "group.version=2"),
+        (feature("share.version", 2), "share.version=2"),
+        (config(2, "t", "remote.storage.enable", "TRUE"), "tiered storage: t"),
+        (topic("__share_group_state", 7), "share groups"),
+        (config(4, "1", "listener.name.a.principal.builder.class", "com.example.Builder"), "com.example.Builder"),
+    ];
+    for (record, part) in cases {
+        assert_says(&adopt(cluster(30, partition(&[1], &[1]), &[record])).unwrap_err(), &[part]);
+    }
+}
+
+#[test]
+fn a_refusal_names_five_and_counts_the_rest() {
+    let features: Vec<_> = (0..8).map(|index| feature(&format!("f{index}"), 1)).collect();
+    assert_says(&adopt(cluster(30, partition(&[1], &[1]), &features)).unwrap_err(), &["f4=1 and 3 more"]);
+}
+
+#[test]
+fn configs_that_kafka_4_ignored_do_not_come_back() {
+    let limit = [config(2, "t", "message.timestamp.difference.max.ms", "5")];
+    let configs = |level| adopt(cluster(level, partition(&[1], &[1]), &limit)).unwrap().configs.topic("t").len();
+    assert_eq!((configs(21), configs(22)), (1, 0));
+}
+
+#[test]
+fn a_migrating_directory_becomes_unassigned() {
+    let disk = Uuid::from_u128(500);
+    let record = PartitionRecord { directories: vec![MIGRATING_DIRECTORY, disk], ..partition(&[1, 2], &[1, 2]) };
+    let image = adopt(cluster(20, record, &[])).unwrap();
+    assert_eq!(image.topics.partition("t", 0).unwrap().directories, [UNASSIGNED_DIRECTORY, disk]);
+}
+
+#[test]
+fn a_kafka_that_was_running_is_awaited_but_cannot_lead() {
+    let fenced = Record::RegisterBroker(RegisterBrokerRecord { fenced: true, ..broker(3) });
+    let image = adopt(cluster(7, partition(&[1, 2, 3], &[1, 2]), &[fenced])).unwrap();
+    let states: Vec<_> =
+        image.brokers.iter().map(|it| (it.epoch, it.fenced, it.is_active(), it.reports_logs())).collect();
+    assert_eq!(states, [(1, false, false, true), (2, false, false, true), (3, true, false, false)]);
+}
+
+#[test]
+fn a_gone_broker_leaves_each_isr_that_has_another_member() {
+    let check = |isr: &[i32]| {
+        let image = leave_out(&adopt(cluster(7, partition(&[1, 2, 3], isr), &[])).unwrap(), &BTreeSet::from([3]));
+        assert!(!image.brokers.get(3).unwrap().reports_logs());
+        let partition = image.topics.partition("t", 0).unwrap();
+        (partition.isr.clone(), partition.leader, partition.leader_epoch)
+    };
+    assert_eq!(check(&[1, 3]), (vec![1], 1, 5));
+    assert_eq!(check(&[3, 2, 1]), (vec![2, 1], 2, 6));
+    assert_eq!(check(&[3]), (vec![3], 3, 5));
+}

@@ -1,0 +1,181 @@
+//! Log dirs against the metadata, in both directions.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_metadata::record::PartitionRecord;
+use milena_metadata::{MetadataImage, Record};
+use milena_moving::{Findings, adopt, release};
+use milena_protocol::records::BatchBuilder;
+use milena_storage::checkpoint::encode_partition_metadata;
+use milena_storage::{Descriptors, Disk, LogDir, SimDisk};
+use uuid::Uuid;
+
+use crate::support::{self, TOPIC_ID, assert_says, cluster, config, feature, partition, put, topic};
+
+const UNIQUE: &str = "0123456789abcdef0123456789abcdef";
+const OTHER_ID: Uuid = Uuid::from_u128(2000);
+
+/// The log dirs `/a` and `/b` of node 1.
+struct Node(SimDisk);
+
+impl Node {
+    fn crashed() -> Self {
+        Self(SimDisk::new(1)).with("/a/meta.properties", "version=1\nnode.id=1\ncluster.id=c\n")
+    }
+
+    fn stopped() -> Self {
+        Self::crashed().with("/a/.kafka_cleanshutdown", "").with("/b/.kafka_cleanshutdown", "")
+    }
+
+    fn with(self, path: &str, bytes: impl AsRef<[u8]>) -> Self {
+        put(&self.0, path, bytes);
+        self
+    }
+
+    fn with_log(self, path: &str, topic_id: Uuid, epoch: i32) -> Self {
+        self.with(&format!("{path}/partition.metadata"), encode_partition_metadata(topic_id))
+            .with(&format!("{path}/leader-epoch-checkpoint"), format!("0\n1\n{epoch} 0\n"))
+    }
+
+    fn dirs(&self) -> [LogDir; 2] {
+        let disk: Arc<dyn Disk> = Arc::new(self.0.clone());
+        ["/a", "/b"].map(|path| LogDir::open(Arc::clone(&disk), Descriptors::new(10, 1000), Path::new(path)).unwrap())
+    }
+
+    #[track_caller]
+    fn adopts(&self, image: &MetadataImage, refusals: &[&str], warnings: &[&str]) {
+        self.check(|dirs| adopt::check_dirs(image, 1, dirs), refusals, warnings);
+    }
+
+    #[track_caller]
+    fn releases(&self, image: &MetadataImage, refusals: &[&str], warnings: &[&str]) {
+        self.check(|dirs| release::check_dirs(image, dirs), refusals, warnings);
+    }
+
+    #[track_caller]
+    fn check(&self, check: impl Fn(&[LogDir]) -> Findings, refusals: &[&str], warnings: &[&str]) {
+        let dirs = self.dirs();
+        let before = self.0.files();
+        let findings = check(&dirs);
+        assert_eq!(self.0.files(), before);
+        assert_says(&findings.refusals, refusals);
+        assert_says(&findings.warnings, warnings);
+    }
+}
+
+fn image(replicas: &[i32], isr: &[i32]) -> MetadataImage {
+    cluster(30, partition(replicas, isr), &[])
+}
+
+#[test]
+fn a_log_of_a_later_leader_epoch_shows_that_the_metadata_is_stale() {
+    Node::stopped().with_log("/b/t-0", TOPIC_ID, 5).adopts(&image(&[1, 2], &[1]), &[], &[]);
+    let newer = Node::stopped().with_log("/b/t-0", TOPIC_ID, 6);
+    newer.adopts(&image(&[1, 2], &[1]), &["/b/t-0 (epoch 6, not 5)"], &[]);
+    newer.adopts(&image(&[1, 2], &[2]), &["epoch 6"], &[]);
+    newer.adopts(&image(&[2], &[2]), &["epoch 6"], &["-stray"]);
+    newer.releases(&image(&[1, 2], &[1]), &["epoch 6"], &[]);
+}
+
+#[test]
+fn another_topic_id_passes_only_where_kafka_could_not_yet_delete_the_old_topic() {
+    let created_again = cluster(30, PartitionRecord { partition_epoch: 0, ..partition(&[1], &[1]) }, &[]);
+    let (stopped, crashed) =
+        (Node::stopped().with_log("/a/t-0", OTHER_ID, 9), Node::crashed().with_log("/a/t-0", OTHER_ID, 9));
+    stopped.adopts(&created_again, &["another topic id"], &["/a/t-0"]);
+    crashed.adopts(&created_again, &[], &["/a/t-0"]);
+    crashed.adopts(&image(&[1], &[1]), &["another topic id"], &["/a/t-0"]);
+    stopped.adopts(&image(&[1, 2], &[2]), &[], &["/a/t-0"]);
+}
+
+#[test]
+fn a_missing_replica_never_leads_silently() {
+    let (alone, shared) = (image(&[1], &[1]), image(&[1, 2], &[1, 2]));
+    Node::stopped().adopts(&shared, &["in no log dir: t-0"], &[]);
+    Node::stopped().adopts(&image(&[1, 2], &[2]), &[], &[]);
+    Node::crashed().adopts(&shared, &[], &["copied from other brokers: t-0"]);
+    Node::crashed().releases(&shared, &["empty log: t-0"], &[]);
+
+    Node::crashed().adopts(&alone, &[], &[]);
+    Node::crashed().releases(&alone, &[], &[]);
+    let listed = Node::crashed().with("/a/recovery-point-offset-checkpoint", "0\n1\nt 0 7\n");
+    listed.adopts(&alone, &["in no log dir: t-0"], &[]);
+    listed.releases(&alone, &["empty log: t-0"], &[]);
+    listed.with_log(&format!("/b/t-0.{UNIQUE}-future"), TOPIC_ID, 5).adopts(&alone, &[], &[]);
+
+    let elsewhere = PartitionRecord { directories: vec![Uuid::from_u128(500)], ..partition(&[1], &[1]) };
+    Node::crashed().adopts(&cluster(30, elsewhere, &[]), &["log.dirs names all"], &[]);
+}
+
+#[test]
+fn partitions_beside_unused_metadata_are_refused() {
+    let unused = support::adopt(MetadataImage::empty()).unwrap();
+    Node::stopped().adopts(&unused, &[], &[]);
+    Node::stopped().with_log("/a/t-0", TOPIC_ID, 5).adopts(&unused, &["never used"], &[]);
+}
+
+#[test]
+fn strays_are_the_logs_that_the_metadata_does_not_place_here() {
+    let node = Node::crashed().with("/a/t-0/x", "").with_log("/a/t-1", TOPIC_ID, 0).with_log("/b/t-0", OTHER_ID, 0);
+    let node = node.with_log(&format!("/b/u-0.{UNIQUE}-delete"), OTHER_ID, 0).with("/a/__cluster_metadata-0/x", "");
+    node.adopts(&image(&[1], &[1]), &[], &["-stray: /a/t-1, /b/t-0"]);
+    node.adopts(&image(&[2], &[2]), &[], &["-stray: /a/t-0, /a/t-1, /b/t-0"]);
+}
+
+#[test]
+fn directories_that_would_stop_or_mislead_kafka_forbid_a_release() {
+    let (image, node) = (image(&[1], &[1]), || Node::stopped().with_log("/a/t-0", TOPIC_ID, 5));
+    node().with("/a/milena-metadata/x", "").with("/a/milena-metadata.old/x", "").releases(&image, &[], &[]);
+    node().with("/a/backup/x", "").releases(&image, &["no partitions: /a/backup"], &[]);
+    node().with("/a/backup/x", "").adopts(&image, &[], &["/a/backup"]);
+    node().with_log("/b/t-0", TOPIC_ID, 5).releases(&image, &["another log dir: /b/t-0"], &[]);
+    node().with(&format!("/b/t-0.{UNIQUE}-future/unfinished-move"), "").releases(&image, &["not complete"], &[]);
+    node().with("/a/t-0/partition.metadata", "").releases(&image, &["partition.metadata: /a/t-0"], &[]);
+
+    let with_stray = node().with_log(&format!("/a/u-0.{UNIQUE}-stray"), OTHER_ID, 0);
+    with_stray.releases(&image, &[], &[]);
+    with_stray.releases(&cluster(7, partition(&[1], &[1]), &[]), &["before 3.6"], &[]);
+}
+
+#[test]
+fn a_leader_that_crashed_gets_a_warning_at_a_release() {
+    let node = Node::crashed().with_log("/a/t-0", TOPIC_ID, 5);
+    node.releases(&image(&[1, 2], &[1, 2]), &[], &["did not stop cleanly"]);
+    node.releases(&image(&[1, 2], &[2, 1]), &[], &[]);
+}
+
+#[test]
+fn a_streams_group_is_refused_until_it_is_deleted() {
+    let offsets = Record::Partition(PartitionRecord { topic_id: OTHER_ID, ..partition(&[1], &[1]) });
+    let more = [feature("streams.version", 1), topic("__consumer_offsets", 2000), offsets];
+    let image = support::adopt(cluster(30, partition(&[2], &[2]), &more)).unwrap();
+    let record = |key: &[u8], value| BatchBuilder::new().append(0, Some(key), value, []).build().unwrap();
+    let segment = |offset: i64| format!("/a/__consumer_offsets-0/{offset:020}.log");
+
+    let groups = [record(b"\0\x02\0\x03old", Some(b"classic")), record(b"\0\x11\0\x03app", Some(b"streams"))];
+    let node = Node::stopped().with(&segment(0), groups.concat());
+    node.adopts(&image, &["streams groups: app."], &[]);
+    node.with(&segment(2), record(b"\0\x11\0\x03app", None)).adopts(&image, &[], &[]);
+}
+
+#[test]
+fn the_report_counts_what_retention_would_remove() {
+    let mut node = Node::stopped().with_log("/a/t-0", TOPIC_ID, 5);
+    for (offset, timestamp) in [(0, 1_000_i64), (1, 8_000), (2, 9_500)] {
+        let entry = [&timestamp.to_be_bytes()[..], &[0; 4]].concat();
+        node = node
+            .with(&format!("/a/t-0/{offset:020}.log"), [0; 1024])
+            .with(&format!("/a/t-0/{offset:020}.timeindex"), entry);
+    }
+    let file = BTreeMap::from([("log.retention.ms".to_owned(), "5000".to_owned())]);
+    let report =
+        |more: &[Record]| adopt::report(&cluster(30, partition(&[1], &[1]), more), 1, &node.dirs(), &file, 10_000);
+
+    let lines =
+        ["Topics: 1, partitions: 1", "ACLs: 0", "metadata.version=30", "1, with 3.0 KiB", "remove 1.0 KiB now, from t"];
+    assert_says(&report(&[]), &lines);
+    assert_says(&report(&[config(2, "t", "retention.ms", "1000")])[4..], &["remove 2.0 KiB"]);
+    assert_says(&report(&[config(2, "t", "cleanup.policy", "compact")])[4..], &["nothing"]);
+}

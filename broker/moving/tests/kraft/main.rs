@@ -1,0 +1,13 @@
+//! Adoption and release of KRaft metadata, on a simulated disk.
+//!
+//! `golden/` has the metadata log dirs of three real Kafkas. Each was one node with a snapshot after every 1,000 bytes, and was killed
+//! after these requests: create `orders` (2 partitions, `retention.ms=86400000`), create and delete `gone`, add ACLs for `alice` and `bob`,
+//! remove that of `bob`, set a quota, add a SCRAM user (not on 3.3), produce a record. 4.3.1 had a dynamic quorum.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod adopt;
+mod dirs;
+mod read;
+mod release;
+mod support;

@@ -1,0 +1,162 @@
+//! The snapshot that Kafka starts from.
+
+use milena_metadata::record::{BrokerFeature, PartitionRecord, RegisterBrokerRecord};
+use milena_metadata::{MetadataImage, Record};
+use milena_moving::kraft::{KraftLog, Voter};
+use milena_moving::release::{check, oldest_kafka, snapshot};
+use milena_protocol::record_batch::batches;
+use milena_protocol::records::records;
+use milena_storage::SimDisk;
+use uuid::Uuid;
+
+use crate::support::{GOLDEN, assert_says, broker, cluster, config, feature, golden, in_log, partition, put, read};
+
+const ELR: &str = "eligible.leader.replicas.version";
+
+fn released(image: &MetadataImage, voters: Option<&[Voter]>) -> KraftLog {
+    let (disk, (name, bytes)) = (SimDisk::new(1), snapshot(image, 1, voters));
+    put(&disk, in_log(&name), bytes);
+    read(&disk).unwrap()
+}
+
+/// The values of all records in a file, with the control records apart.
+fn values(file: &[u8], is_control: bool) -> Vec<Vec<u8>> {
+    let batches = batches(file).map(Result::unwrap).filter(|it| it.header().attributes.is_control() == is_control);
+    let all = batches.flat_map(|batch| records(batch.record_bytes(), batch.header().records_count));
+    all.map(|record| record.unwrap().value.unwrap().to_vec()).collect()
+}
+
+#[test]
+fn adoption_and_release_change_nothing_but_leaders_and_fencing() {
+    for (release, oldest) in GOLDEN.into_iter().zip(["3.3", "3.9", "4.3"]) {
+        let kafka = read(&golden(release)).unwrap();
+        let image = milena_moving::adopt::image(&kafka).unwrap();
+        assert_eq!(check(&image), Default::default());
+        assert_eq!(oldest_kafka(&image, kafka.voters.is_some()), oldest);
+
+        let back = released(&image, kafka.voters.as_deref());
+        assert!(back.end_offset > kafka.end_offset && back.epoch > kafka.epoch);
+        assert_eq!(back.voters, kafka.voters);
+        let mut expected = kafka.image.records();
+        for record in &mut expected {
+            match record {
+                Record::RegisterBroker(broker) => (broker.fenced, broker.in_controlled_shutdown) = (true, true),
+                Record::Partition(it) => {
+                    (it.leader, it.leader_epoch, it.partition_epoch) =
+                        (-1, it.leader_epoch + 1, it.partition_epoch + 1);
+                    if kafka.image.features.elr_enabled() {
+                        (it.isr, it.eligible_leader_replicas, it.last_known_elr) =
+                            (vec![], Some(vec![1]), Some(vec![1]));
+                    }
+                }
+                _ => {}
+            }
+        }
+        assert_eq!(back.image.records(), expected);
+    }
+}
+
+#[test]
+fn records_have_the_bytes_that_the_same_kafka_wrote() {
+    for release in GOLDEN {
+        let disk = golden(release);
+        let log = read(&disk).unwrap();
+        let (_, file) = disk
+            .files()
+            .into_iter()
+            .rfind(|(path, _)| path.starts_with(in_log("")) && path.extension().unwrap() == "checkpoint")
+            .unwrap();
+
+        let mut compared = Vec::new();
+        for value in values(&file, false).into_iter().filter(|value| [0, 3].contains(&value[1])) {
+            assert_eq!(
+                Record::decode(&value).unwrap().encode_for_snapshot(log.image.features.metadata_version()),
+                value
+            );
+            compared.push(value[1]);
+        }
+        assert!(compared.contains(&0) && compared.contains(&3), "{release}");
+
+        // The header has a timestamp.
+        let (_, own) = snapshot(&log.image, 1, log.voters.as_deref());
+        assert_eq!(values(&own, true)[1..], values(&file, true)[1..]);
+    }
+}
+
+#[test]
+fn each_level_gets_its_own_versions_and_no_newer_field() {
+    let disk = Uuid::from_u128(500);
+    let features =
+        vec![BrokerFeature { name: "milena.version".into(), min_supported_version: 0, max_supported_version: 2 }];
+    let registration =
+        RegisterBrokerRecord { features, log_dirs: vec![disk], cordoned_log_dirs: Some(vec![disk]), ..broker(1) };
+    for (level, expected) in
+        [(7, [1, 0]), (8, [2, 0]), (16, [2, 0]), (17, [3, 1]), (22, [3, 1]), (23, [3, 2]), (29, [3, 2]), (30, [4, 2])]
+    {
+        let record = PartitionRecord { directories: vec![disk], ..partition(&[1], &[1]) };
+        let image =
+            cluster(level, record, &[Record::RegisterBroker(registration.clone()), feature("milena.version", 2)]);
+        let (_, file) = snapshot(&image, 1, None);
+        let version = |api_key| values(&file, false).iter().find(|value| value[1] == api_key).unwrap()[2];
+        assert_eq!([version(0), version(3)], expected, "{level}");
+        assert!(!file.windows(6).any(|bytes| bytes == b"milena"));
+
+        let back = released(&image, None).image;
+        let broker = back.brokers.get(1).unwrap();
+        assert_eq!((broker.log_dirs == [disk], broker.cordoned_log_dirs.is_some()), (level >= 17, level == 30));
+        assert_eq!(back.topics.partition("t", 0).unwrap().directories == [disk], level >= 17);
+    }
+}
+
+#[test]
+fn kafka_can_elect_only_replicas_with_all_committed_records() {
+    let check = |min_isr: Option<&str>, record: PartitionRecord| {
+        let more = min_isr.map(|value| [feature(ELR, 1), config(4, "", "min.insync.replicas", value)]);
+        let back = released(&cluster(30, record, more.as_ref().map_or(&[], |more| more)), None).image;
+        let partition = back.topics.partition("t", 0).unwrap();
+        assert!(!partition.has_leader() && back.brokers.alive().next().is_none());
+        [partition.isr.clone(), partition.elr.clone(), partition.last_known_elr.clone()]
+    };
+    let full = || PartitionRecord { leader: 2, ..partition(&[1, 2, 3], &[1, 2, 3]) };
+    assert_eq!(check(None, full()), [vec![2], vec![], vec![]]);
+    assert_eq!(check(Some("1"), full()), [vec![], vec![2], vec![2]]);
+    assert_eq!(check(Some("2"), full()), [vec![], vec![1, 2, 3], vec![2]]);
+
+    let short = |isr| PartitionRecord { eligible_leader_replicas: Some(vec![1]), ..partition(&[1, 2, 3], isr) };
+    assert_eq!(check(Some("2"), short(&[3])), [vec![], vec![1, 3], vec![3]]);
+    let crashed = PartitionRecord { last_known_elr: Some(vec![3]), ..short(&[]) };
+    assert_eq!(check(Some("2"), crashed), [vec![], vec![1], vec![3]]);
+
+    assert_eq!(check(None, partition(&[2], &[])), [vec![2], vec![], vec![]]);
+    assert_eq!(check(Some("2"), partition(&[2], &[])), [vec![], vec![2], vec![2]]);
+}
+
+#[test]
+fn a_large_image_is_split_into_batches() {
+    let configs: Vec<_> = (0..40).map(|index| config(4, "", &format!("key{index}"), &"v".repeat(30_000))).collect();
+    let image = cluster(30, partition(&[1], &[1]), &configs);
+    assert_eq!(batches(&snapshot(&image, 1, None).1).count(), 2 + 3);
+    assert_eq!(released(&image, None).image.configs, image.configs);
+}
+
+#[test]
+fn what_kafka_cannot_store_or_elect_is_refused() {
+    let records = read(&golden("3.9.1")).unwrap().image.records();
+    let user: Vec<_> = records.into_iter().filter(|record| record.api_key() == 11).collect();
+    let refusals = |level, more: &[Record]| check(&cluster(level, partition(&[1], &[1]), more)).refusals;
+    assert_says(&refusals(10, &user), &["metadata.version=11\" and use Kafka 3.5"]);
+    assert_says(&refusals(11, &user), &[]);
+    assert_says(&refusals(22, &[feature(ELR, 1)]), &["eligible leader replicas"]);
+    assert_says(&refusals(0, &[]), &["no metadata.version"]);
+    assert_says(&check(&cluster(30, partition(&[1, 2], &[]), &[])).refusals, &["best log: t-0"]);
+}
+
+#[test]
+fn features_and_voters_raise_the_oldest_kafka_and_configs_do_not() {
+    let image = |more: &[Record]| cluster(7, partition(&[1], &[1]), more);
+    assert_eq!(oldest_kafka(&image(&[]), true), "3.9");
+    assert_eq!(oldest_kafka(&image(&[feature("transaction.version", 2)]), true), "4.0");
+
+    let newer = image(&[config(32, "g", "consumer.session.timeout.ms", "50000")]);
+    assert_says(&check(&newer).warnings, &["Kafka 3.3 ignores these configs: consumer.session.timeout.ms of g"]);
+}
