@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::GroupShard;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_coordinator::group::settings::GroupSettings;
-use milena_coordinator::{Client, CoordinatorRecord, Moment, RecordContext, Shard, Ticket};
+use milena_coordinator::{Client, CoordinatorRecord, Moment, RecordContext, Shard, Ticket, ValueVersions};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
 use uuid::Uuid;
@@ -105,7 +105,7 @@ impl World {
         let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
         for record in outcome.records {
             record.write_key(&mut key);
-            record.write_value(&mut value);
+            record.write_value(ValueVersions::LATEST, &mut value);
             self.shard.apply(RecordContext { offset: self.records, producer: None }, record);
             self.records += 1;
         }

@@ -15,7 +15,9 @@ use milena_coordinator::group::settings::GroupSettings;
 use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::TransactionRequest;
 use milena_coordinator::transaction::settings::TransactionSettings;
-use milena_coordinator::{Client, CoordinatorRecord as _, Moment, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
+use milena_coordinator::{
+    Client, CoordinatorRecord as _, Moment, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions,
+};
 use milena_metadata::image::MetadataImage;
 
 const NAMES: u64 = 100_000;
@@ -87,7 +89,7 @@ fn measure<S: Shard>(name: &str, settings: &S::Settings, requests: impl Fn(u64) 
                 key.clear();
                 value.clear();
                 record.write_key(&mut key);
-                record.write_value(&mut value);
+                record.write_value(ValueVersions::LATEST, &mut value);
                 logged += key.len() + value.len();
                 shard.apply(RecordContext { offset, producer: None }, record);
                 offset += 1;

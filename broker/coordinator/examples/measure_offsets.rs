@@ -10,7 +10,7 @@ use milena_coordinator::group::GroupShard;
 use milena_coordinator::group::record::{GroupRecord, OffsetCommitValue};
 use milena_coordinator::group::request::GroupRequest;
 use milena_coordinator::group::settings::GroupSettings;
-use milena_coordinator::{Client, CoordinatorRecord, Moment, RecordContext, Shard, Ticket};
+use milena_coordinator::{Client, CoordinatorRecord, Moment, RecordContext, Shard, Ticket, ValueVersions};
 use milena_metadata::image::MetadataImage;
 use uuid::Uuid;
 
@@ -60,7 +60,7 @@ fn measure_commits() {
             key.clear();
             value.clear();
             record.write_key(&mut key);
-            record.write_value(&mut value);
+            record.write_value(ValueVersions::LATEST, &mut value);
             shard.apply(RecordContext { offset: index as i64, producer: None }, record);
         }
     }
@@ -86,7 +86,7 @@ fn record(groups: u64, index: u64) -> (Bytes, Bytes) {
     };
     let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
     record.write_key(&mut key);
-    record.write_value(&mut value);
+    record.write_value(ValueVersions::LATEST, &mut value);
     (key.freeze(), value.freeze())
 }
 

@@ -17,5 +17,5 @@ pub(crate) mod test_support;
 pub mod transaction;
 mod weight;
 
-pub use record::{CoordinatorRecord, RecordError};
+pub use record::{CoordinatorRecord, RecordError, ValueVersions};
 pub use shard::{Client, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};

@@ -1,7 +1,32 @@
 //! What coordinators write: a key with its type in front, and a value with its version, or none (a tombstone).
 
 use bytes::BytesMut;
+use milena_metadata::image::FeaturesImage;
 use milena_protocol::wire::WireError;
+
+/// The first `metadata.version` that no Kafka 3 supports: 4.0-IV0.
+const KAFKA_4_METADATA_VERSION: i16 = 22;
+
+/// The versions in which values are written. The oldest Kafka that supports the cluster's feature levels must be able to
+/// load them, because the log dirs may be released to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValueVersions {
+    pub(crate) offset_commit: i16,
+    pub(crate) transaction_log: i16,
+}
+
+impl ValueVersions {
+    /// The versions of a cluster with the highest feature levels.
+    pub const LATEST: Self = Self { offset_commit: 4, transaction_log: 1 };
+
+    /// The versions that these feature levels allow. Kafka 3.3 reads no flexible value (KIP-915).
+    pub fn of(features: &FeaturesImage) -> Self {
+        Self {
+            offset_commit: if features.metadata_version() >= KAFKA_4_METADATA_VERSION { 4 } else { 3 },
+            transaction_log: i16::from(features.transaction_version() > 0),
+        }
+    }
+}
 
 /// Bytes that are not the record they claim to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +51,7 @@ pub trait CoordinatorRecord: Sized + Send + std::fmt::Debug + 'static {
     fn write_key(&self, key: &mut BytesMut);
 
     /// Appends the value; false for a tombstone.
-    fn write_value(&self, value: &mut BytesMut) -> bool;
+    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> bool;
 
     /// The record that a key and a value hold; `None` for a type that this version does not know, which is skipped.
     ///
@@ -40,8 +65,10 @@ pub(crate) mod golden {
     //! Keys and values that Kafka's own classes wrote (`golden/RecordBytes.java`).
 
     use bytes::BytesMut;
+    use milena_metadata::image::{METADATA_VERSION, MetadataImage, TRANSACTION_VERSION};
+    use milena_metadata::record::{FeatureLevelRecord, Record};
 
-    use super::CoordinatorRecord;
+    use super::{CoordinatorRecord, ValueVersions};
 
     /// The key and the value of that name.
     pub(crate) fn golden(name: &str) -> (Vec<u8>, Option<Vec<u8>>) {
@@ -57,11 +84,24 @@ pub(crate) mod golden {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
     }
 
-    /// A record's key and value.
+    /// A record's key and value at the highest feature levels.
     pub(crate) fn written(record: &impl CoordinatorRecord) -> (Vec<u8>, Option<Vec<u8>>) {
+        written_at(30, 2, record)
+    }
+
+    /// A record's key and value at these feature levels.
+    pub(crate) fn written_at(
+        metadata_version: i16,
+        transaction_version: i16,
+        record: &impl CoordinatorRecord,
+    ) -> (Vec<u8>, Option<Vec<u8>>) {
+        let levels = [(METADATA_VERSION, metadata_version), (TRANSACTION_VERSION, transaction_version)]
+            .map(|(name, feature_level)| Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level }));
+        let versions = ValueVersions::of(&MetadataImage::from_records(&levels, 1, 1).features);
+
         let (mut key, mut value) = (BytesMut::new(), BytesMut::new());
         record.write_key(&mut key);
-        let is_there = record.write_value(&mut value);
+        let is_there = record.write_value(versions, &mut value);
         assert!(is_there || value.is_empty(), "a tombstone has no bytes");
         (key.into(), is_there.then(|| value.into()))
     }

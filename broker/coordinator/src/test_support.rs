@@ -14,7 +14,7 @@ use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_protocol::Timestamp;
 use milena_protocol::control_record::TransactionResult;
 
-use crate::record::CoordinatorRecord as _;
+use crate::record::{CoordinatorRecord as _, ValueVersions};
 use crate::shard::{Client, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 
 /// What the wall clock shows when the steady one shows 0.
@@ -183,7 +183,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         let mut bytes = BytesMut::new();
         for record in records {
             record.write_key(&mut bytes);
-            record.write_value(&mut bytes);
+            record.write_value(ValueVersions::LATEST, &mut bytes);
         }
         bytes.len() > self.batch_bytes_max
     }

@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use milena_controller::Change;
 use milena_coordinator::{
-    CoordinatorRecord, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket,
+    CoordinatorRecord, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions,
 };
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::record_batch::BATCH_HEADER_BYTES;
@@ -438,10 +438,11 @@ impl<S: Shard> Led<S> {
         is_divisible: bool,
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
+        let versions = ValueVersions::of(&self.around.replicas.image().features);
         let mut parts = vec![records];
         while let Some(mut records) = parts.pop() {
             let now = self.around.wall();
-            let batch = encode(&records, producer, now, self.around.codec())?;
+            let batch = encode(&records, versions, producer, now, self.around.codec())?;
             match self.partition.append_in_term(self.leader_epoch, batch, origin, now).await {
                 Ok(appended) => {
                     let first_offset = appended.info.first_offset;
@@ -464,6 +465,7 @@ impl<S: Shard> Led<S> {
 /// One batch with all records.
 fn encode<R: CoordinatorRecord>(
     records: &[R],
+    versions: ValueVersions,
     producer: Option<ProducerIdAndEpoch>,
     now: Timestamp,
     codec: Codec,
@@ -478,7 +480,7 @@ fn encode<R: CoordinatorRecord>(
         key.clear();
         value.clear();
         record.write_key(&mut key);
-        let has_value = record.write_value(&mut value);
+        let has_value = record.write_value(versions, &mut value);
         batch.append(now, Some(&key), has_value.then_some(&value), []);
     }
     batch.build().map_err(|_| ResponseError::UnknownServerError)

@@ -17,6 +17,7 @@ use milena::coordinators::{Answer, Memory, Runtime, Surroundings};
 use milena::node::Node;
 use milena_coordinator::{
     CoordinatorRecord, Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, RecordError, Shard, Ticket,
+    ValueVersions,
 };
 use milena_metadata::MetadataDelta;
 use milena_metadata::decide::Operation;
@@ -45,7 +46,7 @@ impl CoordinatorRecord for Added {
         key.put_slice(self.name.as_bytes());
     }
 
-    fn write_value(&self, value: &mut BytesMut) -> bool {
+    fn write_value(&self, _: ValueVersions, value: &mut BytesMut) -> bool {
         value.put_i64(self.amount);
         // Nothing that compression could make small.
         let mut random = SmallRng::seed_from_u64(7);

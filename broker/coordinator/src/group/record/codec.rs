@@ -1,7 +1,7 @@
 //! How the records of `__consumer_offsets` are written and read.
 //!
-//! Keys are plain, whatever their values are. Values are written in the version that Kafka 4.3 writes
-//! (`GroupCoordinatorRecordHelpers`) and read in every version that there has been.
+//! Keys are plain, whatever their values are. Values are written as Kafka 4.3 writes them (`GroupCoordinatorRecordHelpers`),
+//! except that offsets follow [`ValueVersions`]. They are read in every version that there has been.
 
 use bytes::{BufMut, BytesMut};
 use milena_protocol::types::{NO_LEADER_EPOCH, NO_TIMESTAMP};
@@ -13,7 +13,7 @@ use super::{
     GroupMetadataValue, GroupRecord, MemberMetadata, OffsetCommitValue, RegularExpressionValue,
     TargetAssignmentMetadataValue, TopicPartitions,
 };
-use crate::record::{CoordinatorRecord, RecordError, split_number};
+use crate::record::{CoordinatorRecord, RecordError, ValueVersions, split_number};
 
 const LEGACY_OFFSET_COMMIT: i16 = 0;
 const OFFSET_COMMIT: i16 = 1;
@@ -64,7 +64,7 @@ impl CoordinatorRecord for GroupRecord {
         }
     }
 
-    fn write_value(&self, bytes: &mut BytesMut) -> bool {
+    fn write_value(&self, versions: ValueVersions, bytes: &mut BytesMut) -> bool {
         fn flexible<T>(bytes: &mut BytesMut, value: Option<&T>, write: impl FnOnce(&T, &mut Writer<'_>)) -> bool {
             let Some(value) = value else { return false };
             bytes.put_i16(0);
@@ -73,7 +73,9 @@ impl CoordinatorRecord for GroupRecord {
             true
         }
         match self {
-            Self::OffsetCommit { value, .. } => value.as_ref().map(|value| value.write(bytes)).is_some(),
+            Self::OffsetCommit { value, .. } => {
+                value.as_ref().map(|value| value.write(versions.offset_commit, bytes)).is_some()
+            }
             Self::GroupMetadata { value, .. } => value.as_ref().map(|value| value.write(bytes)).is_some(),
             Self::ConsumerGroupMetadata { value, .. } => {
                 flexible(bytes, value.as_ref(), ConsumerGroupMetadataValue::write)
@@ -168,11 +170,12 @@ fn read_value<T>(
 }
 
 impl OffsetCommitValue {
-    /// Version 4, or 1 for an offset with its own end: later ones cannot hold that.
-    fn write(&self, bytes: &mut BytesMut) {
+    /// Writes `version`, which is 3 or 4. Only 4 holds the topic id. An offset with its own end needs version 1.
+    fn write(&self, version: i16, bytes: &mut BytesMut) {
         if self.expire_timestamp == NO_TIMESTAMP {
-            bytes.put_i16(4);
-            let mut writer = Writer::new(bytes, Encoding::Flexible);
+            bytes.put_i16(version);
+            let encoding = if version >= FIRST_FLEXIBLE { Encoding::Flexible } else { Encoding::Plain };
+            let mut writer = Writer::new(bytes, encoding);
             writer.int64(self.offset);
             writer.int32(self.leader_epoch);
             writer.string(&self.metadata);

@@ -1,13 +1,13 @@
 //! How the records of `__transaction_state` are written and read.
 //!
-//! Source: `TransactionLog`. Version 1 is written, as Kafka does once `transaction.version` is above 0; both are read.
+//! Source: `TransactionLog`. As in Kafka, version 0 is written at `transaction.version` 0, and version 1 above it. Both are read.
 
 use bytes::{BufMut, BytesMut};
 use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 
 use super::{Partitions, TransactionLogValue, TransactionRecord};
-use crate::record::{CoordinatorRecord, RecordError, split_number};
+use crate::record::{CoordinatorRecord, RecordError, ValueVersions, split_number};
 
 const TRANSACTION_LOG: i16 = 0;
 
@@ -17,8 +17,8 @@ impl CoordinatorRecord for TransactionRecord {
         Writer::new(key, Encoding::Plain).string(&self.transactional_id);
     }
 
-    fn write_value(&self, value: &mut BytesMut) -> bool {
-        self.value.as_ref().map(|state| state.write(value)).is_some()
+    fn write_value(&self, versions: ValueVersions, value: &mut BytesMut) -> bool {
+        self.value.as_ref().map(|state| state.write(versions.transaction_log, value)).is_some()
     }
 
     fn read(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
@@ -33,9 +33,10 @@ impl CoordinatorRecord for TransactionRecord {
 }
 
 impl TransactionLogValue {
-    fn write(&self, bytes: &mut BytesMut) {
-        bytes.put_i16(1);
-        let mut writer = Writer::new(bytes, Encoding::Flexible);
+    /// Version 0 has no tagged fields. Only `transaction.version` 2 needs them.
+    fn write(&self, version: i16, bytes: &mut BytesMut) {
+        bytes.put_i16(version);
+        let mut writer = Writer::new(bytes, if version == 0 { Encoding::Plain } else { Encoding::Flexible });
         writer.int64(self.producer_id);
         writer.int16(self.producer_epoch);
         writer.int32(self.transaction_timeout_ms);
@@ -115,7 +116,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::record::golden::{golden, written};
+    use crate::record::golden::{golden, written, written_at};
 
     const TIME: i64 = 1_700_000_000_000;
 
@@ -175,6 +176,19 @@ mod tests {
     #[test]
     fn a_transaction_of_version_0_is_read() {
         assert_eq!(read("transaction_v0").value, Some(ongoing()));
+    }
+
+    /// Kafka 3.3 could not load transactions of version 1 after a release.
+    #[test]
+    fn version_0_is_written_at_transaction_version_0() {
+        let value = Some(TransactionLogValue { previous_producer_id: 999, ..ongoing() });
+        let record = TransactionRecord { transactional_id: "tx".into(), value };
+        assert_eq!(written_at(30, 0, &record), golden("transaction_v0"));
+        assert_eq!(written_at(7, 1, &record).1.unwrap()[..2], [0, 1]);
+
+        let empty = TransactionRecord { value: read("transaction_empty").value, ..record };
+        let (key, value) = written_at(7, 0, &empty);
+        assert_eq!(TransactionRecord::read(&key, value.as_deref()), Ok(Some(empty)));
     }
 
     #[test]

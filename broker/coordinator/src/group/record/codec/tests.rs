@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::record::golden::{golden, written};
+use crate::record::golden::{golden, written, written_at};
 
 const TIME: i64 = 1_700_000_000_000;
 const A: Uuid = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -159,6 +159,23 @@ fn records_have_the_bytes_that_kafka_writes() {
     }
 }
 
+/// Kafka 3.3 could not load offsets of version 4 after a release, and the group had no offset.
+#[test]
+fn offsets_are_written_for_kafka_3_while_the_metadata_version_allows_it() {
+    let record = offset(Some(OffsetCommitValue { leader_epoch: 4, topic_id: A, ..committed() }));
+    for (metadata_version, name) in [(7, "offset_v3"), (21, "offset_v3"), (22, "offset")] {
+        assert_eq!(written_at(metadata_version, 0, &record), golden(name), "{metadata_version}");
+    }
+}
+
+#[test]
+fn no_value_of_a_classic_group_is_flexible_at_the_oldest_level() {
+    for (name, record) in offsets_and_classic_groups() {
+        let (_, value) = written_at(7, 0, &record);
+        assert!(value.is_none_or(|value| split_number(&value).unwrap().0 <= 3), "{name}");
+    }
+}
+
 #[test]
 fn offsets_of_every_version_are_read() {
     let check = |name, value| assert_eq!(read(name), Some(offset(Some(value))), "{name}");
@@ -196,6 +213,9 @@ fn what_kafka_4_0_wrote_about_partitions_is_read_and_forgotten() {
 #[test]
 fn other_types_are_skipped_and_later_versions_refused() {
     assert_eq!(read("share_group"), None);
+    for of_share_or_streams in (9..=15).chain(17..=23) {
+        assert_eq!(GroupRecord::read(&[0, of_share_or_streams], Some(&[0, 9])), Ok(None));
+    }
     let check = |name, version| {
         let (key, _) = golden(name);
         let refused = GroupRecord::read(&key, Some(&[0, version]));
