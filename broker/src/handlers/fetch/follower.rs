@@ -45,7 +45,7 @@ pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool
     context.version >= REPLICA_STATE
         && broker.id != context.node.id
         && broker.epoch <= state.replica_epoch
-        && (is_proven || !broker.has_feature(FETCH_PROOF))
+        && (is_proven || !(broker.has_feature(FETCH_PROOF) || image.is_left_by_kafka(broker)))
 }
 
 struct Row {

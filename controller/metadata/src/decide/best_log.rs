@@ -143,7 +143,8 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// Whether no replica is on a broker of a release that does not report logs.
+/// Whether no replica is on a broker of a release that does not report logs. A registration that Kafka left counts as
+/// such a broker: it may be gone for good, and no election must wait for its report.
 pub(super) fn all_can_report(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
     partition.replicas.iter().all(|id| image.brokers.get(*id).is_none_or(|broker| broker.reports_logs()))
 }

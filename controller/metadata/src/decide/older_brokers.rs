@@ -1,14 +1,29 @@
 //! Protects brokers of an older release during a rolling upgrade: a node stops at a record that it cannot read.
+//!
+//! An adopted cluster also has registrations that Apache Kafka made. They protect nothing: the guard keeps Kafka from
+//! starting, and Milena registers anew.
 
 use kafka_protocol::ResponseError;
 
 use super::answer::ApiError;
-use crate::image::{MetadataImage, SECURITY_RECORDS};
+use crate::image::{BrokerRegistration, MetadataImage, SECURITY_RECORDS};
+
+impl MetadataImage {
+    /// Whether Apache Kafka made this registration before the cluster was adopted.
+    pub fn is_left_by_kafka(&self, broker: &BrokerRegistration) -> bool {
+        self.adopted.is_some() && !broker.features.iter().any(|feature| feature.name.starts_with("milena."))
+    }
+}
+
+/// The registrations that Milena made, fenced ones included.
+pub(super) fn of_milena(image: &MetadataImage) -> impl Iterator<Item = &BrokerRegistration> {
+    image.brokers.iter().map(|broker| &**broker).filter(|broker| !image.is_left_by_kafka(broker))
+}
 
 /// Checks that every registered broker reads the records of ACLs, credentials and quotas. A fenced broker counts, because
 /// it may return with its old release.
 pub(super) fn check_security_records(image: &MetadataImage) -> Result<(), ApiError> {
-    let older = image.brokers.iter().find(|broker| !broker.has_feature(SECURITY_RECORDS));
+    let older = of_milena(image).find(|broker| !broker.has_feature(SECURITY_RECORDS));
     let Some(broker) = older else { return Ok(()) };
     let message = format!(
         "Broker {} runs a release without ACLs, credentials and quotas. Upgrade it, or unregister it if it is gone.",

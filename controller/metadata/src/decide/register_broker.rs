@@ -5,8 +5,8 @@
 //! incarnation's epoch as the one it stopped under, else it is not eligible any more either.
 //!
 //! A broker that is not fenced counts as alive: another incarnation has to wait until its session is over. One on the same
-//! disk need not wait, because the controller refuses it before this while the earlier process runs. Absent: the cluster id,
-//! which the caller knows.
+//! disk need not wait, because the controller refuses it before this while the earlier process runs. Nor does the successor
+//! of an Apache Kafka. Absent: the cluster id, which the caller knows.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ fn register(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Resul
     let image = context.image;
     let id = request.broker_id.0;
     // The deciding node's own broker can only be a successor: it registers from the process that decides.
-    if id != context.node_id && image.brokers.get(id).is_some_and(|existing| is_duplicate(existing, request)) {
+    let of_milena = image.brokers.get(id).filter(|existing| !image.is_left_by_kafka(existing));
+    if id != context.node_id && of_milena.is_some_and(|existing| is_duplicate(existing, request)) {
         return Err(ResponseError::DuplicateBrokerRegistration);
     }
     check_directories(image, request)?;

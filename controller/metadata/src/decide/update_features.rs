@@ -23,6 +23,7 @@ use crate::image::{
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
 use super::answer::ApiError;
+use super::older_brokers::of_milena;
 use super::{Context, Decision, Response};
 
 const UPGRADE: i8 = 1;
@@ -196,7 +197,7 @@ fn reason_not_supported(context: &Context<'_>, name: &str, level: i16) -> Option
         return Some(format!("Feature {name} not found."));
     }
     reason(format!("Local controller {}", context.node_id), ours).or_else(|| {
-        context.image.brokers.iter().find_map(|broker| {
+        of_milena(context.image).find_map(|broker| {
             let feature = broker.features.iter().find(|feature| &*feature.name == name);
             let range = feature.map(|feature| (feature.min_supported_version, feature.max_supported_version));
             reason(format!("Broker {}", broker.id), range)
