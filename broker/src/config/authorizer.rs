@@ -31,7 +31,7 @@ pub(super) fn read(
         return Ok(None);
     }
     if WITH_ZOOKEEPER.contains(&class) {
-        warnings.push(format!("{CLASS}={class} acts as {STANDARD}: ACLs in ZooKeeper are not read, create them again"));
+        warnings.push(format!("{CLASS}={class} acts as {STANDARD}: ACLs in ZooKeeper are read only at an adoption"));
     } else if class != STANDARD {
         let reason = format!("an authorizer written in Java cannot run in this broker; it has {STANDARD}");
         return Err(ConfigError::NotSupported { key: CLASS.to_owned(), value: class.to_owned(), reason });

@@ -10,7 +10,7 @@ use super::{
     BrokerSettings, ConfigError, ServerConfig,
     broker_keys::{UpdateMode, base_name, broker_key, replication_rate},
     describe::synonym_names,
-    listeners, log_config,
+    legacy, listeners, log_config,
     providers::Providers,
     readvertised, rules, sasl,
     settings::is_listener_limit,
@@ -113,15 +113,18 @@ fn readable(configs: &ConfigMap) -> ConfigMap {
 fn overlay(static_config: &BTreeMap<String, String>, default: &ConfigMap, own: &ConfigMap) -> BTreeMap<String, String> {
     let mut set = static_config.clone();
     let is_dynamic = |key: &str| broker_key(key).is_some_and(|key| key.update_mode != UpdateMode::ReadOnly);
-    for (key, value) in default.iter().chain(own) {
-        if is_listener_limit(key) || tls::of_single_listener(key).is_some_and(is_dynamic) {
-            set.insert(key.to_string(), value.to_string());
-        } else if is_dynamic(key) {
-            for synonym in synonym_names(key) {
-                set.remove(synonym);
+    for layer in [default, own] {
+        for (key, value) in layer {
+            if is_listener_limit(key) || tls::of_single_listener(key).is_some_and(is_dynamic) {
+                set.insert(key.to_string(), value.to_string());
+            } else if is_dynamic(key) {
+                for synonym in synonym_names(key) {
+                    set.remove(synonym);
+                }
+                set.insert(key.to_string(), value.to_string());
             }
-            set.insert(key.to_string(), value.to_string());
         }
+        set.extend(legacy::timestamp_limits(|key| layer.get(key).map(|value| &**value)));
     }
     set
 }
@@ -292,17 +295,15 @@ fn validate<'a>(
     resulting: &ConfigMap,
     order: impl Iterator<Item = &'a str>,
 ) -> Result<(), InvalidAlteration> {
-    let mut names: Vec<&str> = order.filter(|name| resulting.contains_key(*name)).collect();
-    // A stored value that cannot be read has no effect. It must not refuse a change of other keys, or its own removal.
+    let names: Vec<&str> = order.filter(|name| resulting.contains_key(*name)).collect();
+    // Only the keys of the request are checked one by one. A stored entry that has no effect, such as one that Kafka 3
+    // accepted, must not refuse a change of other keys, or its own removal.
     let sent = resulting.iter().filter(|(name, _)| names.contains(&&***name));
     let sent = sent.map(|(name, value)| (Arc::clone(name), Arc::clone(value)));
     let resulting: &ConfigMap = &readable(resulting).into_iter().chain(sent).collect();
     let is_at_controller = matches!(scope, BrokerScope::AtController(_));
     if is_at_controller {
         check_cordons_nothing(scope.stored(config, image), resulting)?;
-    } else {
-        let others: Vec<&str> = resulting.keys().map(|name| &**name).filter(|name| !names.contains(name)).collect();
-        names.extend(others);
     }
 
     let listed = |what: &str, matches: &dyn Fn(&str) -> bool| {
@@ -321,7 +322,7 @@ fn validate<'a>(
     listed("These security configs can be dynamically updated only per-listener using the listener prefix", &|name| {
         PER_LISTENER_ONLY.contains(&name)
     })?;
-    for (name, value) in resulting {
+    for (name, value) in resulting.iter().filter(|(name, _)| names.contains(&&***name)) {
         check_type(base_name(name), value)?;
     }
     let node_id = scope.node_id(config);
@@ -454,7 +455,7 @@ fn check_whole(
             "Log cleaner threads cannot be increased to more than double the current value {old_cleaners}"
         )));
     }
-    check_listeners(config, &new, after)
+    check_listeners(config, &new, before, after)
 }
 
 /// `DynamicLogConfig.validateReconfiguration`: what is kept locally is a part of what is kept at all. A file may say otherwise.
@@ -497,11 +498,11 @@ fn check_listener_limits(
 fn check_listeners(
     config: &ServerConfig,
     values: &Values,
+    before: &BTreeMap<String, String>,
     set: &BTreeMap<String, String>,
 ) -> Result<(), InvalidAlteration> {
-    if set.get("listeners") == config.static_config.get("listeners")
-        && set.get("listener.security.protocol.map") == config.static_config.get("listener.security.protocol.map")
-    {
+    let is_harmless = |key: &str| set.get(key) == before.get(key) || set.get(key) == config.static_config.get(key);
+    if is_harmless("listeners") && is_harmless("listener.security.protocol.map") {
         return Ok(());
     }
     let network = listeners::network(values, set, config.process_roles, Unset::AsKafka)

@@ -10,7 +10,7 @@ use milena_coordinator::group::consumer::assignor::Assignor;
 use super::{
     ConfigError,
     broker_keys::{base_name, broker_key},
-    rules,
+    legacy, rules,
     sasl_keys::{self, sasl_key},
     settings::{RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
     tls,
@@ -112,7 +112,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
             "zookeeper.",
             "inter.broker.protocol.version",
             "log.message.format.version",
-            "log.message.timestamp.difference.max.ms",
             "log.message.downconversion.enable",
             "offsets.commit.required.acks",
             "password.encoder.",
@@ -130,7 +129,8 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 11] = [
+const SPOKEN_FOR: [&str; 12] = [
+    legacy::TIMESTAMP_DIFFERENCE,
     "super.users",
     "allow.everyone.if.no.acl.found",
     "host.name",

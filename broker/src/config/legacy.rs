@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use super::{ConfigError, shipped::Unset};
 
+pub(super) const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
+
 /// Rewrites the set into today's keys; returns one warning for each thing that a person should know.
 pub(super) fn translate(set: &mut BTreeMap<String, String>, unset: Unset) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
@@ -15,7 +17,21 @@ pub(super) fn translate(set: &mut BTreeMap<String, String>, unset: Unset) -> Res
         warnings.push("delegation.token.master.key was renamed: it is taken as delegation.token.secret.key".to_owned());
         set.entry("delegation.token.secret.key".to_owned()).or_insert(secret);
     }
+    for (key, limit) in timestamp_limits(|key| set.get(key).map(String::as_str)) {
+        warnings.push(format!("{TIMESTAMP_DIFFERENCE} was removed in Kafka 4.0: it is taken as {key}={limit}"));
+        set.insert(key, limit);
+    }
     Ok(warnings)
+}
+
+/// The keys that `log.message.timestamp.difference.max.ms` sets in one layer of the configuration, with their values.
+pub(super) fn timestamp_limits<'a>(layer: impl Fn(&str) -> Option<&'a str>) -> Vec<(String, String)> {
+    let limit = layer(TIMESTAMP_DIFFERENCE).and_then(|text| text.trim().parse::<i64>().ok());
+    let Some(limit) = limit.filter(|limit| *limit >= 0) else { return Vec::new() };
+
+    let successors = ["log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"];
+    let unset = successors.into_iter().filter(|key| layer(key).is_none());
+    unset.map(|key| (key.to_owned(), limit.to_string())).collect()
 }
 
 /// `broker.id` is a synonym of `node.id`; the -1 of old files asked ZooKeeper for a number.

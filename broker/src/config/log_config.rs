@@ -63,7 +63,9 @@ pub(super) fn retention_ms(values: &Values) -> i64 {
 /// not parse (written before the key had its present type) gives way to the broker's.
 pub fn log_config(topic: &ConfigMap, broker: &LogConfig) -> LogConfig {
     let mut config = broker.clone();
-    for name in topic.keys() {
+    // A removed key may set the two limits.
+    let limits = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+    for name in topic.keys().map(|name| &**name).chain(limits) {
         if let Some(value) = topic_config::own_value(topic, name) {
             set(&mut config, name, &value);
         }
@@ -183,6 +185,13 @@ mod tests {
         let config =
             log_config(&topic(&[("internal.segment.bytes", "7"), ("segment.bytes", "2000000")]), &LogConfig::default());
         assert_eq!(config.segment_bytes, 7);
+    }
+
+    #[test]
+    fn the_removed_limit_of_timestamps_acts_where_its_successor_is_not_set() {
+        let own = [("message.timestamp.difference.max.ms", "7"), ("message.timestamp.before.max.ms", "9")];
+        let config = log_config(&topic(&own), &LogConfig::default());
+        assert_eq!((config.message_timestamp_before_max_ms, config.message_timestamp_after_max_ms), (9, 7));
     }
 
     #[test]

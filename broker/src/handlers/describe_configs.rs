@@ -125,7 +125,17 @@ fn describe_topic(context: &Context<'_>, image: &MetadataImage, name: &str) -> R
         return Err((ResponseError::UnknownTopicOrPartition, String::new()));
     }
     let layers = context.node.layers(image);
-    Ok(entries(topic_config::describe(image.configs.topic(name), &layers)))
+    let own = image.configs.topic(name);
+    let mut described = entries(topic_config::describe(own, &layers));
+
+    // An adopted topic may have keys that Kafka 4 removed. Older tools delete only a key that is listed.
+    let source = ConfigSource::DynamicTopicConfig;
+    for (name, value) in own.iter().filter(|(name, _)| topic_config::definition(name).is_none()) {
+        let (name, value) = (name.to_string(), Some(value.to_string()));
+        let synonyms = vec![ConfigSynonym { name: name.clone(), value: value.clone(), source }];
+        described.push(ConfigEntry { name, value, source, read_only: false, sensitive: false, kind: None, synonyms });
+    }
+    Ok(described)
 }
 
 fn describe_group(context: &Context<'_>, image: &MetadataImage, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {

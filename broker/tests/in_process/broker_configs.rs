@@ -345,3 +345,38 @@ fn stored_values_that_cannot_be_read_are_deleted_one_by_one() {
         assert!(alter(scope, name, AlterOperation::Set, Some("none")).is_err(), "{name}");
     }
 }
+
+#[test]
+fn configs_that_an_older_kafka_stored_can_be_deleted_and_block_nothing() {
+    let config = described_config();
+    let stored = "log.message.format.version=2.8 | log.segment.bytes=1024 | metric.reporters=com.example.Reporter | \
+                  advertised.listeners=PLAINTEXT://old:1 | listeners=PLAINTEXT://:1 | ssl.keystore.type=JKS | \
+                  principal.builder.class=com.example.Builder";
+    let image = image(&[("1", stored), ("", "log.message.downconversion.enable=false | log.dirs=/old")]);
+    let check = |scope, name: &str, operation, value| {
+        let alterations = [Alteration { name, operation, value }];
+        assert_eq!(validate_broker_alter(&config, &image, scope, &alterations), Ok(()), "{name}");
+    };
+
+    for scope in [BrokerScope::ThisBroker, BrokerScope::ClusterDefault, BrokerScope::AtController(Some(1))] {
+        check(scope, "log.retention.ms", AlterOperation::Set, Some("5"));
+    }
+    for (name, _) in keys(stored) {
+        check(BrokerScope::ThisBroker, &name, AlterOperation::Delete, None);
+    }
+}
+
+#[test]
+fn the_removed_limit_of_timestamps_acts_in_each_layer() {
+    let file = keys("log.message.timestamp.difference.max.ms=5 | log.message.timestamp.before.max.ms=6");
+    let live = LiveConfig::new(&ServerConfig::from_properties(file).unwrap());
+    let limits = || {
+        let log = live.settings().log.clone();
+        (log.message_timestamp_before_max_ms, log.message_timestamp_after_max_ms)
+    };
+    assert_eq!(limits(), (6, 5));
+
+    let default = ("", "log.message.timestamp.difference.max.ms=7");
+    live.on_image(&image(&[default, ("1", "log.message.timestamp.after.max.ms=8")]));
+    assert_eq!(limits(), (7, 8));
+}

@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 
 use crate::image::ConfigMap;
 
-pub use definitions::{INTERNAL_SEGMENT_BYTES, Synonym, TOPIC_CONFIGS, Unit, definition, server_default, synonyms};
+pub use definitions::{
+    INTERNAL_SEGMENT_BYTES, Synonym, TOPIC_CONFIGS, Unit, definition, predecessor, server_default, synonyms,
+};
 pub use inherit::{EffectiveConfig, ResolvedConfig, describe, effective, own_value, resolve};
 pub use validate::validate;
 

@@ -92,7 +92,8 @@ pub(super) fn check(
     resource: &ConfigResource,
     changes: &BTreeMap<Arc<str>, Option<Arc<str>>>,
 ) -> Result<(), ApiError> {
-    let mut all: ConfigMap = context.image.configs.get(resource).clone();
+    let stored = context.image.configs.get(resource);
+    let mut all: ConfigMap = stored.clone();
     for (key, value) in changes {
         if context.image.features.elr_enabled() {
             check_min_isr(resource, key, value.as_deref())?;
@@ -121,7 +122,7 @@ pub(super) fn check(
     }
     let invalid = |message: &str| Err(ApiError::new(ResponseError::InvalidRequest, message));
     match resource.resource_type {
-        ConfigResourceType::Topic => check_topic(context, &resource.name, &all),
+        ConfigResourceType::Topic => check_topic(context, &resource.name, &without_outdated(all, stored)),
         ConfigResourceType::Broker => check_broker(context, &resource.name),
         ConfigResourceType::Group if resource.name.is_empty() => invalid("Default group resources are not allowed."),
         ConfigResourceType::ClientMetrics if resource.name.is_empty() => invalid("Subscription name can't be empty"),
@@ -134,6 +135,16 @@ pub(super) fn check(
         },
         ConfigResourceType::BrokerLogger => invalid("Unexpected resource type BROKER_LOGGER"),
     }
+}
+
+/// Leaves out the stored entries that stay as they are and that would be refused today. An adopted topic may have keys
+/// that Kafka 4 removed, or values below its limits.
+fn without_outdated(all: ConfigMap, stored: &ConfigMap) -> ConfigMap {
+    let is_outdated = |(key, value): &(Arc<str>, Arc<str>)| {
+        stored.get(key) == Some(value)
+            && topic_config::validate(&ConfigMap::unit(Arc::clone(key), Arc::clone(value))).is_err()
+    };
+    all.into_iter().filter(|entry| !is_outdated(entry)).collect()
 }
 
 fn check_topic(context: &Context<'_>, name: &str, all: &ConfigMap) -> Result<(), ApiError> {

@@ -175,6 +175,19 @@ pub fn synonyms(topic_config: &str) -> &'static [Synonym] {
     }
 }
 
+/// The removed key of a topic or a broker that gives `key` its value, unless `key` is set beside it (KIP-937).
+pub fn predecessor(key: &str) -> Option<&'static str> {
+    match key {
+        "message.timestamp.before.max.ms" | "message.timestamp.after.max.ms" => {
+            Some("message.timestamp.difference.max.ms")
+        }
+        "log.message.timestamp.before.max.ms" | "log.message.timestamp.after.max.ms" => {
+            Some("log.message.timestamp.difference.max.ms")
+        }
+        _ => None,
+    }
+}
+
 /// The default of a broker key that topics inherit from; None when it has none.
 pub fn server_default(server_config: &str) -> Option<&'static str> {
     match server_config {

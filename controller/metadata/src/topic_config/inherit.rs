@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use crate::config_def::{ConfigDef, Value};
 use crate::image::ConfigMap;
 
-use super::definitions::{INTERNAL_SEGMENT_BYTES, TOPIC_CONFIGS, Unit, definition, server_default, synonyms};
+use super::definitions::{
+    INTERNAL_SEGMENT_BYTES, TOPIC_CONFIGS, Unit, definition, predecessor, server_default, synonyms,
+};
 use super::{ConfigSource, Layers};
 
 /// A key of a topic as CreateTopics answers it.
@@ -115,7 +117,12 @@ fn describe_one(definition: &'static ConfigDef, topic: &ConfigMap, layers: &Laye
 
 /// What a topic's own configuration says of a key; None if it says nothing that parses.
 pub fn own_value(topic: &ConfigMap, name: &str) -> Option<Value> {
-    definition(name)?.parse_type(topic.get(name)?).ok()
+    definition(name)?.parse_type(stored(topic, name)?).ok()
+}
+
+/// The stored value of a key, or else that of its predecessor.
+fn stored<'a>(configs: &'a ConfigMap, key: &str) -> Option<&'a str> {
+    configs.get(key).or_else(|| configs.get(predecessor(key)?)).map(|value| &**value)
 }
 
 /// The value that acts: of two broker keys for one topic key the finer one wins (ms before minutes before hours), each
@@ -147,7 +154,7 @@ impl<'a> Layers<'a> {
         }
         fn lookup<'a>(layer: Layer<'a>) -> impl Fn(&str) -> Option<&'a str> + use<'a> {
             move |key: &str| match &layer {
-                Layer::Dynamic(configs) => configs.get(key).map(|value| &**value),
+                Layer::Dynamic(configs) => stored(configs, key),
                 Layer::Static(configs) => configs.get(key).map(String::as_str),
             }
         }

@@ -13,7 +13,7 @@ use milena_metadata::{Operation, Record, Response};
 use crate::support::{Cluster, text};
 use crate::topics::{create, new_topic};
 
-fn map(pairs: &[(&str, &str)]) -> ConfigMap {
+pub(crate) fn map(pairs: &[(&str, &str)]) -> ConfigMap {
     pairs.iter().map(|(key, value)| (Arc::<str>::from(*key), Arc::<str>::from(*value))).collect()
 }
 
@@ -194,7 +194,7 @@ fn an_internal_key_is_described_only_when_it_is_set() {
 
 type Change<'a> = (&'a str, i8, Option<&'a str>);
 
-fn resource(kind: i8, name: &str, changes: &[Change<'_>]) -> AlterConfigsResource {
+pub(crate) fn resource(kind: i8, name: &str, changes: &[Change<'_>]) -> AlterConfigsResource {
     let config = |(key, operation, value): &Change<'_>| {
         AlterableConfig::default().with_name(text(key)).with_config_operation(*operation).with_value(value.map(text))
     };
@@ -204,7 +204,7 @@ fn resource(kind: i8, name: &str, changes: &[Change<'_>]) -> AlterConfigsResourc
         .with_configs(changes.iter().map(config).collect())
 }
 
-fn alter(cluster: &mut Cluster, resources: Vec<AlterConfigsResource>) -> Vec<(i16, Option<String>)> {
+pub(crate) fn alter(cluster: &mut Cluster, resources: Vec<AlterConfigsResource>) -> Vec<(i16, Option<String>)> {
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
     match cluster.run(Operation::IncrementalAlterConfigs { version: 1, request }).response {
         Response::IncrementalAlterConfigs(response) => response

@@ -12,7 +12,7 @@ use crate::support::{Cluster, text};
 
 const ELR: &str = "eligible.leader.replicas.version";
 
-fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16, i8)]) -> (i16, Option<String>, usize) {
+pub(crate) fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16, i8)]) -> (i16, Option<String>, usize) {
     let update = |(name, level, upgrade_type): &(&str, i16, i8)| {
         FeatureUpdateKey::default()
             .with_feature(text(name))

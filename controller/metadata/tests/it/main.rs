@@ -1,6 +1,8 @@
 //! The metadata crate as the controller and the handlers see it.
 
 #[cfg(test)]
+mod adopted;
+#[cfg(test)]
 #[path = "../../../../protocol/tests/guard/allocations.rs"]
 mod allocations;
 #[cfg(test)]

@@ -21,7 +21,7 @@ use proptest::prelude::*;
 
 use crate::support::{Cluster, text, topic_name};
 
-fn cluster_with_tokens() -> Cluster {
+pub(crate) fn cluster_with_tokens() -> Cluster {
     let mut cluster = Cluster::with_brokers(1);
     cluster.static_config.insert("delegation.token.secret.key".into(), "secret".into());
     cluster
@@ -61,7 +61,7 @@ fn one_mutation_a_second() -> Operation {
     Operation::AlterClientQuotas { version: 1, request: AlterClientQuotasRequest::default().with_entries(vec![entry]) }
 }
 
-fn one_of_each() -> [Operation; 4] {
+pub(crate) fn one_of_each() -> [Operation; 4] {
     let upsertion = ScramCredentialUpsertion::default().with_name(text("alice")).with_mechanism(1);
     let upsertion = upsertion.with_iterations(4096).with_salt("pepper".into()).with_salted_password("any".into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
