@@ -8,15 +8,16 @@ mod listeners;
 mod log_dirs;
 mod secrets;
 mod setup;
+mod volume;
 mod wurstmeister;
 
 use std::{
-    io::Write as _,
+    io::{self, Write as _},
     path::Path,
-    process::{Command, ExitCode, Stdio},
+    process::{Command, ExitCode, ExitStatus, Stdio},
 };
 
-use clap::Args;
+use clap::{Args, Subcommand};
 
 use super::{Place, check, fail, property, say, serve};
 use crate::config::{Sources, given, properties};
@@ -33,6 +34,18 @@ pub(super) struct Arguments {
     /// Variables to add to the environment
     #[arg(value_name = "KEY=VALUE", value_parser = property)]
     variables: Vec<(String, String)>,
+    #[command(subcommand)]
+    instead: Option<Instead>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Instead {
+    /// Run milena storage with this configuration: adopt --dry-run, release, info
+    Storage {
+        /// The command and its options, without --config
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
 }
 
 pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> ExitCode {
@@ -46,11 +59,19 @@ pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> E
             say(&as_file(&sources)?);
             return Ok(ExitCode::SUCCESS);
         }
+        if let Some(Instead::Storage { words }) = &arguments.instead {
+            for warning in &setup.extras.warnings {
+                say(&format!("warning: {warning}"));
+            }
+            return Ok(if storage(&setup, words)?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        }
+
         if let Some(controllers) = setup.variable("KAFKA_INITIAL_CONTROLLERS")
             && let Some(cluster_id) = setup.variable("CLUSTER_ID")
             && setup.list("process.roles").contains(&"controller")
+            && !log_dirs::forbids_formatting(&setup)
         {
-            format(&as_file(&sources)?, cluster_id, controllers).map_err(|error| format!("cannot format: {error}"))?;
+            format(&setup, cluster_id, controllers)?;
         }
         Ok(serve::run(&sources, Place::Foreground, setup.extras))
     };
@@ -64,7 +85,8 @@ fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> 
     wurstmeister::run_commands(&mut setup)?;
     wurstmeister::host_and_port(&mut setup);
     listeners::complete(&mut setup);
-    log_dirs::choose(&mut setup);
+    log_dirs::choose(&mut setup)?;
+    log_dirs::check_user(&mut setup)?;
     log_dirs::name_the_cluster(&mut setup);
     replicate_internal_topics(&mut setup);
     secrets::stores(&mut setup)?;
@@ -102,15 +124,29 @@ fn as_file(sources: &Sources) -> Result<String, String> {
 }
 
 /// Runs `milena storage format` for the first voters of a dynamic quorum.
-fn format(file: &str, cluster_id: &str, controllers: &str) -> std::io::Result<()> {
-    let mut storage = Command::new(std::env::current_exe()?)
-        .args(["storage", "format", "--ignore-formatted", "--config=/dev/stdin"])
-        .args([format!("--cluster-id={cluster_id}"), format!("--initial-controllers={controllers}")])
-        .stdin(Stdio::piped())
-        .spawn()?;
-    storage.stdin.take().expect("it is piped").write_all(file.as_bytes())?;
-    let status = storage.wait()?;
-    if status.success() { Ok(()) } else { Err(std::io::Error::other(status.to_string())) }
+fn format(setup: &Setup, cluster_id: &str, controllers: &str) -> Result<(), String> {
+    let (cluster_id, controllers) =
+        (format!("--cluster-id={cluster_id}"), format!("--initial-controllers={controllers}"));
+    let status = storage(setup, &["format".to_owned(), "--ignore-formatted".to_owned(), cluster_id, controllers])?;
+    if status.success() { Ok(()) } else { Err(format!("cannot format: {status}")) }
+}
+
+/// Runs `milena storage` with the container's configuration. It goes through a pipe, because it holds passwords.
+fn storage(setup: &Setup, words: &[String]) -> Result<ExitStatus, String> {
+    let file = as_file(&setup.sources())?;
+    let run = || -> io::Result<ExitStatus> {
+        let mut storage = Command::new(std::env::current_exe()?)
+            .arg("storage")
+            .args(words)
+            .arg("--config=/dev/stdin")
+            .envs(setup.variable("KAFKA_OPTS").map(|options| ("KAFKA_OPTS", options)))
+            .stdin(Stdio::piped())
+            .spawn()?;
+        // A command that ends before it reads, such as one with a wrong option, has said why.
+        let _ = storage.stdin.take().expect("it is piped").write_all(file.as_bytes());
+        storage.wait()
+    };
+    run().map_err(|error| format!("cannot run milena storage: {error}"))
 }
 
 #[cfg(test)]

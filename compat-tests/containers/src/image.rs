@@ -44,6 +44,18 @@ pub(crate) fn keeps_its_data_on_a_volume() -> Outcome {
     read_back("localhost:9092")
 }
 
+/// The volume has the owner and the marks that bitnami's Kafka leaves.
+pub(crate) fn finds_a_volume_of_another_user() -> Outcome {
+    let docker = "docker run --rm -v of-kafka:/bitnami/kafka";
+    let script = "cd /bitnami/kafka/data; mkdir __cluster_metadata-0; \
+                  printf \"%s\\n\" version=1 node.id=1 cluster.id=of-kafka >meta.properties";
+    run(&format!("{docker} --user 1001:0 milena bash -ec '{script}'"))?;
+
+    expect(&format!("{docker} milena milena docker --check 2>&1 | grep -o 'user 1001:0'"), "user 1001:0")?;
+    let info = format!("{docker} --user 1001:0 milena milena docker storage info");
+    expect(&format!("{info} | grep -o cluster.id=of-kafka"), "cluster.id=of-kafka")
+}
+
 /// In a container, `kafka-server-stop.sh` finds no brokers of other tests.
 pub(crate) fn server_scripts() -> Outcome {
     expect("docker run -i milena bash -e <\"$FILES\"/server-scripts.sh", "2 ended with 143\n1 serves\n1 ended with 143")

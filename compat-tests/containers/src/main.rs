@@ -26,9 +26,10 @@ use clap::Parser;
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 type Test = (&'static str, fn() -> Outcome);
 
-const TESTS: [Test; 14] = [
+const TESTS: [Test; 15] = [
     ("image/size", image::is_small),
     ("image/read-only", image::keeps_its_data_on_a_volume),
+    ("image/volume-of-kafka", image::finds_a_volume_of_another_user),
     ("image/variables", compose::variables_of_other_images),
     ("image/scripts", image::server_scripts),
     ("image/secured", compose::secured),

@@ -1,8 +1,15 @@
 //! Where a container keeps its data. Each image has a place of its own, and the user's volume tells which one is meant.
+//!
+//! A node never begins empty beside the data that Kafka left in one of these places. If there is a doubt, it does not start.
 
-use std::path::Path;
+use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path};
 
-use super::setup::Setup;
+use milena_controller::METADATA_DIRECTORY;
+
+use super::{
+    setup::Setup,
+    volume::{Formatted, Kind, User},
+};
 
 /// The volume that the image declares.
 const DEFAULT: &str = "/var/lib/kafka/data";
@@ -16,28 +23,48 @@ const VOLUMES: [(&str, &str); 5] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
 ];
 
+const REMEDY: &str = "Set KAFKA_LOG_DIRS to the directory of this node";
+
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// Data is never left behind, and only a variable puts new data where it ends with the container.
-pub(super) fn choose(setup: &mut Setup) {
-    let configured = configured(setup);
-    if setup.variable("KAFKA_LOG_DIRS").is_some() || configured.iter().any(|dir| is_formatted(setup, dir)) {
-        return;
+pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
+    if setup.variable("KAFKA_LOG_DIRS").is_some() || configured(setup).iter().any(|dir| is_formatted(setup, dir)) {
+        return Ok(());
     }
-    let mounts = setup.mounts();
-    let is_kept = |dir: &&str| mounts.iter().any(|(_, point)| point != "/" && Path::new(dir).starts_with(point));
-    if is_formatted(setup, DEFAULT) {
-        setup.set("log.dirs", DEFAULT);
-    } else if setup.key_of_variables("log.dirs").is_none() && !configured.iter().any(is_kept) {
-        let dir = on_a_volume(setup).unwrap_or_else(|| DEFAULT.to_owned());
+
+    let usual = usual(setup);
+    let is_ours = |dir: &String| Formatted::read(setup, dir).is_some_and(|found| found.kind != Kind::OfKafka);
+    let found = if usual.as_ref().is_some_and(is_ours) { None } else { search(setup, usual.is_none())? };
+    if let Some(dir) = found.or(usual) {
         setup.set("log.dirs", &dir);
     }
+    Ok(())
+}
+
+/// Refuses directories of Kafka that the container's user cannot write.
+pub(super) fn check_user(setup: &mut Setup) -> Result<(), String> {
+    let dirs = formatted(setup);
+    // A node of Milena starts with a log dir that it cannot use, and leaves it offline.
+    let has_metadata = dirs.iter().any(|found| setup.path(&found.dir).join(METADATA_DIRECTORY).exists());
+    if !has_metadata && dirs.iter().any(|found| found.kind == Kind::OfKafka) {
+        for found in dirs {
+            let warning = User::of_this_process().check(&setup.path(&found.dir))?;
+            setup.extras.warnings.extend(warning);
+        }
+    }
+    Ok(())
+}
+
+/// Whether Kafka wrote a directory of this node, or it has the guard. No other directory may be formatted then.
+pub(super) fn forbids_formatting(setup: &Setup) -> bool {
+    formatted(setup).iter().any(|found| found.kind != Kind::Other)
 }
 
 /// Gives new directories a cluster id. Nodes that meet in ZooKeeper agree on one there.
 pub(super) fn name_the_cluster(setup: &mut Setup) {
-    if setup.variable("CLUSTER_ID").is_some() || configured(setup).iter().any(|dir| is_formatted(setup, dir)) {
+    if setup.variable("CLUSTER_ID").is_some() || !formatted(setup).is_empty() {
         return;
     }
     let of_bitnami = setup.variable("KAFKA_KRAFT_CLUSTER_ID").or(setup.variable("KAFKA_CLUSTER_ID"));
@@ -50,8 +77,25 @@ fn configured(setup: &Setup) -> Vec<&str> {
     setup.list(if setup.key("log.dirs").is_some() { "log.dirs" } else { "log.dir" })
 }
 
+/// The formatted ones of the log dirs and the metadata log dir.
+fn formatted(setup: &Setup) -> Vec<Formatted> {
+    let dirs: BTreeSet<&str> = configured(setup).into_iter().chain(setup.key("metadata.log.dir")).collect();
+    dirs.into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect()
+}
+
 fn is_formatted(setup: &Setup, dir: &str) -> bool {
     setup.path(dir).join("meta.properties").exists()
+}
+
+/// The log dir of a node that began on Milena. `None` stands for the configured ones.
+fn usual(setup: &Setup) -> Option<String> {
+    if is_formatted(setup, DEFAULT) {
+        return Some(DEFAULT.to_owned());
+    }
+    let mounts = setup.mounts();
+    let is_kept = |dir: &&str| mounts.iter().any(|(_, point)| point != "/" && Path::new(dir).starts_with(point));
+    let is_configured = setup.key_of_variables("log.dirs").is_some() || configured(setup).iter().any(is_kept);
+    (!is_configured).then(|| on_a_volume(setup).unwrap_or_else(|| DEFAULT.to_owned()))
 }
 
 fn on_a_volume(setup: &Setup) -> Option<String> {
@@ -63,4 +107,59 @@ fn on_a_volume(setup: &Setup) -> Option<String> {
         return Some(format!("/kafka/kafka-logs-{}", name.unwrap_or_default()));
     }
     VOLUMES.iter().find(|(point, _)| is_mounted(point)).map(|(_, dir)| (*dir).to_owned())
+}
+
+/// The one place of an image that has data. With `is_configured`, the user has named new log dirs, and data elsewhere is refused.
+fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> {
+    let places: BTreeSet<&str> = VOLUMES.iter().map(|(_, dir)| *dir).chain([DEFAULT]).collect();
+    let mut found: Vec<Formatted> = places.into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
+    found.extend(of_wurstmeister(setup)?);
+    found.retain(|found| !is_configured || found.kind != Kind::Other);
+
+    match &*found {
+        [] => Ok(None),
+        [only] if !is_configured => Ok(Some(only.dir.clone())),
+        [only] => {
+            Err(format!("{} has data, and the configured {} has none. {REMEDY}", only.dir, configured(setup).join(",")))
+        }
+        _ => Err(format!("Several directories have data: {}. {REMEDY}", listed(&found))),
+    }
+}
+
+/// The directories in `/kafka` that may be this node's. That image names them by the host, which changes with the container.
+fn of_wurstmeister(setup: &Setup) -> Result<Vec<Formatted>, String> {
+    let entries = match fs::read_dir(setup.path("/kafka")) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            return Err(format!(
+                "Cannot look for data in /kafka: {error}. Run the container as the owner of that volume"
+            ));
+        }
+        entries => entries.into_iter().flatten().flatten(),
+    };
+    let names: BTreeSet<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let dirs = names.iter().filter(|name| name.starts_with("kafka-logs-")).map(|name| format!("/kafka/{name}"));
+    // Other nodes of Milena may share the volume.
+    let mut found: Vec<Formatted> =
+        dirs.filter_map(|dir| Formatted::read(setup, &dir)).filter(|found| found.kind != Kind::Other).collect();
+
+    let of_this_host = format!("/kafka/kafka-logs-{}", setup.variable("HOSTNAME").unwrap_or_default());
+    if found.iter().any(|found| found.dir == of_this_host) {
+        found.retain(|found| found.dir == of_this_host);
+        return Ok(found);
+    }
+    let Some(id) = setup.key("node.id").or(setup.key("broker.id")).filter(|id| *id != "-1") else { return Ok(found) };
+    let (own, others): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|found| found.node_id.as_ref().is_none_or(|found| found == id));
+    if own.is_empty() && others.iter().any(|found| found.kind == Kind::OfKafka) {
+        return Err(format!(
+            "Apache Kafka left data, but none of node {id}: {}. Check KAFKA_BROKER_ID. {REMEDY}",
+            listed(&others)
+        ));
+    }
+    Ok(own)
+}
+
+fn listed(found: &[Formatted]) -> String {
+    let shown = |found: &Formatted| format!("{} (node {})", found.dir, found.node_id.as_deref().unwrap_or("unknown"));
+    found.iter().map(shown).collect::<Vec<_>>().join(", ")
 }

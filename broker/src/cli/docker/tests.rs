@@ -70,6 +70,100 @@ fn the_data_goes_to_the_volume_and_stays_where_it_is() {
     check("KAFKA_ZOOKEEPER_CONNECT=zk & KAFKA_BROKER_ID=2", &[volume], &["log.dirs=/kafka/kafka-logs-2"]);
 }
 
+const OF_ZOOKEEPER: &str = "version=0\nbroker.id=1001";
+const GUARDED: &str = "version=1-in-use-by-milena-run-milena-storage-release\nnode.id=1001";
+
+#[track_caller]
+fn check_refused(variables: &str, files: &[(&str, &str)], reason: &str) {
+    let refusal = translated(variables, files).err().expect("a refusal");
+    assert!(refusal.contains(reason) && refusal.contains("Set KAFKA_LOG_DIRS"), "{refusal}");
+}
+
+#[test]
+fn the_data_of_each_image_is_found_and_keeps_its_cluster_id() {
+    let volumes = (MOUNTS, "1 2 8:1 /a /tmp rw\n1 2 8:1 /b /bitnami rw\n1 2 8:1 /c /kafka rw");
+    for dir in
+        ["var/lib/kafka/data", "tmp/kraft-combined-logs", "tmp/kafka-logs", "bitnami/kafka/data", "kafka/kafka-logs-a"]
+    {
+        let (meta, log) = (format!("{dir}/meta.properties"), format!("{dir}/__cluster_metadata-0/quorum-state"));
+        let expected = [&*format!("log.dirs=/{dir}"), "CLUSTER_ID="];
+        check("KAFKA_KRAFT_CLUSTER_ID=c", &[volumes, (&meta, "version=1"), (&log, "")], &expected);
+        check("KAFKA_ZOOKEEPER_CONNECT=zk & HOSTNAME=b", &[volumes, (&meta, OF_ZOOKEEPER)], &expected);
+        check("HOSTNAME=c", &[volumes, (&meta, GUARDED)], &expected);
+    }
+}
+
+#[test]
+fn a_doubt_about_the_data_is_refused() {
+    let (confluent, bitnami) = ((FORMATTED.0, OF_ZOOKEEPER), ("bitnami/kafka/data/meta.properties", OF_ZOOKEEPER));
+    check_refused("", &[confluent, bitnami], "/bitnami/kafka/data (node 1001), /var/lib/kafka/data (node 1001)");
+    check_refused("KAFKA_CFG_LOG_DIRS=/new", &[bitnami], "the configured /new has none");
+    check("KAFKA_LOG_DIRS=/new", &[confluent, bitnami], &["log.dirs=/new"]);
+}
+
+#[test]
+fn a_node_of_milena_keeps_its_directory_beside_data_of_kafka() {
+    let of_kafka = ("kafka/kafka-logs-a/meta.properties", OF_ZOOKEEPER);
+    let left_over = ("var/lib/kafka/data/__cluster_metadata-0/quorum-state", "");
+    let metadata = ("var/lib/kafka/data/milena-metadata/starts", "");
+    check("", &[FORMATTED, metadata, left_over, of_kafka], &["log.dirs=/var/lib/kafka/data"]);
+
+    let (volume, ours) = ((MOUNTS, "1 2 8:1 /volume /kafka rw"), ("kafka/kafka-logs-2/meta.properties", "version=1"));
+    let variables = "KAFKA_ZOOKEEPER_CONNECT=zk & HOSTNAME=h";
+    check(&format!("{variables} & KAFKA_BROKER_ID=2"), &[volume, ours, of_kafka], &["log.dirs=/kafka/kafka-logs-2"]);
+    check(variables, &[volume, ours], &["log.dirs=/kafka/kafka-logs-h"]);
+}
+
+#[test]
+fn the_host_or_the_id_chooses_among_the_directories_of_wurstmeister() {
+    let volume = (MOUNTS, "1 2 8:1 /volume /kafka rw");
+    let [a, b, c] = ["a", "b", "c"].map(|host| format!("kafka/kafka-logs-{host}/meta.properties"));
+    let files = [volume, (&a, OF_ZOOKEEPER), (&b, OF_ZOOKEEPER), (&c, "version=0\nbroker.id=2")];
+    check("HOSTNAME=b & KAFKA_BROKER_ID=1001", &files, &["log.dirs=/kafka/kafka-logs-b"]);
+    check("HOSTNAME=new & KAFKA_BROKER_ID=2", &files, &["log.dirs=/kafka/kafka-logs-c"]);
+    check_refused(
+        "HOSTNAME=new & KAFKA_BROKER_ID=1001",
+        &files,
+        "logs-a (node 1001), /kafka/kafka-logs-b (node 1001).",
+    );
+    check_refused("HOSTNAME=new & KAFKA_BROKER_ID=-1", &files, "Several directories");
+    check_refused("HOSTNAME=new & KAFKA_BROKER_ID=3", &files, "none of node 3");
+
+    // A new node joins an adopted cluster.
+    check(
+        "KAFKA_ZOOKEEPER_CONNECT=zk & KAFKA_BROKER_ID=3",
+        &[volume, (&a, GUARDED)],
+        &["log.dirs=/kafka/kafka-logs-3"],
+    );
+}
+
+#[test]
+fn nothing_is_formatted_beside_a_directory_of_kafka_or_a_guarded_one() {
+    for (meta, is_forbidden) in [(OF_ZOOKEEPER, true), (GUARDED, true), ("version=1", false)] {
+        let root = tempfile::tempdir().unwrap();
+        fs::write(root.path().join("meta.properties"), meta).unwrap();
+        let variables = ["KAFKA_LOG_DIRS=/new", "KAFKA_METADATA_LOG_DIR=/"].into_iter().flat_map(property);
+        let setup = translate(variables, root.path()).unwrap();
+        assert_eq!(
+            (log_dirs::forbids_formatting(&setup), setup.variable("CLUSTER_ID")),
+            (is_forbidden, None),
+            "{meta}"
+        );
+    }
+}
+
+#[test]
+fn the_words_of_a_storage_command_are_passed_on() {
+    use clap::Parser as _;
+
+    let cli = crate::cli::Cli::parse_from(["milena", "docker", "storage", "release", "--dry-run", "--gone", "2,3"]);
+    let Some(crate::cli::Command::Docker(Arguments { instead: Some(Instead::Storage { words }), .. })) = cli.command
+    else {
+        panic!("not a storage command");
+    };
+    assert_eq!(words, ["release", "--dry-run", "--gone", "2,3"]);
+}
+
 #[test]
 fn only_new_directories_get_a_cluster_id() {
     check("", &[], &["CLUSTER_ID=5L6g3nShT-eMCtK--X86sw"]);
