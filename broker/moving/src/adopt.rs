@@ -8,7 +8,9 @@ mod report;
 
 use std::ops::RangeInclusive;
 
-use milena_metadata::image::{LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES};
+use milena_metadata::image::{
+    METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES, registered_features,
+};
 use milena_metadata::record::{
     AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
 };
@@ -16,7 +18,7 @@ use milena_metadata::{ConfigResourceType, MIGRATING_DIRECTORY, MetadataImage, Re
 
 use crate::kraft::KraftLog;
 use crate::names::Names;
-use crate::{Findings, Refusal};
+use crate::{Findings, OWN_FEATURES, Refusal};
 pub use dirs::check_dirs;
 pub use report::report;
 
@@ -77,11 +79,15 @@ fn supported(name: &str) -> Option<RangeInclusive<i16>> {
 }
 
 /// Marks a Kafka that was running as stopping: it is elected nowhere, and its successor need not wait for its session to end.
-/// The successor reports its logs, so after a crash the best log leads.
+/// The successor runs this release. It reports its logs, so after a crash the best log leads.
 fn await_successor(broker: &mut RegisterBrokerRecord) {
     broker.in_controlled_shutdown = true;
-    let reports = BrokerFeature { name: LOG_REPORTS.into(), min_supported_version: 0, max_supported_version: 0 };
-    broker.features.push(reports);
+    let own = registered_features().filter(|(name, ..)| name.starts_with(OWN_FEATURES));
+    broker.features.extend(own.map(|&(name, min_supported_version, max_supported_version)| BrokerFeature {
+        name: name.into(),
+        min_supported_version,
+        max_supported_version,
+    }));
 }
 
 /// Milena takes every directory but the unassigned one for a disk.

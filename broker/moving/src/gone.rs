@@ -5,16 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use milena_metadata::image::LOG_REPORTS;
 use milena_metadata::{MetadataImage, Record};
 
-/// The image without `brokers` in any ISR that has another member. No election waits for a report of their logs.
+use crate::OWN_FEATURES;
+
+/// The image without `brokers` in any ISR that has another member. Their registrations count as Kafka's, so no election
+/// waits for a report of their logs.
 pub fn leave_out(image: &MetadataImage, brokers: &BTreeSet<i32>) -> MetadataImage {
     let mut records = image.records();
     for record in &mut records {
         match record {
             Record::RegisterBroker(broker) if brokers.contains(&broker.broker_id) => {
-                broker.features.retain(|feature| &*feature.name != LOG_REPORTS);
+                broker.features.retain(|feature| !feature.name.starts_with(OWN_FEATURES));
             }
             Record::Partition(partition) => {
                 let staying: Vec<i32> = partition.isr.iter().copied().filter(|id| !brokers.contains(id)).collect();

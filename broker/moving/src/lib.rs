@@ -13,6 +13,9 @@ pub mod zookeeper;
 
 pub use gone::leave_out;
 
+/// The prefix of Milena's own features.
+const OWN_FEATURES: &str = "milena.";
+
 /// Why a cluster cannot move. Neither text ends with a full stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}. {remedy}")]

@@ -12,12 +12,11 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::wire::{Encoding, Writer};
 
 use super::leaders::take_leader;
+use crate::OWN_FEATURES;
 use crate::kraft::{Voter, snapshot_name, voters};
 
 /// A batch ends at this size. Kafka's limit is 8 MiB.
 const BATCH_BYTES: usize = 512 << 10;
-/// The prefix of Milena's own features.
-const OWN_FEATURES: &str = "milena.";
 
 /// The name of the snapshot in [`DIRECTORY`](crate::kraft::DIRECTORY), and its bytes. `voters` are those of a dynamic quorum.
 ///

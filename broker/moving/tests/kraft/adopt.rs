@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_metadata::image::SECURITY_RECORDS;
 use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
 use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
 use milena_moving::leave_out;
@@ -75,13 +76,14 @@ fn a_kafka_that_was_running_is_awaited_but_cannot_lead() {
     let states: Vec<_> =
         image.brokers.iter().map(|it| (it.epoch, it.fenced, it.is_active(), it.reports_logs())).collect();
     assert_eq!(states, [(1, false, false, true), (2, false, false, true), (3, true, false, false)]);
+    assert!(image.brokers.alive().all(|broker| broker.has_feature(SECURITY_RECORDS)));
 }
 
 #[test]
 fn a_gone_broker_leaves_each_isr_that_has_another_member() {
     let check = |isr: &[i32]| {
         let image = leave_out(&adopt(cluster(7, partition(&[1, 2, 3], isr), &[])).unwrap(), &BTreeSet::from([3]));
-        assert!(!image.brokers.get(3).unwrap().reports_logs());
+        assert_eq!(image.brokers.get(3).unwrap().features, []);
         let partition = image.topics.partition("t", 0).unwrap();
         (partition.isr.clone(), partition.leader, partition.leader_epoch)
     };

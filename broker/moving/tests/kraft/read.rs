@@ -261,3 +261,11 @@ fn replay_is_as_tolerant_as_kafkas() {
     assert_damaged(check(&[Record::RemoveTopic(RemoveTopicRecord { topic_id: Uuid::from_u128(5) })]), "contradicts");
     assert_damaged(check(&[topic("a", 1), topic("a", 2)]), "contradicts");
 }
+
+#[test]
+fn a_disk_that_cannot_be_read_is_a_refusal() {
+    let disk = golden("3.9.1");
+    disk.fail_read_after(1);
+    let Err(ReadError::Refused(refusal)) = read(&disk) else { panic!("the read has not failed") };
+    assert_says(&[refusal], &["cannot be read"]);
+}
