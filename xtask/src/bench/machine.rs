@@ -74,6 +74,15 @@ pub(crate) fn prime_memory(dir: &Path, bytes: u64) -> Outcome {
     if filled { Ok(()) } else { Err("memory cannot be primed: is the disk full?".into()) }
 }
 
+/// Reads the segments below `dir` into the page cache. Some virtual machines evict pages although memory is free.
+pub(crate) fn fill_page_cache(dir: &Path) -> Outcome {
+    let mut find = Command::new("find");
+    find.arg(dir).args(["-name", "*.log", "-exec", "cat", "{}", "+"]).stdout(Stdio::null());
+    // The second pass marks the pages as in use. A segment may be deleted meanwhile, so the exit code does not count.
+    (0..2).try_for_each(|_| find.status().map(drop))?;
+    Ok(())
+}
+
 /// Writes back what lies dirty in memory, so that one run does not pay for another's.
 pub(crate) fn write_back(dir: &Path) -> Outcome {
     if Command::new("sync").arg("--file-system").arg(dir).status()?.success() {

@@ -1,6 +1,6 @@
 //! What Linux says about a process: `/proc/<pid>/stat`, `status` and `io`.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, ffi::OsString, fs, time::Duration};
 
 use crate::shell::Outcome;
 
@@ -24,6 +24,11 @@ pub(crate) fn bytes_read_by(pid: u32) -> Outcome<f64> {
     Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "rchar").ok_or("no rchar")?)
 }
 
+/// The bytes that a process has fetched from a device, since they were not in the page cache.
+pub(crate) fn bytes_fetched_by(pid: u32) -> Outcome<f64> {
+    Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "read_bytes").ok_or("no read_bytes")?)
+}
+
 /// Which of the two pairs of CPU times.
 #[derive(Clone, Copy)]
 enum Fields {
@@ -45,23 +50,35 @@ fn cpu_in(stat: &str, fields: Fields) -> Option<Duration> {
 /// What an idle process holds.
 pub(crate) struct Footprint {
     pub(crate) resident_megabytes: f64,
+    /// The part that belongs to no file. The kernel can take the rest back, and decides how much of a program it maps.
+    pub(crate) anonymous_megabytes: f64,
     pub(crate) threads: f64,
-    /// Context switches of all threads that live, since each began.
-    pub(crate) context_switches: f64,
+    /// The context switches of each living thread, since it began.
+    context_switches: BTreeMap<OsString, f64>,
+}
+
+impl Footprint {
+    /// The context switches since `before`. Those of threads that have ended are unknown.
+    pub(crate) fn context_switches_since(&self, before: &Self) -> f64 {
+        let earlier = |thread| before.context_switches.get(thread).copied().unwrap_or(0.0);
+        self.context_switches.iter().map(|(thread, count)| count - earlier(thread)).sum()
+    }
 }
 
 /// The footprint of a process now.
 pub(crate) fn footprint_of(pid: u32) -> Outcome<Footprint> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let mut context_switches = 0.0;
+    let mut context_switches = BTreeMap::new();
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let task = task?;
         // A thread may end between the listing and the reading.
-        let status = fs::read_to_string(task?.path().join("status")).unwrap_or_default();
-        context_switches += number_in(&status, "voluntary_ctxt_switches").unwrap_or(0.0);
-        context_switches += number_in(&status, "nonvoluntary_ctxt_switches").unwrap_or(0.0);
+        let Ok(status) = fs::read_to_string(task.path().join("status")) else { continue };
+        let counts = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"].map(|key| number_in(&status, key));
+        context_switches.insert(task.file_name(), counts.into_iter().flatten().sum());
     }
     Ok(Footprint {
         resident_megabytes: number_in(&status, "VmRSS").ok_or("no VmRSS")? * 1024.0 / 1e6,
+        anonymous_megabytes: number_in(&status, "RssAnon").ok_or("no RssAnon")? * 1024.0 / 1e6,
         threads: number_in(&status, "Threads").ok_or("no Threads")?,
         context_switches,
     })

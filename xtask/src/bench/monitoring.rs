@@ -37,8 +37,9 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     sleep(Duration::from_secs(6));
     get(metrics, "/metrics")?;
     get(console, "/?all")?;
-    let resident = measure::footprint_of(nodes[0].pid())?.resident_megabytes;
-    growth.record("idle, after a scrape and a page", "MB resident", &[("W35", vec![resident])]);
+    let footprint = measure::footprint_of(nodes[0].pid())?;
+    growth.record("idle, after a scrape and a page", "MB resident", &[("W35", vec![footprint.resident_megabytes])]);
+    growth.record("idle, after a scrape and a page", "MB anonymous", &[("W35", vec![footprint.anonymous_megabytes])]);
 
     for index in 0..10 {
         wire::create_topic(nodes[0].cluster(), &format!("orders-{index}"), 1000, &[])?;

@@ -6,7 +6,7 @@ use super::{
     brokers::Broker,
     client::{Client, Run},
     coordinators::Load,
-    machine,
+    machine, measure,
     report::{Contender, Metric, Report, percentile},
     wire,
     workload::{self, Figure, Job, Workload},
@@ -45,14 +45,20 @@ impl Runs {
     /// Drives a workload and records what it cost. What it reads back must have been written.
     pub(crate) fn measure(&mut self, broker: &Broker, turn: Turn, workload: &'static Workload) -> Outcome {
         let Turn { contender, round } = turn;
+        let reads_back = matches!(workload.job, Job::ReadBack { .. });
         if !self.quick {
             machine::write_back(&self.dir)?;
             let bytes = self.bytes_of(&workload.job);
             if bytes >= PRIMED_FROM_BYTES {
                 machine::prime_memory(&self.dir, bytes + bytes / 4)?;
             }
+            if reads_back {
+                machine::fill_page_cache(&broker.data().join(format!("{}-0", topic_of(workload))))?;
+            }
         }
+        let fetched_before = measure::bytes_fetched_by(broker.pid())?;
         let run = self.drive(broker, workload)?;
+        let fetched = measure::bytes_fetched_by(broker.pid())? - fetched_before;
         let broker_cpu = run.broker_cpu.as_secs_f64();
         let mut add = |name, unit, value| {
             self.report.add(contender, round, Metric { workload: workload.id, name, unit }, value);
@@ -62,6 +68,9 @@ impl Runs {
                 add("broker CPU", "s/GB", broker_cpu / run.gigabytes);
                 add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
                 add("client CPU", "s/GB", run.client_cpu.as_secs_f64() / run.gigabytes);
+                if reads_back {
+                    add("not in the page cache", "%", fetched / 1e7 / run.gigabytes);
+                }
             }
             Figure::PerRequest => {
                 add("broker CPU", "µs/request", broker_cpu * 1e6 / run.requests);

@@ -39,9 +39,10 @@ pub(crate) fn idle(report: &mut Report, idle: Idle, window: Duration, brokers: &
         };
         let mut add = |name, unit, value| report.add(contender, None, Metric { workload: "W17", name, unit }, value);
         add(memory, "MB resident", footprint.resident_megabytes);
+        add(memory, "MB anonymous", footprint.anonymous_megabytes);
         add(threads, "count", footprint.threads);
         add(busy, "% of a core", cpu.saturating_sub(cpu_before).as_secs_f64() / seconds * 100.0);
-        add(switches, "per second", (footprint.context_switches - footprint_before.context_switches) / seconds);
+        add(switches, "per second", footprint.context_switches_since(&footprint_before) / seconds);
     }
     Ok(())
 }
