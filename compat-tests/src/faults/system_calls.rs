@@ -306,18 +306,17 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     let scratch = two.broker.scratch_dir().to_path_buf();
     let mut created = vec![TOPIC.to_owned()];
     let running = two.load.start(&two.broker.bootstrap())?;
-    let from = bench.random.random_range(2..5);
-    let injection =
-        Injection::attach(two.broker.pid()?, &format!("fdatasync:error=EIO:when={from}"), &frames, &scratch)?;
-    let mut refusals = Vec::new();
-    for number in (0..10).take_while(|_| injection.count() == 0) {
+    for number in 0..bench.random.random_range(1..4) {
         let name = format!("created-{number}");
-        match two.broker.create_topic(&name, 1, &[]) {
-            Ok(()) => created.push(name),
-            Err(error) => refusals.push(error.to_string()),
-        }
+        two.broker.create_topic(&name, 1, &[])?;
+        created.push(name);
     }
-    injection.until_failed(1).map_err(|error| format!("{error}; created {created:?}, refused {refusals:?}"))?;
+
+    // Every sync fails: strace counts the calls of each thread, and any thread may do this one.
+    let injection = Injection::attach(two.broker.pid()?, "fdatasync:error=EIO", &frames, &scratch)?;
+    let unsynced = two.broker.create_topic("unsynced", 1, &[]);
+    require(unsynced.is_err(), || "a topic was acknowledged without a sync".to_owned())?;
+    injection.until_failed(1)?;
     let code = two.broker.wait()?;
     drop(injection);
     require(code != 0, || "a broker without its metadata log ended as if all were well".to_owned())?;
