@@ -152,4 +152,11 @@ impl ControllerConfig {
             snapshot_interval: Duration::from_hours(1),
         }
     }
+
+    /// Whether the configuration names no other controller. The metadata log may.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.voters.iter().all(|voter| voter.node_id == self.node_id)
+            && self.bootstrap_servers.len() < 2
+            && self.beginning == QuorumBeginning::Alone
+    }
 }

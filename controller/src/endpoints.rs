@@ -2,8 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
+use serde::{Deserialize, Serialize};
+
 /// One listener of a controller.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
     /// The listener's name.
     pub name: String,
@@ -14,7 +16,7 @@ pub struct Endpoint {
 }
 
 /// The listeners of a controller; other nodes use the one that they name first, or else its first one. Empty if `controller.quorum.voters` says where it is.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoints(pub Vec<Endpoint>);
 
 impl fmt::Display for Endpoint {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use milena_metadata::{MetadataImage, Operation};
-use milena_net::listener::{Listener, ListenerError, SocketOptions};
+use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
 use tokio::{
     runtime::Handle,
@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::{
     active::writer::{REQUESTS_MAX, Writer},
     changes::{Changes, Published},
-    config::{ControllerConfig, QuorumBeginning, VoterAddress},
+    config::{ControllerConfig, VoterAddress},
     joining::{admission, participation::PartError},
     leader_requests::Leader,
     log::{SET_ASIDE_DIRECTORY, segments::MetadataLogError},
@@ -42,9 +42,6 @@ use crate::{
     submit::{Request, SubmitError, Submitted},
 };
 
-/// Connections that may wait for `accept`, as Kafka's `socket.listen.backlog.size`.
-const BACKLOG: i32 = 50;
-
 /// Why a controller did not start. Nothing was changed on disk but a torn tail that was cut.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -52,7 +49,7 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] MetadataLogError),
     /// The directory holds the metadata of an Apache Kafka.
-    #[error("{}/__cluster_metadata-0 was written by Apache Kafka; this broker cannot adopt it and does not touch it", dir.display())]
+    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted; it was left untouched", dir.display())]
     KafkaMetadata {
         /// The metadata log dir.
         dir: std::path::PathBuf,
@@ -451,7 +448,7 @@ impl Parts {
     /// Listens, opens the log and takes part. Others are answered before that, too: new nodes ask each other how to begin.
     async fn start(&self) -> Result<(RaftNode, Option<Role>), StartError> {
         let answers = &self.answers;
-        let (listeners, closed) = self.listen()?;
+        let (listeners, closed) = answering::listen(&self.config).map_err(StartError::Listener)?;
         if !listeners.is_empty() {
             self.peers.is_listening.store(true, Ordering::Release);
             // Ends with the runtime.
@@ -471,27 +468,5 @@ impl Parts {
         // The same: the controllers may send the log on connections that this node opens.
         tokio::spawn(reversed::serve(Arc::clone(&self.peers), Arc::clone(answers)));
         Ok((opened.run().await?, joins_as))
-    }
-
-    /// Whether the configuration names no other controller. The metadata log may.
-    fn is_alone(&self) -> bool {
-        self.peers.others().next().is_none()
-            && self.config.bootstrap_servers.len() < 2
-            && self.config.beginning == QuorumBeginning::Alone
-    }
-
-    /// A lone node may start without its port, and is then told why it is closed.
-    fn listen(&self) -> Result<(Vec<answering::Entrance>, Option<ListenerError>), StartError> {
-        let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: BACKLOG };
-        let (mut listeners, mut closed) = (Vec::new(), None);
-        for address in &self.config.listeners {
-            let hosts: Vec<&str> = address.hosts.iter().map(String::as_str).collect();
-            match Listener::bind(&hosts, address.port, options) {
-                Ok(bound) => listeners.extend(bound.into_iter().map(|socket| (socket, address.access.clone()))),
-                Err(error) if self.config.is_listener_optional && self.is_alone() => closed = Some(error),
-                Err(error) => return Err(StartError::Listener(error)),
-            }
-        }
-        Ok((listeners, closed))
     }
 }

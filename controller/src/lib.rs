@@ -8,6 +8,7 @@
 //! anything about partitions' data.
 //!
 //! Each folder uses only those before it: `log`, `membership`, `past`, `peers`, `joining`, `raft`, `active`. `handle` puts them together.
+//! `moving` runs before a controller starts, or after it has stopped for good.
 
 mod access;
 mod active;
@@ -22,6 +23,7 @@ mod joining;
 mod leader_requests;
 mod log;
 mod membership;
+pub mod moving;
 mod node;
 pub mod overtaken;
 mod past;

@@ -21,10 +21,11 @@ use crate::{
     log::{
         METADATA_DIRECTORY, SET_ASIDE_DIRECTORY,
         frame::{Frame, LogId, Payload, Vote},
-        segments::{MetadataLogError, Segments, failed},
+        segments::{self, MetadataLogError, Segments, failed},
         snapshot,
     },
     membership::{Member, Membership, member_note::MemberNote},
+    moving::MetadataCopy,
     node::NodeId,
     past::starts::Starts,
     peers::{Peers, greeting::Standing, link::Link},
@@ -56,7 +57,8 @@ fn unreadable(error: impl ToString) -> RecoveryError {
 pub struct Recovery {
     config: ControllerConfig,
     disk: Arc<dyn Disk>,
-    segments: Segments,
+    /// The last entry.
+    last: LogId,
     /// The highest term and the highest index that the node knows.
     reached: LogId,
     membership: Membership,
@@ -64,13 +66,13 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Reads the whole log. Entries that this node did not know to be committed count, too: the others may have
+    /// Reads the whole log, and changes nothing. Entries that this node did not know to be committed count, too: the others may have
     /// committed them.
     pub fn open(config: ControllerConfig, disk: Arc<dyn Disk>) -> Result<Self, RecoveryError> {
         let dir = config.dir.join(METADATA_DIRECTORY);
         disk.metadata(&dir).map_err(|_| RecoveryError::Empty(config.dir.clone()))?;
-        let (segments, view) = Segments::open(Arc::clone(&disk), &dir, config.segment_bytes)?;
-        let snapshot = snapshot::recover(&*disk, &dir)?.map(|last| snapshot::read(&*disk, &dir, last)).transpose()?;
+        let view = segments::read(&*disk, &dir)?;
+        let snapshot = snapshot::newest(&*disk, &dir)?.map(|last| snapshot::read(&*disk, &dir, last)).transpose()?;
 
         let mut image = snapshot.as_ref().map_or_else(|| Ok(MetadataImage::empty()), image_of).map_err(unreadable)?;
         let (mut last, mut membership) = snapshot.map(|snapshot| (snapshot.last, snapshot.membership)).unzip();
@@ -91,7 +93,7 @@ impl Recovery {
         };
         let reached = LogId { term: view.marks.vote.map_or(0, |vote| vote.term).max(last.term), ..last };
         let membership = Membership::decode(&membership).map_err(unreadable)?;
-        Ok(Self { config, disk, segments, reached, membership, image })
+        Ok(Self { config, disk, last, reached, membership, image })
     }
 
     /// All that this node knows of the cluster.
@@ -102,6 +104,28 @@ impl Recovery {
     /// The ids of the old quorum's voters.
     pub fn voters(&self) -> BTreeSet<i32> {
         self.membership.members().voters.iter().map(|voter| voter.id).collect()
+    }
+
+    /// Describes this log for a release, which awaits no broker yet.
+    pub fn copy(&self, env: &Env) -> Result<MetadataCopy, RecoveryError> {
+        let has = |name: &str| self.disk.metadata(&self.config.dir.join(METADATA_DIRECTORY).join(name)).is_ok();
+        let members = self.membership.members().voters;
+        let me = NodeId { id: self.config.node_id, directory_id: self.config.directory_id };
+        let is_founder = members.contains(&NodeId { directory_id: uuid::Uuid::nil(), ..me }) && !has(JOINED);
+        let is_outdated = has(crate::past::catching_up::FILE)
+            || Starts::open(&self.config, Arc::clone(&self.disk), env)?.is_refused();
+
+        let notes = self.membership.nodes.iter().map(|(node, member)| (*node, MemberNote::parse(&member.note)));
+        let notes: Vec<(NodeId, MemberNote)> = notes.filter(|(node, _)| members.contains(node)).collect();
+        Ok(MetadataCopy {
+            epoch: self.last.term as i32,
+            end: self.last.index as i64,
+            votes: (members.contains(&me) || is_founder) && !is_outdated,
+            is_dynamic: self.config.voters.is_empty() || notes.iter().any(|(_, note)| note.directory_id.is_some()),
+            voters: notes.into_iter().map(|(node, note)| (note.key(node), note.endpoints)).collect(),
+            is_changing: self.membership.voters.len() > 1,
+            brokers: BTreeSet::new(),
+        })
     }
 
     /// The controllers that run and belong to a quorum, wherever the log or the configuration expects one. A new node
@@ -128,7 +152,7 @@ impl Recovery {
     }
 
     /// Makes this node the only voter of a quorum that begins with `image`.
-    pub fn found(mut self, image: &MetadataImage) -> Result<(), RecoveryError> {
+    pub fn found(self, image: &MetadataImage) -> Result<(), RecoveryError> {
         let (disk, dir) = (&*self.disk, self.config.dir.join(METADATA_DIRECTORY));
         let me = NodeId { id: self.config.node_id, directory_id: self.config.directory_id };
         let last = LogId { term: self.reached.term + EPOCH_LEAP as u64, index: self.reached.index + 1 };
@@ -137,12 +161,13 @@ impl Recovery {
         let membership = Membership { voters: vec![BTreeSet::from([me])], nodes: BTreeMap::from([(me, member)]) };
         let snapshot = snapshot_of(image, last, membership.encode().map_err(unreadable)?, Some(last));
 
+        let (mut segments, _) = Segments::open(Arc::clone(&self.disk), &dir, self.config.segment_bytes)?;
         // No log may be newer than the vote.
-        self.segments.write(&[Frame::Vote(Vote { term: last.term, node: me, committed: false })])?;
-        self.segments.sync()?;
+        segments.write(&[Frame::Vote(Vote { term: last.term, node: me, committed: false })])?;
+        segments.sync()?;
         snapshot::write(disk, &dir, &snapshot)?;
-        self.segments.write(&[Frame::Purge(last)])?;
-        self.segments.sync()?;
+        segments.write(&[Frame::Purge(last)])?;
+        segments.sync()?;
 
         disk.replace(&dir.join(JOINED), b"").map_err(failed("write", &dir))?;
         // These say what the node owed to the old quorum.

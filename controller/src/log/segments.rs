@@ -163,10 +163,14 @@ impl Segments {
         disk.create_dir_all(dir).map_err(failed("create", dir))?;
         let mut view = View::default();
         let (chain, tail) = recover(disk.as_ref(), dir, &mut view)?;
+        if let Some(unused) = &tail.unused {
+            remove(disk.as_ref(), dir, unused)?;
+        }
         let (chain, file, position) = if let Some(active) = chain.back() {
             let path = segment_path(dir, active.number);
             let file = disk.open(&path, Open::Write).map_err(failed("open", &path))?;
             if tail.torn {
+                tracing::info!("Cutting torn bytes from {} at byte {}", path.display(), tail.end);
                 file.truncate(tail.end).map_err(failed("cut", &path))?;
             }
             // What was read may have come from the page cache of a killed process: make it durable before anybody acts on it.
@@ -328,9 +332,17 @@ struct Tail {
     /// The last frame says that all before it are durable.
     closed: bool,
     only_header: bool,
+    /// A segment after it that was never used.
+    unused: Option<PathBuf>,
 }
 
-/// Reads all segments into `view`, oldest first. A last segment that was never used is removed.
+/// Reads the log in `dir`, and changes nothing.
+pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<View, MetadataLogError> {
+    let mut view = View::default();
+    recover(disk, dir, &mut view).map(|_| view)
+}
+
+/// Reads all segments into `view`, oldest first.
 fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Segment>, Tail), MetadataLogError> {
     let numbers = segment_numbers(disk, dir)?;
     let mut chain = VecDeque::new();
@@ -350,14 +362,11 @@ fn recover(disk: &dyn Disk, dir: &Path, view: &mut View) -> Result<(VecDeque<Seg
             return Err(damaged());
         }
         if found.end > 0 {
-            if found.torn {
-                tracing::info!("Cutting {} torn bytes from {}", bytes.len() as u64 - found.end, path.display());
-            }
             chain.push_back(segment);
             tail = found;
         } else if is_last && (!chain.is_empty() || number == 0) {
             // Its header never became durable, so nothing was written to it.
-            remove(disk, dir, &path)?;
+            tail.unused = Some(path);
         } else {
             return Err(damaged());
         }

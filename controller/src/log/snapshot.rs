@@ -98,7 +98,7 @@ fn write_whole(disk: &dyn Disk, dir: &Path, path: &Path, snapshot: &Snapshot) ->
 /// may have died before it could.
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, MetadataLogError> {
     let names = names(disk, dir)?;
-    let newest = names.iter().filter_map(|name| id_of(name, SUFFIX)).max_by_key(|id| id.index);
+    let newest = newest(disk, dir)?;
     if newest.is_some() {
         disk.sync_dir(dir).map_err(failed("sync", dir))?;
     }
@@ -107,6 +107,11 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, Meta
     }
     remove_others(disk, dir, newest)?;
     Ok(newest)
+}
+
+/// Which snapshot in `dir` is the newest. Changes nothing.
+pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>, MetadataLogError> {
+    Ok(names(disk, dir)?.iter().filter_map(|name| id_of(name, SUFFIX)).max_by_key(|id| id.index))
 }
 
 /// The snapshot that ends with `last`.

@@ -10,7 +10,7 @@
 use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc};
 
 use milena_storage::{
-    disk::Disk,
+    disk::{Disk, OsDisk},
     env::{DiskThreads, Env},
     planted::{self, Bug},
 };
@@ -118,7 +118,16 @@ impl Starts {
             Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
             Err(source) => return Err(MetadataLogError::Io { action: "read", path: file, source }),
         };
-        Ok(Arc::new(Self {
+        Ok(Self::new(config, disk, file, state, env))
+    }
+
+    /// For a process that never opens the log. It tells no start, remembers none, and touches no file.
+    pub(crate) fn silent(config: &ControllerConfig, env: &Env) -> Arc<Self> {
+        Self::new(config, Arc::new(OsDisk), PathBuf::new(), State::default(), env)
+    }
+
+    fn new(config: &ControllerConfig, disk: Arc<dyn Disk>, file: PathBuf, state: State, env: &Env) -> Arc<Self> {
+        Arc::new(Self {
             own_disk: config.directory_id,
             is_refused: watch::Sender::new(state.is_refused),
             state: Mutex::new(state),
@@ -127,7 +136,7 @@ impl Starts {
             threads: Arc::clone(&env.disk_threads),
             log_dir: config.log_dir,
             writing: Mutex::default(),
-        }))
+        })
     }
 
     /// Whether no controller has heard of a start on this disk. Valid until [`Starts::begin`].

@@ -81,7 +81,7 @@ impl Caller<'_> {
         let image = peers.published.image();
         // Without metadata the ACLs are unknown, so `allow.everyone.if.no.acl.found` must not count.
         let is_allowed = authorizer.is_super_user(principal)
-            || image.cluster.is_some() && authorizer.allows_cluster_action(&image, principal, self.host);
+            || image.features.metadata_version() > 0 && authorizer.allows_cluster_action(&image, principal, self.host);
         (!is_allowed).then(|| {
             format!("{} lacks CLUSTER_ACTION. Add the nodes to super.users", principal.as_str().escape_debug())
         })

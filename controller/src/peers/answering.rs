@@ -6,7 +6,7 @@ use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use milena_net::{
     PeerStream,
-    listener::{Incoming, Listener, is_out_of_descriptors},
+    listener::{Incoming, Listener, ListenerError, SocketOptions, is_out_of_descriptors},
     peer::Arrival,
 };
 use milena_storage::env::Clock;
@@ -23,8 +23,10 @@ use super::{
     link::{Link, MESSAGE_BYTES_MAX},
     message::{Answer, Request},
 };
-use crate::{access::Access, past::history::CONTRADICTED};
+use crate::{access::Access, config::ControllerConfig, past::history::CONTRADICTED};
 
+/// Connections that may wait for `accept`, as Kafka's `socket.listen.backlog.size`.
+const BACKLOG: i32 = 50;
 /// After `accept` failed: an immediate retry would only spin until a descriptor is free.
 const RETRY_ACCEPT: Duration = Duration::from_millis(50);
 /// A caller that does not introduce itself is let go.
@@ -48,6 +50,21 @@ pub(crate) trait Answering: Send + Sync + 'static {
 
 /// A socket, and who gets in there.
 pub(crate) type Entrance = (Listener, Access);
+
+/// Binds the controller's listeners. A lone node may go on without its port, and is then told why it is closed.
+pub(crate) fn listen(config: &ControllerConfig) -> Result<(Vec<Entrance>, Option<ListenerError>), ListenerError> {
+    let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: BACKLOG };
+    let (mut listeners, mut closed) = (Vec::new(), None);
+    for address in &config.listeners {
+        let hosts: Vec<&str> = address.hosts.iter().map(String::as_str).collect();
+        match Listener::bind(&hosts, address.port, options) {
+            Ok(bound) => listeners.extend(bound.into_iter().map(|socket| (socket, address.access.clone()))),
+            Err(error) if config.is_listener_optional && config.is_alone() => closed = Some(error),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((listeners, closed))
+}
 
 /// Accepts and answers until it is dropped.
 pub(crate) async fn serve(

@@ -82,7 +82,7 @@ impl Link {
     }
 
     /// Connects to an address and checks that a node of this cluster answers: `to`, or [`ANYBODY`](super::greeting::ANYBODY).
-    pub(super) async fn greet(peers: &Arc<Peers>, host: &str, port: u16, to: i32) -> Result<Self, LinkError> {
+    pub(crate) async fn greet(peers: &Arc<Peers>, host: &str, port: u16, to: i32) -> Result<Self, LinkError> {
         let not_sent = |error: String| LinkError::NotSent(error);
         let start = peers.starts.tell().await;
         let (stream, answer) = Self::say(peers, host, port, &Self::hello(peers, to, start)).await?;

@@ -2,9 +2,10 @@
 //! is in `greeting`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use uuid::Uuid;
 
 use super::{
-    fields::{get_bytes, get_entry, get_flag, get_node, get_text, put_bytes, put_entry, put_flag, put_node, put_text},
+    fields::{get_bytes, get_entry, get_flag, get_node, get_text, get_uuid, put_bytes, put_entry, put_flag, put_node, put_text, put_uuid},
     operation,
     quorum_fields::{get_quorum, get_refusal, get_voter_request, put_quorum, put_refusal, put_voter_request},
 };
@@ -69,6 +70,10 @@ pub(crate) enum Request {
     ChangeVoter(VoterRequest),
     /// Nothing is asked: from now on the caller answers on this connection, because it has no listener for controllers.
     Reverse,
+    /// The caller's note in a move between Apache Kafka and Milena.
+    Move(Bytes),
+    /// Send the metadata that this node has checked for a move.
+    Choice,
 }
 
 /// What a node does in the quorum.
@@ -105,6 +110,14 @@ pub(crate) enum Answer {
     Reached,
     Quorum(QuorumStatus),
     VoterChanged(Result<(), VoterRefusal>),
+    /// A note or a choice of a move.
+    Move(Bytes),
+    /// This node takes part in no move. It has no founder while its log is empty.
+    Running {
+        founder: Option<Uuid>,
+        is_adopted: bool,
+        leads: bool,
+    },
 }
 
 /// What became of entries.
@@ -175,6 +188,11 @@ impl Request {
                 out.put_u8(12);
                 put_voter_request(out, request);
             }
+            Self::Move(note) => {
+                out.put_u8(13);
+                put_bytes(out, note);
+            }
+            Self::Choice => out.put_u8(14),
         }
         buffer
     }
@@ -202,6 +220,8 @@ impl Request {
             10 => Self::Reverse,
             11 => Self::DescribeQuorum,
             12 => Self::ChangeVoter(get_voter_request(body)?),
+            13 => Self::Move(get_bytes(body)?),
+            14 => Self::Choice,
             _ => return None,
         };
         body.is_empty().then_some(request)
@@ -265,6 +285,16 @@ impl Answer {
                 out.put_u8(11);
                 put_refusal(out, refusal);
             }
+            Self::Move(bytes) => {
+                out.put_u8(12);
+                put_bytes(out, bytes);
+            }
+            Self::Running { founder, is_adopted, leads } => {
+                out.put_u8(13);
+                put_option(out, founder.as_ref(), |out, id| put_uuid(out, *id));
+                put_flag(out, *is_adopted);
+                put_flag(out, *leads);
+            }
         }
         buffer
     }
@@ -290,6 +320,8 @@ impl Answer {
             9 => Self::Quorum(get_quorum(body)?),
             10 => Self::VoterChanged(Ok(())),
             11 => Self::VoterChanged(Err(get_refusal(body)?)),
+            12 => Self::Move(get_bytes(body)?),
+            13 => Self::Running { founder: get_option(body, get_uuid)?, is_adopted: get_flag(body)?, leads: get_flag(body)? },
             _ => return None,
         };
         body.is_empty().then_some(answer)

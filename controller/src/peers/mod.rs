@@ -75,7 +75,7 @@ pub(crate) struct Peers {
     /// Where others reach this controller.
     pub(crate) endpoints: Endpoints,
     addresses: Addresses,
-    connector: Connector,
+    pub(crate) connector: Connector,
     pub(crate) lasting: Lasting,
     /// Connections that other nodes have opened to answer on them.
     pub(crate) reversed: Reversed,

@@ -66,6 +66,17 @@ impl Answers {
         let _ = (self.node.set(node), self.peers.member.set(member));
     }
 
+    /// What a moving node is told; `None` while this node cannot say whether it has metadata.
+    async fn running(&self) -> Option<Answer> {
+        let image = self.published.image();
+        let founder = match self.standing() {
+            Standing::Formed => Some(self.peers.founder()?),
+            Standing::Starting if !self.peers.has_lost_log => return None,
+            Standing::Starting | Standing::New => None,
+        };
+        Some(Answer::Running { founder, is_adopted: image.adopted.is_some(), leads: self.confirms_leadership().await })
+    }
+
     async fn submit(&self, operation: operation::Encoded, timeout_ms: u32) -> Answer {
         let operation: Operation = match operation::decode(operation.0) {
             Ok(operation) => operation,
@@ -98,6 +109,11 @@ impl Answering for Answers {
     }
 
     async fn answer(&self, request: Request) -> Answer {
+        if matches!(request, Request::Move(_))
+            && let Some(answer) = self.running().await
+        {
+            return answer;
+        }
         let Some(node) = self.node.get() else {
             return Answer::Refused("it is starting".to_owned());
         };
@@ -166,6 +182,7 @@ impl Answering for Answers {
             Request::DescribeQuorum => Answer::Quorum(node.quorum(self.clock.now())),
             Request::ChangeVoter(request) => node.change_voter(&request).await,
             Request::Reverse => refused("it is no question"),
+            Request::Move(_) | Request::Choice => refused("it is starting"),
         }
     }
 }

@@ -478,7 +478,7 @@ async fn recorded_members(
 pub(crate) enum OpenError {
     #[error(transparent)]
     Log(#[from] MetadataLogError),
-    #[error("{}/__cluster_metadata-0 was written by Apache Kafka; this broker cannot adopt it and will not touch it", .0.display())]
+    #[error("{}/__cluster_metadata-0 was written by Apache Kafka and has not been adopted; it was left untouched", .0.display())]
     KafkaMetadata(PathBuf),
     #[error("{}", OLDER_COPY)]
     OlderCopy,
