@@ -9,7 +9,7 @@ use milena_metadata::record::{Record, decode_all, encode_all};
 use milena_storage::disk::Disk;
 
 /// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.
-const FILE: &str = "bootstrap.records";
+pub(crate) const FILE: &str = "bootstrap.records";
 
 /// The records, or none if there is no such file.
 pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {

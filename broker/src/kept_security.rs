@@ -34,6 +34,20 @@ pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) {
     }
 }
 
+/// Puts the configs in `image` in force, on a node that has no copy yet.
+pub(crate) fn begin_with(config: &mut ServerConfig, image: &MetadataImage) {
+    let kept = kept(config, image);
+    if path(config).is_some() && !kept.is_empty() {
+        config.begin_with(&kept);
+    }
+}
+
+fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
+    let own = image.configs.broker(config.node_id);
+    let kept = own.iter().filter(|(key, _)| is_about_tls(key) || AT_NEXT_START.contains(&&***key));
+    kept.map(|(key, value)| (key.to_string(), value.to_string())).collect()
+}
+
 /// Makes the copy equal to the metadata, and warns of configs that do not act as an operator may expect.
 pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
     let Some(path) = path(config) else { return };
@@ -42,8 +56,7 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
         tracing::warn!(target: LOGGER, "The dynamic config {key} has no effect, as in Kafka: set it in the file and restart");
     }
 
-    let kept = own.iter().filter(|(key, _)| is_about_tls(key) || AT_NEXT_START.contains(&&***key));
-    let kept: Keys = kept.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    let kept = kept(config, image);
     let before = read(disk, &path).ok();
     if before.as_ref() == Some(&kept) {
         // Earlier releases wrote the copy readable for all. An error means that there is no copy.

@@ -17,6 +17,7 @@ mod departed;
 mod descriptors;
 pub mod env;
 pub mod fetch;
+mod guard;
 pub mod handlers;
 mod kept_security;
 mod lifecycle;
@@ -46,6 +47,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 pub use startup::StartError;
+pub use startup::moving::release;
 
 use config::{ProcessRoles, ServerConfig};
 use node::Node;
@@ -61,6 +63,8 @@ pub struct Broker {
     /// What the node does beside answering.
     duties: JoinSet<()>,
     addresses: Vec<std::net::SocketAddr>,
+    /// Keeps a separate metadata log dir locked.
+    _home: Arc<guard::Home>,
 }
 
 impl Broker {

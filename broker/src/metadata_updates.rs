@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
 use crate::config::readvertised;
+use crate::guard::Home;
 use crate::kept_security;
 use crate::logging::lifecycle;
 use crate::node::Node;
@@ -22,6 +23,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn apply_all(
     node: Arc<Node>,
     disk: Arc<dyn Disk>,
+    home: Arc<Home>,
     mut changes: Changes,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -53,6 +55,9 @@ pub(crate) async fn apply_all(
         }
         if change.delta.client_quotas {
             node.quotas.configure(&change.image.client_quotas);
+        }
+        if change.image.is_guarded && !node.image().is_guarded {
+            crate::env::blocking(|| home.guard(&node));
         }
         node.counters.on_metadata(node.id, &change.delta);
         let (now, offset) = (node.now(), change.image.offset);

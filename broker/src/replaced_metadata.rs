@@ -37,6 +37,11 @@ pub(crate) fn is_noted(disk: &dyn Disk, dir: &Path) -> bool {
     disk.metadata(&dir.join(REPLACED)).is_ok()
 }
 
+/// Whether retention is paused on this broker, or may be at its next start.
+pub(crate) fn protects_records(disk: &dyn Disk, dir: &Path) -> bool {
+    is_noted(disk, dir) || read(disk, &dir.join(PAUSED)).is_ok_and(|topics| !topics.is_empty())
+}
+
 /// Topics from which no record is removed until their settings change.
 #[derive(Debug)]
 pub(crate) struct Paused(Topics);

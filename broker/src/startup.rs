@@ -7,6 +7,7 @@ mod check;
 mod error;
 mod log_dirs;
 mod meeting;
+pub(crate) mod moving;
 mod quorum;
 mod registration;
 mod security;
@@ -18,15 +19,16 @@ use std::time::Duration;
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
-use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
+use milena_storage::log_dir::MetaProperties;
+use milena_storage::{Descriptors, LogDir};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-pub(crate) use check::check;
+pub(crate) use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
 use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
@@ -35,13 +37,14 @@ use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
 use crate::config::jvm::ONLY_IPV4;
-use crate::config::{Bind, LiveConfig, ServerConfig, Voter};
+use crate::config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
 use crate::fetch::convert::Conversions;
 use crate::fetch::followers::FollowerSessions;
 use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
+use crate::guard::Home;
 use crate::lifecycle::keep_alive;
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
@@ -68,6 +71,13 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+    moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
+    if moving::adopts_at_start(&config, &*disk) {
+        let dir = config.metadata_log_dir.display().to_string();
+        Box::pin(moving::adopt(config.clone(), &disk, &env))
+            .await
+            .map_err(|reason| StartError::Adoption { dir, reason })?;
+    }
     let sasl = security::load(&mut config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {
@@ -85,7 +95,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         Some(meeting) => Some(meeting.attend(&mut config, &listeners, own_disk, found.cluster_id.clone()).await?),
         None => None,
     };
-    let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, &disk, &descriptors)?;
+    let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
     let of_controller = security::of_controller(&mut of_quorum, &config, &sasl)?;
     of_quorum.has_lost_log = found.has_lost_metadata;
     if let Some(presence) = &presence {
@@ -98,8 +108,19 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
+    let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
+    if joined.changes.start().is_guarded {
+        home.guard(&node);
+    }
+
     let (stop_following, following_stopped) = watch::channel(false);
-    let updates = metadata_updates::apply_all(Arc::clone(&node), Arc::clone(&disk), joined.changes, following_stopped);
+    let updates = metadata_updates::apply_all(
+        Arc::clone(&node),
+        Arc::clone(&disk),
+        Arc::clone(&home),
+        joined.changes,
+        following_stopped,
+    );
     let follower = tokio::spawn(updates);
     begin_duties(&node, disk, &mut duties, &stopped).await?;
 
@@ -113,6 +134,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         stop,
         stop_following,
         addresses,
+        _home: home,
     })
 }
 
@@ -287,14 +309,16 @@ pub(crate) async fn open_stopped(
     mut config: ServerConfig,
     disk: &Arc<dyn Disk>,
     env: &Env,
-) -> Result<(ControllerConfig, Directories), StartError> {
+) -> Result<(ControllerConfig, (Directories, Option<LogDir>)), StartError> {
+    moving::check_not_releasing(&config, &**disk).map_err(StartError::Moving)?;
     let sasl = security::load(&mut config, &**disk)?;
     let descriptors = Descriptors::new(1, 0);
     let found = log_dirs::open(&mut config, disk, &descriptors).await?;
     let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
-    let mut of_quorum = describe_quorum(&config, found.cluster_id, &directories, disk, &descriptors)?;
+    let own_disk = directories.get(metadata_log_dir(&config)).id;
+    let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &**disk)?;
     security::of_controller(&mut of_quorum, &config, &sasl)?;
-    Ok((of_quorum, directories))
+    Ok((of_quorum, (directories, found.separate_home)))
 }
 
 /// The names and addresses that a listener binds.
@@ -338,16 +362,18 @@ fn metadata_log_dir(config: &ServerConfig) -> usize {
 fn describe_quorum(
     config: &ServerConfig,
     cluster_id: Option<String>,
-    directories: &Directories,
-    disk: &Arc<dyn Disk>,
-    descriptors: &Arc<Descriptors>,
+    first_log_dir: Uuid,
+    home_meta: Option<&MetaProperties>,
+    disk: &dyn Disk,
 ) -> Result<ControllerConfig, StartError> {
     let log_dir = metadata_log_dir(config);
-    let directory_id = directories.get(log_dir).id;
+    // A separate metadata log dir has the voter's id if it was formatted for a dynamic quorum.
+    let of_voter = home_meta.filter(|meta| meta.other.contains_key(INITIAL_CONTROLLERS));
+    let directory_id = of_voter.and_then(|meta| meta.directory_id).unwrap_or(first_log_dir);
     let mut controller =
         ControllerConfig::new(config.node_id, directory_id, cluster_id, config.metadata_log_dir.clone());
     controller.log_dir = log_dir;
-    controller.bootstrap_records = crate::bootstrap_records::read(&**disk, &config.metadata_log_dir)?;
+    controller.bootstrap_records = crate::bootstrap_records::read(disk, &config.metadata_log_dir)?;
     controller.static_config = (*config.static_config).clone();
     controller.is_controller = config.process_roles.controller;
     controller.incarnation_id = controller.incarnation_id.filter(|_| config.process_roles.broker);
@@ -362,7 +388,7 @@ fn describe_quorum(
     let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
     controller.voters = config.quorum.voters.iter().map(voter).collect();
     if config.quorum.voters.is_empty() {
-        quorum::describe(&mut controller, config, directories, disk, descriptors)?;
+        quorum::describe(&mut controller, config, home_meta)?;
     } else {
         controller.endpoints = quorum::configured(config);
     }

@@ -1,4 +1,4 @@
-//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `recover`.
+//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `adopt`, `release` and `recover`.
 //!
 //! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
 //! cluster makes the metadata log from them.
@@ -7,6 +7,7 @@ mod add_scram;
 mod beginning;
 mod levels;
 mod meta_properties;
+mod moving;
 mod recover;
 mod words;
 
@@ -56,6 +57,10 @@ pub(super) enum Command {
     RandomUuid,
     /// Begin a new quorum on this stopped node, after the majority of the controllers is gone for good.
     Recover(recover::Arguments),
+    /// Take over the directories of a stopped Apache Kafka, as a start does. --dry-run only checks.
+    Adopt(moving::Arguments),
+    /// Hand the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
+    Release(moving::Arguments),
 }
 
 #[derive(Debug, Args)]
@@ -97,6 +102,8 @@ pub(super) fn run(command: &Command) -> ExitCode {
         Command::VersionMapping { release_version } => version_mapping(release_version.as_deref()),
         Command::FeatureDependencies { feature } => feature_dependencies(feature),
         Command::Recover(arguments) => recover::run(arguments),
+        Command::Adopt(arguments) => moving::adopt(arguments),
+        Command::Release(arguments) => moving::release(arguments),
         Command::RandomUuid => {
             say(&kafka_uuid::encode(random_uuid()));
             Ok(())

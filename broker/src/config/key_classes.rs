@@ -129,8 +129,10 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 12] = [
+const SPOKEN_FOR: [&str; 14] = [
     legacy::TIMESTAMP_DIFFERENCE,
+    "adoption.from.zookeeper",
+    "adoption.gone.nodes",
     "super.users",
     "allow.everyone.if.no.acl.found",
     "host.name",

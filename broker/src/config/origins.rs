@@ -85,7 +85,9 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 10] = [
+const PUBLIC: [&str; 12] = [
+    "adoption.from.zookeeper",
+    "adoption.gone.nodes",
     "advertised.host.name",
     "advertised.port",
     "allow.everyone.if.no.acl.found",

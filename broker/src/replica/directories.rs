@@ -145,12 +145,22 @@ impl Directories {
     /// # Errors
     /// Those of the disk.
     pub fn learn_cluster_id(&self, id: &str) -> Result<(), DiskError> {
-        for directory in self.iter() {
-            let mut dir = directory.dir.write();
-            let Some(dir) = dir.as_mut() else { continue };
-            let meta = dir.meta_properties().cloned().filter(|meta| meta.cluster_id.is_none());
-            if let Some(meta) = meta {
-                dir.write_meta_properties(MetaProperties { cluster_id: Some(id.to_owned()), ..meta })?;
+        self.change_meta_properties(|meta| _ = meta.cluster_id.get_or_insert_with(|| id.to_owned()))
+    }
+
+    /// Rewrites `meta.properties` in each log dir where `change` makes a difference.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn change_meta_properties(&self, change: impl Fn(&mut MetaProperties)) -> Result<(), DiskError> {
+        for directory in self.iter().filter(|directory| !directory.health.is_offline()) {
+            let Some(before) = directory.meta_properties() else { continue };
+            let mut meta = before.clone();
+            change(&mut meta);
+            if meta != before
+                && let Some(dir) = directory.dir.write().as_mut()
+            {
+                dir.write_meta_properties(meta)?;
             }
         }
         Ok(())

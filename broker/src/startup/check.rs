@@ -8,21 +8,21 @@ use milena_controller::ControllerConfig;
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
-use super::{StartError, log_dirs, security, warn_of_missing_brokers};
+use super::{StartError, log_dirs, moving, security, warn_of_missing_brokers};
 use crate::config::ServerConfig;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
 pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
-    let sasl = security::load(&mut config, &*disk)?;
-    security::to_brokers(&config)?;
-    log_dirs::inspect(&mut config, &disk)?;
-    let mut controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
-    security::of_controller(&mut controller, &config, &sasl)?;
-    security::warn_of_own_certificates(&config);
-    if config.process_roles.broker && config.is_one_of_several() {
-        security::check_reaches_brokers(&config, &sasl)?;
+    check_security(config.clone())?;
+    moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
+    if moving::adopts_at_start(&config, &*disk) {
+        tracing::warn!(
+            "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"
+        );
+        return Ok(());
     }
+    log_dirs::inspect(&mut config, &disk)?;
 
     // Without the metadata, only this broker and its own partitions are known.
     let has_topic =
@@ -31,9 +31,22 @@ pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
+/// The checks of keystores, JAAS texts and the ways to other nodes.
+pub(crate) fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
+    let sasl = security::load(&mut config, &ReadOnly)?;
+    security::to_brokers(&config)?;
+    let mut controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
+    security::of_controller(&mut controller, &config, &sasl)?;
+    security::warn_of_own_certificates(&config);
+    if config.process_roles.broker && config.is_one_of_several() {
+        security::check_reaches_brokers(&config, &sasl)?;
+    }
+    Ok(())
+}
+
 /// The machine's disk without changes and without locks.
 #[derive(Debug)]
-struct ReadOnly;
+pub(super) struct ReadOnly;
 
 impl DiskLock for ReadOnly {}
 

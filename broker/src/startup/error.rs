@@ -49,11 +49,22 @@ pub enum StartError {
         /// The log dir.
         dir: String,
     },
-    /// The directory holds the metadata of an Apache Kafka.
+    /// The metadata of an Apache Kafka lies where it cannot be adopted.
     #[error(
-        "{0} holds the metadata log of an Apache Kafka (__cluster_metadata-0), which this broker does not read; it was left untouched. Choose another log.dirs"
+        "{0} holds the metadata log of an Apache Kafka (__cluster_metadata-0); it was left untouched. To adopt it, give metadata.log.dir and the order of log.dirs the values that Kafka had. Otherwise choose another log.dirs"
     )]
     KafkaMetadata(String),
+    /// The directories of an Apache Kafka cannot be adopted.
+    #[error("{dir} holds the metadata log of an Apache Kafka or its partitions, and the adoption is refused: {reason}")]
+    Adoption {
+        /// The metadata log dir.
+        dir: String,
+        /// Why, with a remedy.
+        reason: milena_controller::moving::Error,
+    },
+    /// A move is unfinished.
+    #[error("{0}")]
+    Moving(milena_controller::moving::Error),
     /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.
     #[error(
         "{found} holds this node's metadata log, but {expected} is configured to (the first of log.dirs, or metadata.log.dir). Was the order of log.dirs changed? Nothing was touched"
@@ -76,7 +87,7 @@ pub enum StartError {
     },
     /// Partitions of a cluster that kept its metadata in ZooKeeper.
     #[error(
-        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties), and nothing here says which topics they are; nothing was touched. Name a new directory in log.dirs, and copy the topics over with MirrorMaker"
+        "{0} holds partitions of a Kafka that kept its topics in ZooKeeper (version=0 in meta.properties); nothing was touched. To adopt them, keep zookeeper.connect in the file, set adoption.from.zookeeper=true on every broker, and stop all Kafkas. There is no way back to ZooKeeper: \"milena storage release\" leads only to Kafka 4.3 with KRaft"
     )]
     OfZooKeeper(String),
     /// Two log dirs are copies of each other.

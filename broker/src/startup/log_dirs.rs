@@ -16,8 +16,8 @@ use milena_storage::log_dir::{MetaProperties, PartitionDirKind, finish_moves};
 use milena_storage::{Descriptors, LogDir, LogDirError};
 use uuid::Uuid;
 
-use super::StartError;
 use super::meeting::Meeting;
+use super::{StartError, moving};
 use crate::config::ServerConfig;
 use crate::replica::directories::FoundDir;
 
@@ -31,6 +31,10 @@ pub(super) struct Opened {
     pub(super) has_lost_metadata: bool,
     /// Set if the node finds the others through ZooKeeper.
     pub(super) meeting: Option<Meeting>,
+    /// The locked metadata log dir, if it is none of the log dirs.
+    pub(super) separate_home: Option<LogDir>,
+    /// `meta.properties` of the metadata log dir.
+    pub(super) home_meta: Option<MetaProperties>,
 }
 
 /// Opens the log dirs, and formats the new ones. One of several that cannot be used is left out, as in Kafka,
@@ -51,8 +55,13 @@ pub(super) async fn open(
         }
         Ok(())
     });
+    let open_home = || LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir);
+    let is_home_separate = !config.log_dirs.contains(&config.metadata_log_dir);
+    let has_home = opened.is_ok() && disk.metadata(&config.metadata_log_dir).is_ok();
+    let mut separate_home = (is_home_separate && has_home).then(open_home).transpose()?;
     take_generated_id(config, &dirs);
     let checked = opened
+        .and_then(|()| Ok(moving::tidy(config, &**disk)?))
         .and_then(
             |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },
         )
@@ -94,7 +103,13 @@ pub(super) async fn open(
             "Failed to create or validate data directory {}: it is offline until the next start: {error}", path.display()
         );
     }
-    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting })
+    if is_home_separate && separate_home.is_none() {
+        separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
+    }
+    let usable = found.iter().filter_map(|found| Some(&found.dir.as_ref()?.0));
+    let home = usable.chain(&separate_home).find(|dir| dir.path() == config.metadata_log_dir);
+    let home_meta = home.and_then(LogDir::meta_properties).cloned();
+    Ok(Opened { dirs: found, cluster_id, has_lost_metadata, meeting, separate_home, home_meta })
 }
 
 /// Checks the log dirs that exist as [`open`] does. A running broker may be moving partitions, so copies are not looked for.
@@ -125,10 +140,13 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
     Ok(())
 }
 
-/// A node without `node.id` keeps the id that it got from ZooKeeper.
+/// A node without `node.id` keeps the id that it got from ZooKeeper, or that an adopted Kafka had.
 fn take_generated_id(config: &mut ServerConfig, dirs: &[LogDir]) {
-    let id = dirs.iter().filter_map(LogDir::meta_properties).filter(|meta| meta.version > 0).find_map(|it| it.node_id);
-    if let Some(id) = id.filter(|id| !config.is_node_id_set && milena_zookeeper::GENERATED_IDS.contains(id)) {
+    let is_generated =
+        |meta: &MetaProperties, id: &i32| meta.version > 0 && milena_zookeeper::GENERATED_IDS.contains(id);
+    let mut metas = dirs.iter().filter_map(LogDir::meta_properties);
+    let id = metas.find_map(|meta| meta.node_id.filter(|id| meta.is_guarded || is_generated(meta, id)));
+    if let Some(id) = id.filter(|_| !config.is_node_id_set) {
         config.take_node_id(id);
     }
 }
@@ -206,7 +224,7 @@ fn is_of_the_same_cluster(dir: &LogDir, home: &Path, dirs: &[LogDir]) -> bool {
 }
 
 /// Copies of a log dir, or of a partition.
-fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
+pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
     let mut ids: BTreeMap<Uuid, String> = BTreeMap::new();
     let mut partitions: BTreeMap<(TopicPartition, Uuid), String> = BTreeMap::new();
     for dir in dirs {
@@ -228,7 +246,7 @@ fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
 }
 
 /// Whose the log dirs are. Returns the cluster's id if it is configured or known.
-fn check_identity(config: &ServerConfig, dirs: &[LogDir]) -> Result<Option<String>, StartError> {
+pub(super) fn check_identity(config: &ServerConfig, dirs: &[LogDir]) -> Result<Option<String>, StartError> {
     let mut cluster_id = config.cluster_id.clone();
     for dir in dirs {
         let shown = dir.path().display().to_string();

@@ -23,6 +23,8 @@ use super::log_dirs::random_uuid;
 use super::registration::advertised;
 use crate::config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use crate::server::BoundListener;
+pub(super) use address::{lines_for_kafka, name_for_kafka};
+pub(super) use note::FILE as NOTE_FILE;
 use note::{Note, NoteFile};
 pub(super) use presence::Presence;
 

@@ -1,19 +1,15 @@
 //! The metadata quorum as the configuration and `milena storage format` describe it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning};
-use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
-use milena_storage::{Descriptors, LogDir};
 
 use super::StartError;
 use super::registration::host_name;
 use crate::config::{
     Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, parse_initial_controllers,
 };
-use crate::replica::directories::Directories;
 
 /// Where `controller.quorum.voters` says that this controller listens.
 pub(super) fn configured(config: &ServerConfig) -> Endpoints {
@@ -22,32 +18,17 @@ pub(super) fn configured(config: &ServerConfig) -> Endpoints {
     Endpoints(vec![Endpoint { name: listener.name.clone(), host: me.host.clone(), port: me.port }])
 }
 
-/// Tells the controller how a dynamic quorum (KIP-853) begins and where the others are.
+/// Tells the controller how a dynamic quorum (KIP-853) begins and where the others are. `meta` is that of the metadata log dir.
 pub(super) fn describe(
     controller: &mut ControllerConfig,
     config: &ServerConfig,
-    directories: &Directories,
-    disk: &Arc<dyn Disk>,
-    descriptors: &Arc<Descriptors>,
+    meta: Option<&MetaProperties>,
 ) -> Result<(), StartError> {
     controller.endpoints = Endpoints(config.controller_listeners.iter().map(|it| endpoint(it, config)).collect());
     let bootstrap = config.quorum.bootstrap_servers.iter();
     controller.bootstrap_servers = bootstrap.map(|server| (server.host.clone(), server.port)).collect();
     controller.joins_by_itself = config.quorum.joins_by_itself;
-    let known = config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir);
-    let meta = match known {
-        Some(log_dir) => directories.get(log_dir).meta_properties(),
-        // No log dir of this broker: its own file counts if the format command wrote it.
-        None if disk.metadata(&config.metadata_log_dir.join("meta.properties")).is_err() => None,
-        None => LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?
-            .meta_properties()
-            .cloned(),
-    };
-    let Some(MetaProperties { directory_id, other, .. }) = meta else { return Ok(()) };
-    let Some(controllers) = other.get(INITIAL_CONTROLLERS) else { return Ok(()) };
-    if let Some(id) = directory_id {
-        controller.directory_id = id;
-    }
+    let Some(controllers) = meta.and_then(|meta| meta.other.get(INITIAL_CONTROLLERS)) else { return Ok(()) };
     controller.beginning = if controllers.is_empty() {
         QuorumBeginning::Joining
     } else {

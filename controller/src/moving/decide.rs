@@ -159,7 +159,8 @@ impl Situation<'_> {
 
     /// Why the copies at hand may lack a committed entry.
     fn lacks_majority(&self, winner: &MetadataCopy) -> Option<String> {
-        let counts = |(note, copy): &(&Note, &MetadataCopy)| winner.has_voter(note.node) && (copy.end > 0 || winner.end == 0);
+        let counts =
+            |(note, copy): &(&Note, &MetadataCopy)| winner.has_voter(note.node) && (copy.end > 0 || winner.end == 0);
         let counted: BTreeSet<i32> = self.candidates().filter(counts).map(|(note, _)| note.node.id).collect();
         let voters = winner.voter_ids().len();
         let needed = if winner.is_changing || winner.end == 0 { voters } else { voters / 2 + 1 };

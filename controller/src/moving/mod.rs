@@ -167,7 +167,8 @@ impl Meeting {
         let peers = &self.exchange.peers;
         {
             let state = self.exchange.state.lock();
-            let notes = state.heard.values().filter_map(|it| if let Heard::Note(note) = it { Some(&**note) } else { None });
+            let notes =
+                state.heard.values().filter_map(|it| if let Heard::Note(note) = it { Some(&**note) } else { None });
             let copies = notes.chain([&state.own]).filter_map(|note| note.copy.as_ref());
             let mut copies: Vec<_> = copies.chain(self.marked.as_ref().map(|choice| &choice.copy)).collect();
             copies.sort_by_key(|copy| (copy.epoch, copy.end));

@@ -5,7 +5,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::{
-    fields::{get_bytes, get_entry, get_flag, get_node, get_text, get_uuid, put_bytes, put_entry, put_flag, put_node, put_text, put_uuid},
+    fields::{
+        get_bytes, get_entry, get_flag, get_node, get_text, get_uuid, put_bytes, put_entry, put_flag, put_node,
+        put_text, put_uuid,
+    },
     operation,
     quorum_fields::{get_quorum, get_refusal, get_voter_request, put_quorum, put_refusal, put_voter_request},
 };
@@ -321,7 +324,11 @@ impl Answer {
             10 => Self::VoterChanged(Ok(())),
             11 => Self::VoterChanged(Err(get_refusal(body)?)),
             12 => Self::Move(get_bytes(body)?),
-            13 => Self::Running { founder: get_option(body, get_uuid)?, is_adopted: get_flag(body)?, leads: get_flag(body)? },
+            13 => Self::Running {
+                founder: get_option(body, get_uuid)?,
+                is_adopted: get_flag(body)?,
+                leads: get_flag(body)?,
+            },
             _ => return None,
         };
         body.is_empty().then_some(answer)

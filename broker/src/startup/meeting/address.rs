@@ -22,6 +22,7 @@ use crate::startup::{StartError, hosts};
 /// Above the ports that Linux gives to outgoing connections, so that the port is still free at the next start.
 const PORTS: RangeInclusive<u16> = 61_000..=65_535;
 const BIND_ATTEMPTS: usize = 100;
+const KRAFT_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// This machine's address on the way to `host`. IPv4 comes first: a listener on `0.0.0.0` has no other.
 pub(super) fn own_ip_towards(host: &str) -> io::Result<IpAddr> {
@@ -82,6 +83,49 @@ pub(super) fn lines_to_add(config: &ServerConfig) -> String {
     }
     let protocols: Vec<String> = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol)).collect();
     format!(r#"{lines} and "listener.security.protocol.map={},CONTROLLER:{}""#, protocols.join(","), listener.protocol)
+}
+
+/// The name of a controller listener for Kafka, which takes no twin.
+pub(in crate::startup) fn name_for_kafka<'a>(config: &ServerConfig, name: &'a str) -> &'a str {
+    if config.listeners.iter().any(|listener| listener.name == name) { "CONTROLLER" } else { name }
+}
+
+/// The lines that make the file of this node one of a Kafka with KRaft. Its controller keeps its address.
+pub(in crate::startup) fn lines_for_kafka<'a>(
+    config: &ServerConfig,
+    voters: impl Iterator<Item = &'a milena_controller::Endpoint>,
+) -> Vec<String> {
+    let Some(controller) = config.controller_listeners.first() else { return Vec::new() };
+    let name = name_for_kafka(config, &controller.name);
+    let of_clients = config.listeners.iter().map(|listener| (&*listener.name, listener));
+    let all: Vec<(&str, &Listener)> = of_clients.chain([(name, controller)]).collect();
+    let list = |entry: &dyn Fn(&str, &Listener) -> String| {
+        all.iter().map(|(name, listener)| entry(name, listener)).collect::<Vec<_>>().join(",")
+    };
+    let advertised = |listener: &Listener| match &listener.advertised {
+        Advertised::Endpoint(Endpoint { host, port }) => Address { host: host.clone(), port: *port },
+        Advertised::AsReached => Address { host: host_name(), port: listener.port },
+    };
+    let bound = |listener: &Listener| Address { host: hosts(&listener.bind).swap_remove(0), port: listener.port };
+    let mut servers: Vec<String> =
+        voters.map(|it| Address { host: it.host.clone(), port: it.port }.to_string()).collect();
+    if servers.is_empty() {
+        servers.push("<as on the other nodes>".to_owned());
+    }
+
+    let mut lines = vec![
+        format!("node.id={}", config.node_id),
+        "process.roles=broker,controller".to_owned(),
+        format!("listeners={}", list(&|name, listener| format!("{name}://{}", bound(listener)))),
+        format!("advertised.listeners={}", list(&|name, listener| format!("{name}://{}", advertised(listener)))),
+        format!("listener.security.protocol.map={}", list(&|name, listener| format!("{name}:{}", listener.protocol))),
+        format!("controller.listener.names={name}"),
+        format!("controller.quorum.bootstrap.servers={}", servers.join(",")),
+    ];
+    let mechanism = config.static_config.get(CONTROLLER_MECHANISM).filter(|_| controller.protocol.uses_sasl());
+    lines.extend(mechanism.map(|mechanism| format!("{CONTROLLER_MECHANISM}={mechanism}")));
+    lines.extend(config.authorizer.as_ref().map(|_| format!("authorizer.class.name={KRAFT_AUTHORIZER}")));
+    lines
 }
 
 fn inter_broker_listener(config: &ServerConfig) -> &Listener {

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::startup::StartError;
 
-const FILE: &str = "milena-meeting.json";
+/// Its name.
+pub(in crate::startup) const FILE: &str = "milena-meeting.json";
 
 /// What a node keeps of its meeting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,7 +30,8 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    pub(super) fn decode(bytes: &[u8]) -> Result<MetaProperties, String> {
+    /// Reads the file. The error says what is wrong with it.
+    pub fn decode(bytes: &[u8]) -> Result<MetaProperties, String> {
         let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned())?;
         let mut values: BTreeMap<String, String> = BTreeMap::new();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])) {

@@ -1,0 +1,99 @@
+//! `milena storage adopt` and `milena storage release`: the move from Apache Kafka, and the way back.
+
+use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
+
+use clap::Args;
+use milena_controller::moving::Error;
+use milena_storage::{OsDisk, disk::Disk};
+
+use super::say;
+use crate::{
+    config::{Loaded, ServerConfig, Sources, load},
+    logging::{self, Levels},
+    startup::{
+        self,
+        moving::{self, GONE_NODES, Rehearsal},
+    },
+};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Arguments {
+    /// The Kafka configuration file to use.
+    #[arg(long, short)]
+    config: PathBuf,
+    /// Only check this node, and write nothing. The node may be running.
+    #[arg(long)]
+    dry_run: bool,
+    /// Nodes that are gone, and that the move does not wait for. A majority of the voters must take part.
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
+    gone: Vec<i32>,
+}
+
+pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
+    run(arguments, async |Loaded { config, warnings, .. }| {
+        let env = crate::env::system();
+        if arguments.dry_run {
+            let mut rehearsal = moving::rehearse_adoption(config.clone(), env.clock.now()).await?;
+            startup::check_security(config)?;
+            rehearsal.findings.warnings.extend(warnings);
+            return show(&rehearsal, "Milena");
+        }
+        check_user(&config)?;
+        logging::install(Levels::from_environment(&[]));
+        moving::adopt(config, &(Arc::new(OsDisk) as Arc<dyn Disk>), &env).await
+    })
+}
+
+pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
+    run(arguments, async |Loaded { config, .. }| {
+        let env = crate::env::system();
+        if arguments.dry_run {
+            return show(&moving::rehearse_release(config, &env)?, "Apache Kafka");
+        }
+        check_user(&config)?;
+        moving::release(config, Arc::new(OsDisk), env, say).await
+    })
+}
+
+fn run(arguments: &Arguments, command: impl AsyncFnOnce(Loaded) -> Result<(), Error>) -> Result<(), String> {
+    let gone = arguments.gone.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+    let sources = Sources {
+        file: Some(arguments.config.clone()),
+        environment: milena_jvm::JvmOptions::variables(),
+        overrides: Vec::from_iter((!gone.is_empty()).then(|| (GONE_NODES.to_owned(), gone))),
+        ..Sources::default()
+    };
+    let ran = || -> Result<(), Error> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let loaded = load(&sources)?;
+        runtime.block_on(Box::pin(command(loaded)))
+    };
+    ran().map_err(|error| format!("refused: {error}"))
+}
+
+/// Refuses root on the directories of another user, who could not change the new files.
+fn check_user(config: &ServerConfig) -> Result<(), Error> {
+    let owner = config.metadata_log_dir.metadata().map_or(0, |found| found.uid());
+    if rustix::process::geteuid().is_root() && owner != 0 {
+        let dir = config.metadata_log_dir.display();
+        return Err(format!("{dir} belongs to user {owner}. Run this command as that user").into());
+    }
+    Ok(())
+}
+
+fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), Error> {
+    let refusals: Vec<String> = findings.refusals.iter().map(ToString::to_string).collect();
+    let taken = format!("{target} takes over:");
+    for (title, lines) in [(&*taken, report), ("Warnings:", &findings.warnings), ("This forbids the move:", &refusals)]
+    {
+        if !lines.is_empty() {
+            say(title);
+            lines.iter().for_each(|line| say(&format!("  {line}")));
+        }
+    }
+    if !refusals.is_empty() {
+        return Err(format!("this node cannot move to {target}. Nothing was changed").into());
+    }
+    say(&format!("This node can move to {target}. Nothing was changed."));
+    Ok(())
+}

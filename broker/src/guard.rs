@@ -1,0 +1,68 @@
+//! Keeps Apache Kafka from starting on this node's directories (docs/moving.md).
+//!
+//! Kafka would take its own metadata for the truth, and remove the partitions that it does not know. The guard is in
+//! `meta.properties` of each directory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_storage::LogDir;
+use milena_storage::disk::Disk;
+use milena_storage::log_dir::MetaProperties;
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::node::Node;
+
+/// In the metadata log dir: the metadata that a release gave to Kafka. Beside a guard it means that the release is unfinished.
+pub(crate) const RELEASED: &str = "milena-released";
+
+/// The metadata log dir of a running node.
+#[derive(Debug)]
+pub(crate) struct Home {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    /// Locks it, if it is none of the log dirs.
+    separate: Mutex<Option<LogDir>>,
+}
+
+impl Home {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, path: &Path, separate: Option<LogDir>) -> Self {
+        Self { disk: Arc::clone(disk), path: path.to_owned(), separate: Mutex::new(separate) }
+    }
+
+    /// Guards this directory and the log dirs. After a failure the next start tries again.
+    pub(crate) fn guard(&self, node: &Node) {
+        if let Err(error) = self.try_to_guard(node) {
+            tracing::warn!(target: "kafka.log.LogManager", "Cannot guard the log dirs against Apache Kafka: {error}");
+        }
+    }
+
+    fn try_to_guard(&self, node: &Node) -> io::Result<()> {
+        remove_file(&*self.disk, &self.path.join(RELEASED))?;
+        let directories = node.replicas.directories();
+        if let Some(dir) = &mut *self.separate.lock() {
+            let unformatted = || meta_beside(directories.get(0).id, node.id, Some(node.cluster_id.clone()));
+            let meta = dir.meta_properties().cloned().unwrap_or_else(unformatted);
+            if !meta.is_guarded {
+                dir.write_meta_properties(MetaProperties { is_guarded: true, ..meta }).map_err(io::Error::other)?;
+            }
+        }
+        directories.change_meta_properties(|meta| meta.is_guarded = true).map_err(io::Error::other)
+    }
+}
+
+/// `meta.properties` for a separate metadata log dir that has none. Its id follows from that of the first log dir.
+pub(crate) fn meta_beside(first_log_dir: Uuid, node_id: i32, cluster_id: Option<String>) -> MetaProperties {
+    let directory_id = Some(Uuid::from_u128(first_log_dir.as_u128() ^ 1));
+    MetaProperties { version: 1, is_guarded: false, cluster_id, node_id: Some(node_id), directory_id, other: [].into() }
+}
+
+/// Removes a file durably, if it exists.
+pub(crate) fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        _ => disk.remove_file(path).and_then(|()| disk.sync_dir(path.parent().unwrap_or(path))),
+    }
+}

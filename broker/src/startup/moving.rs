@@ -1,0 +1,106 @@
+//! Moves a node's directories from Apache Kafka to Milena, and back (docs/moving.md).
+//!
+//! The controller's `moving` lets the nodes agree. This module has the files. These are in the metadata log dir:
+//!
+//! | guard | file | state |
+//! |---|---|---|
+//! | no | `__cluster_metadata-0` | Kafka's |
+//! | yes | `milena-adopting` | adoption has marked its choice; `milena-metadata` appears when it finishes |
+//! | any | `milena-metadata` | Milena's |
+//! | yes | `milena-releasing` | a release has marked its choice; Milena does not start |
+//! | yes | `milena-released` | the release is finishing; Milena does not start |
+//! | no | `milena-released` | Kafka's |
+
+mod adoption;
+mod dirs;
+mod release;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use milena_controller::moving::{Choice, Error};
+use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
+use milena_moving::{Findings, Refusal, kraft};
+use milena_storage::disk::Disk;
+
+pub(crate) use adoption::adopt;
+pub(super) use adoption::tidy;
+pub(crate) use release::rehearse_release;
+pub use release::release;
+pub(crate) use survey::{Rehearsal, rehearse_adoption};
+
+use crate::config::ServerConfig;
+
+const ADOPTING: &str = "milena-adopting";
+const RELEASING: &str = "milena-releasing";
+/// Becomes `milena-metadata` when it is complete.
+const FOUNDING: &str = "milena-metadata.tmp";
+
+/// The key that names the nodes which a move does not wait for.
+pub(crate) const GONE_NODES: &str = "adoption.gone.nodes";
+/// The key with which an operator accepts that there is no way back to ZooKeeper.
+const FROM_ZOOKEEPER: &str = "adoption.from.zookeeper";
+const LOG: &str = "milena.moving";
+
+/// Where a Kafka has kept the metadata of these directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Kraft,
+    ZooKeeper,
+}
+
+/// The source of the metadata, if the directories are a Kafka's. A node that has Milena's metadata keeps it.
+pub(super) fn source(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
+    let has = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_ok();
+    if has(METADATA_DIRECTORY) || has(SET_ASIDE_DIRECTORY) {
+        return None;
+    }
+    let is_of_zookeeper = |dir: &Path| dirs::read_meta(disk, dir).is_some_and(|meta| meta.version == 0);
+    if config.log_dirs.iter().any(|dir| is_of_zookeeper(dir)) && config.quorum.zookeeper.is_some() {
+        return Some(Source::ZooKeeper);
+    }
+    has(kraft::DIRECTORY).then_some(Source::Kraft)
+}
+
+fn has_consent(config: &ServerConfig) -> bool {
+    config.static_config.get(FROM_ZOOKEEPER).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Whether a start adopts the directories. Without consent, the check of the log dirs asks for it.
+pub(super) fn adopts_at_start(config: &ServerConfig, disk: &dyn Disk) -> bool {
+    source(config, disk).is_some_and(|source| source == Source::Kraft || has_consent(config))
+}
+
+/// Refuses the start of a node whose release has begun.
+pub(super) fn check_not_releasing(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
+    let home = &config.metadata_log_dir;
+    let has = |name: &str| disk.metadata(&home.join(name)).is_ok();
+    if has(RELEASING) || (has(crate::guard::RELEASED) && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded)) {
+        let reason = format!("The release of {} to Apache Kafka has begun", home.display());
+        let remedy = "Run \"milena storage release\" on all nodes until it ends. Kafka or Milena may start afterwards";
+        return Err(Refusal::new(reason, remedy).into());
+    }
+    Ok(())
+}
+
+fn gone_nodes(config: &ServerConfig) -> Result<BTreeSet<i32>, Error> {
+    let ids = config.static_config.get(GONE_NODES).map_or("", String::as_str).split(',').map(str::trim);
+    let parse =
+        |id: &str| id.parse().map_err(|_| format!("{GONE_NODES} must list node ids, and {id:?} is none").into());
+    ids.filter(|id| !id.is_empty()).map(parse).collect()
+}
+
+/// The choice in a mark; `None` if there is none, or it is damaged.
+fn read_mark(disk: &dyn Disk, path: &Path) -> Option<Choice> {
+    Choice::decode(disk.read(path).ok()?.into())
+}
+
+/// Returns the warnings, unless something forbids the move.
+fn accept(findings: Findings) -> Result<Vec<String>, Error> {
+    if findings.refusals.is_empty() { Ok(findings.warnings) } else { Err(refuse(findings.refusals)) }
+}
+
+fn refuse(refusals: Vec<Refusal>) -> Error {
+    refusals.iter().map(Refusal::to_string).collect::<Vec<_>>().join(". ").into()
+}

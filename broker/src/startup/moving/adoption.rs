@@ -1,0 +1,196 @@
+//! Takes over the directories of a stopped Apache Kafka. No record is copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
+use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
+use milena_metadata::MetadataImage;
+use milena_moving::{adopt, kraft, leave_out, zookeeper};
+use milena_storage::disk::Disk;
+use milena_storage::env::Env;
+use milena_zookeeper::KafkaCluster;
+
+use super::dirs::Dirs;
+use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, has_consent, read_mark, survey};
+use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
+use crate::startup::log_dirs::random_uuid;
+use crate::startup::meeting::{self, Meeting};
+use crate::startup::{StartError, bind, security};
+use crate::{guard, kept_security};
+
+/// Kafka's files in the metadata log dir. They move into Milena's metadata log.
+const KAFKAS_FILES: [&str; 2] = [kraft::DIRECTORY, "bootstrap.checkpoint"];
+
+/// Adopts this node's directories together with the other nodes. Nothing changes before all of them have passed their checks.
+pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &Env) -> Result<(), Error> {
+    let source = super::source(&config, &**disk).ok_or_else(|| survey::nothing_to_adopt(&config))?;
+    if source == Source::ZooKeeper && !has_consent(&config) {
+        return Err(StartError::OfZooKeeper(config.metadata_log_dir.display().to_string()).into());
+    }
+    super::check_not_releasing(&config, &**disk)?;
+    let (gone, listeners) = (gone_nodes(&config)?, bind(&config)?);
+    let mut dirs = Dirs::lock(&mut config, disk)?;
+    dirs.check_writable()?;
+
+    let (mut own, mut znodes, mut facts) = (None, None, Facts::new());
+    if source == Source::Kraft {
+        own = survey::kraft(&config, &dirs)?
+            .inspect_err(
+                |reason| tracing::warn!(target: LOG, "This copy of Kafka's metadata log does not count: {reason}"),
+            )
+            .ok();
+        let is_dynamic = config.quorum.voters.is_empty() || own.as_ref().is_some_and(|(copy, _)| copy.is_dynamic);
+        if is_dynamic && config.process_roles.controller {
+            // The node never begins a quorum alone, and votes under the id of this directory.
+            dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
+        }
+    } else {
+        let cluster = survey::znodes_of_stopped(&config, &dirs).await?;
+        facts = survey::topic_ids(&dirs)?;
+        let image = survey::image_of(&cluster, &[(config.node_id, facts.clone())].into())?;
+        accept(adopt::check_dirs(&image, config.node_id, dirs.log_dirs()))?;
+        for meta in &mut dirs.metas {
+            meta.cluster_id = cluster.cluster_id();
+            meta.directory_id.get_or_insert_with(random_uuid);
+        }
+        let brokers = zookeeper::in_sync_brokers(&cluster);
+        let copy = MetadataCopy {
+            epoch: 0,
+            end: 0,
+            votes: false,
+            voters: [].into(),
+            is_dynamic: true,
+            is_changing: false,
+            brokers,
+        };
+        (own, znodes) = (Some((copy, image)), Some(cluster));
+    }
+
+    // The file may name a keystore that a dynamic config has replaced.
+    if let Some((_, image)) = &own {
+        kept_security::begin_with(&mut config, image);
+    }
+    let sasl = security::load(&mut config, &**disk)?;
+    security::to_brokers(&config)?;
+
+    let mut controller = match own.as_mut().filter(|_| source == Source::ZooKeeper) {
+        Some((copy, _)) => {
+            // The roster lists disks, so their ids must be durable first.
+            dirs.guard()?;
+            let meeting = Meeting::find(&mut config, disk, false).await?.ok_or("ZooKeeper has ceased to answer")?;
+            let directory_id = dirs.controller(&config)?.directory_id;
+            let presence = meeting.attend(&mut config, &listeners, directory_id, dirs.cluster_id()).await?;
+            let mut controller = dirs.controller(&config)?;
+            presence.describe(&mut controller);
+            if controller.beginning == QuorumBeginning::Alone {
+                copy.votes = true;
+                copy.voters.insert(NodeId { id: config.node_id, directory_id }, controller.endpoints.clone());
+            }
+            controller
+        }
+        None => dirs.controller(&config)?,
+    };
+    security::of_controller(&mut controller, &config, &sasl)?;
+
+    let marked = read_mark(&**disk, &dirs.path(ADOPTING));
+    let mover = Mover {
+        config: controller.clone(),
+        direction: Direction::Adoption,
+        own: own.clone(),
+        facts,
+        marked,
+        gone: gone.clone(),
+    };
+    let mut party = Adoption { config, controller, dirs, own, znodes, gone };
+    crate::env::blocking(|| mover.agree(&mut party, env))
+}
+
+struct Adoption {
+    config: ServerConfig,
+    controller: ControllerConfig,
+    dirs: Dirs,
+    own: Option<(MetadataCopy, MetadataImage)>,
+    znodes: Option<KafkaCluster>,
+    gone: BTreeSet<i32>,
+}
+
+impl Party for Adoption {
+    fn propose(&mut self, facts: &BTreeMap<i32, Facts>) -> Result<Choice, Error> {
+        let (copy, image) = self.own.clone().ok_or("this node has no metadata")?;
+        let image = self.znodes.as_ref().map_or(Ok(image), |cluster| survey::image_of(cluster, facts))?;
+        Ok(Choice::new(copy, leave_out(&image, &self.gone)))
+    }
+
+    fn check(&mut self, choice: &Choice) -> Result<(), Error> {
+        for warning in accept(adopt::check_dirs(&choice.image, self.config.node_id, self.dirs.log_dirs()))? {
+            tracing::warn!(target: LOG, "{warning}");
+        }
+        if choice.copy.is_dynamic && self.config.process_roles.controller && self.znodes.is_none() {
+            self.dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
+            self.controller.directory_id = self.dirs.controller(&self.config)?.directory_id;
+        }
+        Ok(())
+    }
+
+    fn mark(&mut self, choice: &Choice) -> Result<(), Error> {
+        self.dirs.guard()?;
+        Ok(self.dirs.disk.replace(&self.dirs.path(ADOPTING), choice.bytes())?)
+    }
+
+    fn finish(&mut self, choice: Option<&Choice>) -> Result<(), Error> {
+        let Self { config, controller, dirs, .. } = self;
+        dirs.guard()?;
+        if choice.is_none() {
+            dirs.disk.replace(&dirs.path(ADOPTING), b"")?;
+        }
+        dirs.remove(&[FOUNDING])?;
+        if self.znodes.is_none() {
+            dirs.remove(&[meeting::NOTE_FILE])?;
+        }
+
+        dirs.disk.create_dir_all(&dirs.path(FOUNDING))?;
+        if let Some(choice) = choice {
+            found(controller, Arc::clone(&dirs.disk), &dirs.path(FOUNDING), choice)?;
+        }
+        dirs.rename(FOUNDING, METADATA_DIRECTORY)?;
+        if let Some(image) = choice.map(|choice| &choice.image).or(self.own.as_ref().map(|(_, image)| image)) {
+            kept_security::update(&*dirs.disk, config, image);
+        }
+        tidy(config, &*dirs.disk)?;
+
+        let how = choice.map_or_else(
+            || "from the other nodes, which moved earlier".to_owned(),
+            |choice| format!("with {} topics", choice.image.topics.iter().count()),
+        );
+        tracing::info!(target: LOG, "Adopted the metadata of Apache Kafka {how}. \"milena storage release\" hands it back");
+        Ok(())
+    }
+
+    fn report_wait(&self, nodes: &str) {
+        tracing::info!(
+            target: LOG,
+            "Waiting for {nodes} to adopt the directories of Apache Kafka. Stop Kafka and start Milena on every node, or name \
+             the nodes that are gone in {GONE_NODES}"
+        );
+    }
+}
+
+/// The last step of an adoption, which a start repeats: Kafka's log moves out of the way, and the mark goes.
+pub(in crate::startup) fn tidy(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
+    let (home, ours) = (&config.metadata_log_dir, config.metadata_log_dir.join(METADATA_DIRECTORY));
+    if disk.metadata(&home.join(ADOPTING)).is_err() || disk.metadata(&ours).is_err() {
+        return Ok(());
+    }
+    disk.sync_dir(home)?;
+    for name in KAFKAS_FILES.into_iter().filter(|name| disk.metadata(&home.join(name)).is_ok()) {
+        // After a power cut it may have both names.
+        let numbered = (1_u32..).map(|number| ours.join(format!("{name}.{number}")));
+        let free = [ours.join(name)].into_iter().chain(numbered).find(|path| disk.metadata(path).is_err());
+        disk.rename(&home.join(name), &free.ok_or(io::ErrorKind::AlreadyExists)?)?;
+    }
+    disk.sync_dir(&ours)?;
+    disk.sync_dir(home)?;
+    guard::remove_file(disk, &home.join(ADOPTING))
+}

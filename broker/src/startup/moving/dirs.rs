@@ -1,0 +1,164 @@
+//! The locked directories of a moving node, and their guards.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_controller::ControllerConfig;
+use milena_controller::moving::Error;
+use milena_moving::Refusal;
+use milena_storage::disk::Disk;
+use milena_storage::log_dir::MetaProperties;
+use milena_storage::{Descriptors, LogDir};
+use rustix::fs::{Access, access};
+use uuid::Uuid;
+
+use crate::config::ServerConfig;
+use crate::guard::{self, RELEASED};
+use crate::startup::log_dirs::{check_copies, check_identity, random_uuid};
+use crate::startup::{describe_quorum, metadata_log_dir};
+
+/// `meta.properties` of a directory that need not be locked; `None` if it is missing or damaged.
+pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
+    MetaProperties::decode(&disk.read(&dir.join("meta.properties")).ok()?).ok()
+}
+
+/// The log dirs and the metadata log dir of a node.
+pub(super) struct Dirs {
+    pub(super) disk: Arc<dyn Disk>,
+    /// The metadata log dir comes first.
+    all: Vec<LogDir>,
+    /// For each directory, what [`Dirs::guard`] and [`Dirs::lift`] write.
+    pub(super) metas: Vec<MetaProperties>,
+    is_home_separate: bool,
+}
+
+impl Dirs {
+    /// Locks and checks the directories. A node without an id in its file takes the stored one.
+    pub(super) fn lock(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
+        let home = config.metadata_log_dir.clone();
+        let is_home_separate = !config.log_dirs.contains(&home);
+        let mut all = Vec::new();
+        for path in [&home].into_iter().chain(config.log_dirs.iter().filter(|path| **path != home)) {
+            let is_missing = |path: &Path| disk.metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            // Milena does not format a separate metadata log dir.
+            let may_be_unformatted = *path == home && is_home_separate && !is_missing(path);
+            if !is_missing(&path.join("meta.properties")) || may_be_unformatted {
+                all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path)?);
+            } else if *path == home || config.process_roles.broker {
+                let reason = format!("{} has no meta.properties", path.display());
+                let remedy = "Mount its disk. If the directory is new or lost, remove it from log.dirs for the move";
+                return Err(Refusal::new(reason, remedy).into());
+            }
+        }
+
+        let stored_id = all.iter().find_map(|dir| dir.meta_properties()?.node_id);
+        if let Some(id) = stored_id.filter(|_| !config.is_node_id_set) {
+            config.take_node_id(id);
+            config.is_node_id_set = true;
+        }
+        let cluster_id = check_identity(config, &all)?;
+        check_copies(&all)?;
+
+        let first_id = all.iter().find_map(|dir| dir.meta_properties()?.directory_id).unwrap_or_else(random_uuid);
+        let unformatted = || guard::meta_beside(first_id, config.node_id, cluster_id.clone());
+        let metas = all.iter().map(|dir| dir.meta_properties().cloned().unwrap_or_else(unformatted)).collect();
+        Ok(Self { disk: Arc::clone(disk), all, metas, is_home_separate })
+    }
+
+    /// Refuses directories that this user cannot change.
+    pub(super) fn check_writable(&self) -> Result<(), Error> {
+        for dir in &self.all {
+            let entries = self.disk.read_dir(dir.path())?;
+            let below = entries.iter().filter(|entry| entry.is_dir && entry.name != "lost+found");
+            for path in below.map(|entry| dir.path().join(&entry.name)).chain([dir.path().to_owned()]) {
+                // A running Kafka removes directories.
+                if let Err(error) = access(&path, Access::READ_OK | Access::WRITE_OK)
+                    && error != rustix::io::Errno::NOENT
+                {
+                    let reason = format!("This user cannot write to {}: {error}", path.display());
+                    return Err(Refusal::new(reason, "Run Milena as the user that ran Kafka").into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn log_dirs(&self) -> &[LogDir] {
+        &self.all[usize::from(self.is_home_separate)..]
+    }
+
+    /// A path in the metadata log dir.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.all[0].path().join(name)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.disk.metadata(&self.path(name)).is_ok()
+    }
+
+    /// Whether the metadata log dir is guarded. It is the first to get the guard, and the last to lose it.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.all[0].meta_properties().is_some_and(|meta| meta.is_guarded)
+    }
+
+    pub(super) fn cluster_id(&self) -> Option<String> {
+        self.metas.iter().find_map(|meta| meta.cluster_id.clone())
+    }
+
+    /// Describes the controller as a start would.
+    pub(super) fn controller(&self, config: &ServerConfig) -> Result<ControllerConfig, Error> {
+        let first = &config.log_dirs[metadata_log_dir(config)];
+        let place = self.all.iter().position(|dir| dir.path() == first).unwrap_or(0);
+        let directory_id: Uuid = self.metas[place].directory_id.unwrap_or_else(random_uuid);
+        Ok(describe_quorum(config, self.cluster_id(), directory_id, Some(&self.metas[0]), &*self.disk)?)
+    }
+
+    /// Guards every directory.
+    pub(super) fn guard(&mut self) -> Result<(), Error> {
+        if !self.is_guarded() {
+            guard::remove_file(&*self.disk, &self.path(RELEASED))?;
+        }
+        (0..self.all.len()).try_for_each(|index| self.write(index, true))
+    }
+
+    /// Lifts every guard. A guarded log dir alone would only be offline for Kafka, so the metadata log dir comes last.
+    pub(super) fn lift(&mut self) -> Result<(), Error> {
+        (0..self.all.len()).rev().try_for_each(|index| self.write(index, false))
+    }
+
+    fn write(&mut self, index: usize, is_guarded: bool) -> Result<(), Error> {
+        let (dir, meta) = (&mut self.all[index], MetaProperties { is_guarded, ..self.metas[index].clone() });
+        if dir.meta_properties() == Some(&meta) {
+            // The process that wrote it may have ended before this sync.
+            return Ok(self.disk.sync_dir(dir.path())?);
+        }
+        Ok(dir.write_meta_properties(meta)?)
+    }
+
+    /// Removes files and directories of these names from every directory, durably.
+    pub(super) fn remove(&self, names: &[&str]) -> Result<(), Error> {
+        for dir in &self.all {
+            for path in names.iter().map(|name| dir.path().join(name)) {
+                match self.disk.metadata(&path) {
+                    Ok(found) if found.is_dir => self.disk.remove_dir_all(&path)?,
+                    Ok(_) => self.disk.remove_file(&path)?,
+                    Err(error) if error.kind() == ErrorKind::NotFound => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            self.disk.sync_dir(dir.path())?;
+        }
+        Ok(())
+    }
+
+    /// Renames an entry of the metadata log dir, durably.
+    pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
+        self.disk.rename(&self.path(from), &self.path(to))?;
+        self.sync_home()
+    }
+
+    pub(super) fn sync_home(&self) -> Result<(), Error> {
+        Ok(self.disk.sync_dir(self.all[0].path())?)
+    }
+}

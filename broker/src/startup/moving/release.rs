@@ -1,0 +1,289 @@
+//! Hands the directories of a stopped node to Apache Kafka, with all that was written under Milena.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
+use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, Recovery, SET_ASIDE_DIRECTORY};
+use milena_metadata::MetadataImage;
+use milena_metadata::recovery::EPOCH_LEAP;
+use milena_moving::{Findings, Refusal, kraft, leave_out, release};
+use milena_protocol::kafka_uuid;
+use milena_storage::disk::Disk;
+use milena_storage::env::Env;
+
+use super::dirs::Dirs;
+use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, accept, gone_nodes, read_mark};
+use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
+use crate::guard::RELEASED;
+use crate::startup::check::ReadOnly;
+use crate::startup::meeting::{self, Meeting};
+use crate::startup::{bind, security};
+use crate::{bootstrap_records, replaced_metadata};
+
+/// The `metadata.version` from which Kafka uses directory ids. Older releases refuse `meta.properties` that differ.
+const DIRECTORY_IDS: i16 = 17;
+/// The `metadata.version` from which Kafka's log can name the voters.
+const DYNAMIC_VOTERS: i16 = 21;
+
+/// The facts of a node: the id of its metadata log dir, where its controller listens, and whether it crashed.
+const DIRECTORY: &str = "directory";
+const ENDPOINTS: &str = "endpoints";
+const CRASHED: &str = "crashed";
+
+/// Releases this node together with the others, which run the same at the same time. `say` gets the lines for the operator.
+///
+/// # Errors
+/// Why the node is not released. The command may be repeated.
+pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, say: fn(&str)) -> Result<(), Error> {
+    let gone = gone_nodes(&config)?;
+    let mut dirs = Dirs::lock(&mut config, &disk)?;
+    dirs.check_writable()?;
+    let sasl = security::load(&mut config, &*disk)?;
+    let mut controller = describe(&mut config, &dirs).await?;
+    security::of_controller(&mut controller, &config, &sasl)?;
+    let (direction, facts) = (Direction::Release, facts(&config, &controller, &dirs));
+    let mut mover = Mover { config: controller, direction, own: None, facts, marked: None, gone: gone.clone() };
+
+    if dirs.has(RELEASED) && !dirs.has(ADOPTING) && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)) {
+        let bytes = disk.read(&dirs.path(RELEASED))?;
+        let damaged = || format!("{} is damaged. Copy it from another node", dirs.path(RELEASED).display());
+        let choice = (!bytes.is_empty()).then(|| Choice::decode(bytes.into()).ok_or_else(damaged)).transpose()?;
+        if dirs.is_guarded() {
+            complete(&mut dirs, choice.as_ref())?;
+        }
+        conclude(&config, choice.as_ref(), say);
+        mover.own = choice.as_ref().map(|choice| (choice.copy.clone(), choice.image.clone()));
+        mover.marked = choice;
+        return crate::env::blocking(|| mover.tell(&env));
+    }
+    if super::source(&config, &*disk).is_some() && !dirs.has(RELEASING) {
+        abandon_adoption(&mut dirs)?;
+        say("Released. This node has not finished an adoption, so Apache Kafka finds its own metadata.");
+        return crate::env::blocking(|| mover.tell(&env));
+    }
+
+    mover.own = read(&mover.config, &disk, &env)
+        .inspect_err(|error| say(&format!("This node's copy of the metadata does not count: {error}")))
+        .ok();
+    if let Some((copy, image)) = &mover.own {
+        accept(check_image(copy, image))?;
+    }
+    mover.marked = read_mark(&*disk, &dirs.path(RELEASING));
+    let mut party = Release { config, dirs, own: mover.own.clone(), gone, say };
+    crate::env::blocking(|| mover.agree(&mut party, &env))
+}
+
+/// Runs the checks of a release that need no other node. It works beside the running node.
+pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
+    let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
+    let dirs = Dirs::lock(&mut config, &disk)?;
+    dirs.check_writable()?;
+    let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
+
+    let (mut findings, of_dirs) = (check_image(&copy, &image), check_dirs(&config, &dirs, &image));
+    findings.refusals.extend(of_dirs.refusals);
+    findings.warnings.extend(of_dirs.warnings);
+    let nodes: BTreeSet<i32> = copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect();
+    let report = vec![
+        format!(
+            "{} topics, for Apache Kafka {} or newer",
+            image.topics.iter().count(),
+            release::oldest_kafka(&image, copy.is_dynamic)
+        ),
+        format!("The move waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)),
+    ];
+    Ok(Rehearsal { report, findings })
+}
+
+/// Describes the controller. A node that met the others in ZooKeeper has its address from there.
+async fn describe(config: &mut ServerConfig, dirs: &Dirs) -> Result<ControllerConfig, Error> {
+    let controller = dirs.controller(config)?;
+    let has_met = dirs.has(meeting::NOTE_FILE) && dirs.metas[0].version + i32::from(dirs.has(METADATA_DIRECTORY)) > 0;
+    let found = if has_met { Meeting::find(config, &dirs.disk, true).await? } else { None };
+    let Some(meeting) = found else { return Ok(controller) };
+
+    let listeners = bind(config)?;
+    let presence = meeting.attend(config, &listeners, controller.directory_id, dirs.cluster_id()).await?;
+    let mut controller = dirs.controller(config)?;
+    presence.describe(&mut controller);
+    Ok(controller)
+}
+
+/// This node's metadata. Every broker that has run Milena must take part.
+fn read(
+    controller: &ControllerConfig,
+    disk: &Arc<dyn Disk>,
+    env: &Env,
+) -> Result<(MetadataCopy, MetadataImage), Error> {
+    let log = Recovery::open(controller.clone(), Arc::clone(disk))?;
+    let image = log.image().clone();
+    let brokers =
+        image.brokers.iter().filter(|broker| !image.is_left_by_kafka(broker)).map(|broker| broker.id).collect();
+    Ok((MetadataCopy { brokers, ..log.copy(env)? }, image))
+}
+
+fn facts(config: &ServerConfig, controller: &ControllerConfig, dirs: &Dirs) -> Facts {
+    let mut endpoints = controller.endpoints.clone();
+    for endpoint in &mut endpoints.0 {
+        endpoint.name = meeting::name_for_kafka(config, &endpoint.name).to_owned();
+    }
+    let has_crashed =
+        config.process_roles.broker && !dirs.log_dirs().iter().all(milena_storage::LogDir::was_clean_shutdown);
+    let facts = [
+        (DIRECTORY, dirs.metas[0].directory_id.map(kafka_uuid::encode)),
+        (ENDPOINTS, (!endpoints.0.is_empty() && controller.voters.is_empty()).then(|| endpoints.to_string())),
+        (CRASHED, has_crashed.then(String::new)),
+    ];
+    facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
+    let mut findings = release::check(image);
+    if copy.is_dynamic && image.features.metadata_version() < DYNAMIC_VOTERS {
+        findings.refusals.push(Refusal::new(
+            format!("Kafka needs metadata.version {DYNAMIC_VOTERS} for a quorum without controller.quorum.voters"),
+            "Start Milena, and raise it with kafka-features.sh",
+        ));
+    }
+    findings
+}
+
+fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Findings {
+    let mut findings = release::check_dirs(image, dirs.log_dirs());
+    if replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
+        findings.refusals.push(Refusal::new(
+            "This node's metadata was replaced, and its retention settings may remove records that you need",
+            "Start Milena, and follow its warnings about paused retention",
+        ));
+    }
+    findings
+}
+
+struct Release {
+    config: ServerConfig,
+    dirs: Dirs,
+    own: Option<(MetadataCopy, MetadataImage)>,
+    gone: BTreeSet<i32>,
+    say: fn(&str),
+}
+
+impl Party for Release {
+    fn propose(&mut self, facts: &BTreeMap<i32, Facts>) -> Result<Choice, Error> {
+        let (mut copy, image) = self.own.clone().ok_or("this node has no metadata")?;
+        let fact = |id: i32, key: &str| facts.get(&id)?.get(key);
+        // Kafka knows a voter by the id of its metadata log dir, which need not be the one that Milena uses.
+        let voters = std::mem::take(&mut copy.voters).into_iter().map(|(voter, endpoints)| {
+            let directory_id =
+                fact(voter.id, DIRECTORY).and_then(|id| kafka_uuid::decode(id)).unwrap_or(voter.directory_id);
+            let endpoints = fact(voter.id, ENDPOINTS).and_then(|text| text.parse().ok()).unwrap_or(endpoints);
+            (NodeId { directory_id, ..voter }, endpoints)
+        });
+        copy.voters = voters.collect();
+
+        let crashed = facts.keys().copied().filter(|id| fact(*id, CRASHED).is_some()).collect();
+        Ok(Choice::new(copy, leave_out(&leave_out(&image, &self.gone), &crashed)))
+    }
+
+    fn check(&mut self, choice: &Choice) -> Result<(), Error> {
+        let of_image = accept(check_image(&choice.copy, &choice.image))?;
+        for warning in of_image.into_iter().chain(accept(check_dirs(&self.config, &self.dirs, &choice.image))?) {
+            (self.say)(&format!("warning: {warning}"));
+        }
+        Ok(())
+    }
+
+    fn mark(&mut self, choice: &Choice) -> Result<(), Error> {
+        self.dirs.guard()?;
+        Ok(self.dirs.disk.replace(&self.dirs.path(RELEASING), choice.bytes())?)
+    }
+
+    fn finish(&mut self, choice: Option<&Choice>) -> Result<(), Error> {
+        let dirs = &mut self.dirs;
+        if let (None, Some((copy, image))) = (choice, &self.own) {
+            accept(release::check_dirs(image, dirs.log_dirs()))?;
+            prepare_metas(dirs, copy, image);
+        }
+        dirs.guard()?;
+        dirs.remove(&[ADOPTING])?;
+        // Without a choice the file is empty: Kafka's leader sends its metadata.
+        dirs.disk.replace(&dirs.path(RELEASED), choice.map_or(&[][..], |choice| choice.bytes()))?;
+        complete(dirs, choice)?;
+        conclude(&self.config, choice, self.say);
+        Ok(())
+    }
+
+    fn report_wait(&self, nodes: &str) {
+        (self.say)(&format!(
+            "Waiting for {nodes}. Stop Milena and run this command on every node, or name the nodes that are gone with --gone. \
+             If the others are released, start Kafka on them."
+        ));
+    }
+}
+
+/// Replaces Milena's metadata by Kafka's, and lifts the guards. It may be repeated while the metadata log dir is guarded.
+fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
+    dirs.sync_home()?;
+    // Kafka ends at a directory that is no partition.
+    dirs.remove(&[
+        METADATA_DIRECTORY,
+        SET_ASIDE_DIRECTORY,
+        FOUNDING,
+        kraft::DIRECTORY,
+        RELEASING,
+        bootstrap_records::FILE,
+    ])?;
+    let log = dirs.path(kraft::DIRECTORY);
+    dirs.disk.create_dir_all(&log)?;
+
+    if let Some(Choice { copy, image, .. }) = choice {
+        let voters = copy.voters.iter().map(|(voter, endpoints)| kraft::Voter {
+            id: voter.id,
+            directory_id: voter.directory_id,
+            endpoints: endpoints.0.iter().map(|it| (it.name.clone(), it.host.clone(), it.port)).collect(),
+        });
+        let voters: Option<Vec<_>> = copy.is_dynamic.then(|| voters.collect());
+        // A Kafka that was gone at the adoption may have reached a higher epoch than Milena.
+        let (name, bytes) = release::snapshot(image, copy.epoch.saturating_add(EPOCH_LEAP), voters.as_deref());
+        dirs.disk.replace(&log.join(name), &bytes)?;
+        prepare_metas(dirs, copy, image);
+    }
+    dirs.sync_home()?;
+    for meta in &mut dirs.metas {
+        meta.version = 1;
+        meta.other.remove(INITIAL_CONTROLLERS);
+    }
+    dirs.lift()
+}
+
+fn prepare_metas(dirs: &mut Dirs, copy: &MetadataCopy, image: &MetadataImage) {
+    if !copy.is_dynamic && image.features.metadata_version() < DIRECTORY_IDS {
+        dirs.metas.iter_mut().for_each(|meta| meta.directory_id = None);
+    }
+}
+
+/// Gives Kafka directories back that still have its metadata.
+fn abandon_adoption(dirs: &mut Dirs) -> Result<(), Error> {
+    if !dirs.is_guarded() {
+        return Ok(());
+    }
+    dirs.remove(&[ADOPTING, FOUNDING, meeting::NOTE_FILE])?;
+    for meta in &mut dirs.metas {
+        meta.other.remove(INITIAL_CONTROLLERS);
+        meta.directory_id.take_if(|_| meta.version == 0);
+    }
+    dirs.lift()
+}
+
+/// Tells the operator what to start.
+fn conclude(config: &ServerConfig, choice: Option<&Choice>, say: fn(&str)) {
+    let kafka =
+        choice.map(|choice| format!(" {} or newer", release::oldest_kafka(&choice.image, choice.copy.is_dynamic)));
+    say(&format!("Released. Apache Kafka{} may start on these directories.", kafka.unwrap_or_default()));
+
+    if config.quorum.zookeeper.is_some() {
+        say("Kafka needs KRaft. Remove the keys zookeeper.* from the file, and set these:");
+        let voters = choice.iter().flat_map(|choice| choice.copy.voters.values()).filter_map(|it| it.0.first());
+        meeting::lines_for_kafka(config, voters).iter().for_each(|line| say(line));
+    }
+}

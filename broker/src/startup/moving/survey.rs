@@ -1,0 +1,171 @@
+//! Reads what a Kafka has left on this node or in ZooKeeper, and checks it. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_controller::moving::{Error, Facts, MetadataCopy};
+use milena_controller::{Endpoint, Endpoints, NodeId};
+use milena_metadata::MetadataImage;
+use milena_moving::kraft::{self, ReadError};
+use milena_moving::{Findings, Refusal, adopt, zookeeper};
+use milena_protocol::{Timestamp, kafka_uuid};
+use milena_storage::disk::Disk;
+use milena_zookeeper::KafkaCluster;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::dirs::Dirs;
+use super::{FROM_ZOOKEEPER, LOG, Source, gone_nodes, has_consent, refuse, source};
+use crate::config::ServerConfig;
+use crate::startup::check::ReadOnly;
+
+/// ZooKeeper ends a session a few seconds after its timeout.
+const EXPIRY_DELAY: Duration = Duration::from_secs(4);
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Reads this node's copy of KRaft's log. The inner error says why the copy does not count.
+pub(super) fn kraft(
+    config: &ServerConfig,
+    dirs: &Dirs,
+) -> Result<Result<(MetadataCopy, MetadataImage), String>, Error> {
+    let log = match kraft::read(&*dirs.disk, &config.metadata_log_dir) {
+        Ok(log) if log.end_offset == 0 && log.image.records().is_empty() => return Ok(Err("it is empty".to_owned())),
+        Ok(log) => log,
+        Err(ReadError::Damaged(reason)) => return Ok(Err(reason)),
+        Err(ReadError::Refused(refusal)) => return Err(refusal.into()),
+    };
+    let image = adopt::image(&log).map_err(refuse)?;
+
+    let dynamic = |voter: &kraft::Voter| {
+        let endpoints = voter.endpoints.iter().cloned().map(|(name, host, port)| Endpoint { name, host, port });
+        (NodeId { id: voter.id, directory_id: voter.directory_id }, Endpoints(endpoints.collect()))
+    };
+    let fixed = |id| (NodeId { id, directory_id: Uuid::nil() }, Endpoints::default());
+    let voters = match &log.voters {
+        Some(voters) => voters.iter().map(dynamic).collect(),
+        None => config.quorum.voters.iter().map(|voter| fixed(voter.node_id)).collect(),
+    };
+    let mut copy = MetadataCopy {
+        epoch: log.epoch,
+        end: log.end_offset,
+        votes: false,
+        voters,
+        is_dynamic: log.voters.is_some(),
+        is_changing: false,
+        brokers: log.image.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id).collect(),
+    };
+    if config.process_roles.controller {
+        if copy.voters.is_empty() && copy.end > 0 {
+            let reason = "Kafka's quorum is static, and this file does not name its voters";
+            return Err(Refusal::new(reason, "Set controller.quorum.voters as it was for Kafka").into());
+        }
+        let directory_id = dirs.metas[0].directory_id.unwrap_or_default();
+        copy.votes = copy.has_voter(NodeId { id: config.node_id, directory_id });
+    }
+    Ok(Ok((copy, image)))
+}
+
+/// Reads Kafka's znodes, and checks that they are those of these directories.
+pub(super) async fn znodes(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCluster, Error> {
+    let ensemble = config.quorum.zookeeper.as_ref().ok_or("zookeeper.connect is not set")?;
+    if ensemble.needs_tls {
+        return Err(milena_zookeeper::Error::NeedsTls.into());
+    }
+    let cluster =
+        milena_zookeeper::read_kafka(&ensemble.connect, ensemble.connection_timeout).await.map_err(|error| {
+            let remedy = "ZooKeeper must run, and its znodes must be readable without a login \
+                      (zookeeper-security-migration.sh --zookeeper.acl=unsecure)";
+            Refusal::new(error.to_string(), remedy)
+        })?;
+
+    if let Some(ours) = dirs.cluster_id().filter(|ours| cluster.cluster_id().as_ref() != Some(ours)) {
+        let theirs = cluster.cluster_id().map_or_else(|| "no cluster".to_owned(), |id| format!("the cluster {id}"));
+        let reason = format!("The log dirs belong to the cluster {ours}, and {} has {theirs}", ensemble.connect);
+        return Err(
+            Refusal::new(reason, "Give ZooKeeper its data back, and check the chroot in zookeeper.connect").into()
+        );
+    }
+    Ok(cluster)
+}
+
+/// As [`znodes`], once no Kafka is registered. A killed one stays until its session ends.
+pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Result<KafkaCluster, Error> {
+    let session = config.quorum.zookeeper.as_ref().map(|ensemble| ensemble.session_timeout).unwrap_or_default();
+    let (deadline, mut has_said) = (Instant::now() + session + EXPIRY_DELAY, false);
+    loop {
+        let cluster = znodes(config, dirs).await?;
+        if cluster.living_brokers.is_empty() {
+            return Ok(cluster);
+        }
+        let ids = Vec::from_iter(cluster.living_brokers).join(", ");
+        if Instant::now() >= deadline {
+            return Err(Refusal::new(format!("These brokers of Apache Kafka still run: {ids}"), "Stop them all").into());
+        }
+        if !std::mem::replace(&mut has_said, true) {
+            tracing::info!(target: LOG, "Waiting for these brokers of Apache Kafka to leave ZooKeeper: {ids}");
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// The topic ids on this node's disks, which may differ from ZooKeeper's.
+pub(super) fn topic_ids(dirs: &Dirs) -> Result<Facts, Error> {
+    Ok(zookeeper::local_topic_ids(dirs.log_dirs())?
+        .into_iter()
+        .map(|(name, id)| (name, kafka_uuid::encode(id)))
+        .collect())
+}
+
+/// The image of the znodes. `facts` are the [`topic_ids`] of some nodes.
+pub(super) fn image_of(cluster: &KafkaCluster, facts: &BTreeMap<i32, Facts>) -> Result<MetadataImage, Error> {
+    let ids =
+        |facts: &Facts| facts.iter().filter_map(|(name, id)| Some((name.clone(), kafka_uuid::decode(id)?))).collect();
+    let image = zookeeper::image(cluster, &facts.iter().map(|(node, facts)| (*node, ids(facts))).collect());
+    Ok(MetadataImage { offset: 0, ..image.map_err(refuse)? })
+}
+
+/// What a move would do on this node.
+#[derive(Debug, Default)]
+pub(crate) struct Rehearsal {
+    /// What moves, and which nodes take part.
+    pub(crate) report: Vec<String>,
+    pub(crate) findings: Findings,
+}
+
+/// Runs the checks of an adoption that need no other node. It works beside a running Kafka.
+pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
+    let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
+    let source = source(&config, &*disk).ok_or_else(|| nothing_to_adopt(&config))?;
+    super::check_not_releasing(&config, &*disk)?;
+    let dirs = Dirs::lock(&mut config, &disk)?;
+    dirs.check_writable()?;
+
+    let mut warnings = Vec::new();
+    let (image, nodes): (_, BTreeSet<i32>) = if source == Source::Kraft {
+        let (copy, image) = kraft(&config, &dirs)?.map_err(|reason| {
+            let remedy = "The node can move only if a majority of the voters has a sound copy";
+            Refusal::new(format!("This copy of Kafka's metadata log does not count: {reason}"), remedy)
+        })?;
+        (image, copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect())
+    } else {
+        if !has_consent(&config) {
+            warnings
+                .push(format!("The way back leads only to Kafka with KRaft. Set {FROM_ZOOKEEPER}=true to accept that"));
+        }
+        let cluster = znodes(&config, &dirs).await?;
+        (image_of(&cluster, &[(config.node_id, topic_ids(&dirs)?)].into())?, zookeeper::in_sync_brokers(&cluster))
+    };
+
+    let mut report = adopt::report(&image, config.node_id, dirs.log_dirs(), &config.static_config, now);
+    report.push(format!("The move waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
+    let mut findings = adopt::check_dirs(&image, config.node_id, dirs.log_dirs());
+    findings.warnings.extend(warnings);
+    Ok(Rehearsal { report, findings })
+}
+
+pub(super) fn nothing_to_adopt(config: &ServerConfig) -> Error {
+    let reason =
+        format!("{} has no metadata of an Apache Kafka, or Milena has adopted it", config.metadata_log_dir.display());
+    Refusal::new(reason, "Check log.dirs, metadata.log.dir and zookeeper.connect").into()
+}
