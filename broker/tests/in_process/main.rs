@@ -15,6 +15,7 @@ mod coordinator_runtime;
 mod disk_trouble;
 mod dynamic_cluster;
 mod moves;
+mod moving;
 mod old_clients;
 mod partition;
 mod sasl;

@@ -44,7 +44,7 @@ pub(super) struct State {
     /// The choice that this node has checked.
     pub(super) choice: Option<Arc<Choice>>,
     pub(super) heard: BTreeMap<i32, Heard>,
-    /// The nodes that know that this node has finished, or need not know it.
+    /// The nodes that need this one no more: both have finished, and both know it.
     pub(super) told: BTreeSet<i32>,
     /// Where other nodes have answered.
     pub(super) addresses: BTreeMap<i32, VoterAddress>,
@@ -97,10 +97,10 @@ impl Exchange {
                 Err(error) => return error.to_string(),
             };
             let Some(heard) = heard else { return "its answer cannot be read".to_owned() };
-            self.hear(id, heard);
-            if own.is_done {
+            if own.is_done && !matches!(&heard, Heard::Note(note) if !note.is_done) {
                 self.state.lock().told.insert(id);
             }
+            self.hear(id, heard);
             sleep(ASK_AGAIN).await;
         }
     }
@@ -119,9 +119,6 @@ impl Exchange {
         let is_durable = |known: &Heard| matches!(known, Heard::Note(note) if note.marked.is_some() || note.is_done);
         let stays = matches!(heard, Heard::Silent(_)) && state.heard.get(&id).is_some_and(is_durable);
         let has_room = state.heard.len() < NODES_MAX || state.heard.contains_key(&id);
-        if matches!(&heard, Heard::Note(note) if note.is_done) || matches!(heard, Heard::Kafka { .. }) {
-            state.told.extend(has_room.then_some(id));
-        }
         if !stays && has_room && !self.gone.contains(&id) {
             state.heard.insert(id, heard);
         }
@@ -142,10 +139,10 @@ impl Answering for Exchange {
         match request {
             Request::Move(note) => {
                 let Some(note) = Note::decode(&note) else { return Answer::Refused("a note cannot be read".into()) };
-                let id = note.node.id;
+                let (id, is_done) = (note.node.id, note.is_done);
                 self.hear(id, Heard::Note(note.into()));
                 let mut state = self.state.lock();
-                if state.own.is_done && state.heard.contains_key(&id) {
+                if is_done && state.own.is_done && state.heard.contains_key(&id) {
                     state.told.insert(id);
                 }
                 Answer::Move(state.own.encode())

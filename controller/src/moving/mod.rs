@@ -245,7 +245,7 @@ impl Meeting {
         Ok(())
     }
 
-    /// Stays until the nodes that may wait for this one know that it has finished.
+    /// Stays until the nodes that may wait for this one have finished, too.
     async fn linger(mut self) {
         self.ask_new_controllers();
         let Exchange { peers, gone, state } = &*self.exchange;
@@ -259,7 +259,9 @@ impl Meeting {
         audience.retain(|id| *id != peers.me.id && !gone.contains(id));
 
         let deadline = Instant::now() + LINGER;
-        let is_told = |state: &State, id: &i32| state.told.contains(id) || state.heard.get(id) == Some(&Heard::Empty);
+        let is_told = |state: &State, id: &i32| {
+            state.told.contains(id) || matches!(state.heard.get(id), Some(Heard::Empty | Heard::Kafka { .. }))
+        };
         while Instant::now() < deadline && !audience.iter().all(|id| is_told(&state.lock(), id)) {
             sleep(DECIDE_AGAIN).await;
         }

@@ -1,0 +1,236 @@
+//! Adoption and release with a crash or a full disk at each operation, on simulated disks.
+//!
+//! A release makes the Kafka's directories for these tests. `compat moving` has real Kafkas.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::{Duration, Instant};
+
+use milena::Broker;
+use milena::config::ServerConfig;
+use milena_storage::SimDisk;
+use milena_storage::disk::{Crash, Disk, Fault};
+use tokio::runtime::Runtime;
+
+use crate::client::{Client, PATIENCE};
+
+const TOPIC: &str = "kept";
+const HOME: &str = "/metadata";
+const DIRS: [&str; 3] = [HOME, "/a", "/b"];
+
+/// Stopped nodes, each with a disk of its own.
+struct Cluster {
+    disks: Vec<SimDisk>,
+    /// Each cluster has its own loopback network.
+    network: String,
+}
+
+impl Cluster {
+    fn on(disks: impl Iterator<Item = SimDisk>) -> Self {
+        static CLUSTERS: AtomicU16 = AtomicU16::new(0);
+        let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
+        let network = format!("127.{}.{}", std::process::id() % 50 * 4 + 1 + u32::from(number / 256), number % 256);
+        Self { disks: disks.collect(), network }
+    }
+
+    /// A cluster that began on Milena, has one record, and was released.
+    fn of_kafka(nodes: u64) -> Self {
+        let cluster = Self::on((0..nodes).map(SimDisk::new));
+        cluster.serve(|_| {}, |client| client.create_topic(TOPIC, 1, &[]));
+        cluster.serve(|_| {}, |client| assert_eq!(client.append(TOPIC, b"first"), 0));
+        cluster.release(|_| {});
+        cluster
+    }
+
+    fn fork(&self) -> Self {
+        Self::on(self.disks.iter().map(SimDisk::fork))
+    }
+
+    fn config(&self, index: usize) -> ServerConfig {
+        let address = |index: usize| format!("{}.{}", self.network, index + 1);
+        let voters: Vec<String> = (0..self.disks.len()).map(|index| format!("{index}@{}:29093", address(index))).collect();
+        let keys = [
+            ("process.roles", "broker,controller".to_owned()),
+            ("node.id", index.to_string()),
+            ("controller.quorum.voters", voters.join(",")),
+            ("controller.listener.names", "CONTROLLER".to_owned()),
+            ("listeners", format!("PLAINTEXT://{0}:29092,CONTROLLER://{0}:29093", address(index))),
+            ("log.dirs", DIRS[1..].join(",")),
+            ("metadata.log.dir", HOME.to_owned()),
+            ("default.replication.factor", self.disks.len().to_string()),
+        ];
+        ServerConfig::from_properties(keys).unwrap()
+    }
+
+    /// Runs `step` on all nodes at once. Node 0 may fail once: `repair` follows, and the step is repeated.
+    fn on_all<T: Send>(
+        &self,
+        repair: impl Fn(&SimDisk) + Sync,
+        step: impl Fn(&Runtime, ServerConfig, Arc<dyn Disk>) -> Result<T, String> + Sync,
+    ) -> Vec<(T, Runtime)> {
+        let attempt = |index: usize| {
+            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+            step(&runtime, self.config(index), Arc::new(self.disks[index].clone())).map(|done| (done, runtime))
+        };
+        let run = |index: usize| {
+            let repeat = |error: String| {
+                assert_eq!(index, 0, "{error}");
+                repair(&self.disks[0]);
+                attempt(0)
+            };
+            attempt(index).or_else(repeat).unwrap()
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..self.disks.len()).map(|index| scope.spawn(move || run(index))).collect();
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        })
+    }
+
+    /// Starts all nodes, lets a client of the topic's leader act, and stops them.
+    fn serve(&self, repair: impl Fn(&SimDisk) + Sync, act: impl Fn(&mut Client)) {
+        let start = |runtime: &Runtime, config, disk| {
+            runtime.block_on(Box::pin(Broker::start_on(config, disk))).map_err(|error| error.to_string())
+        };
+        let nodes = self.on_all(repair, start);
+        let leads = |broker: &Broker| {
+            let image = broker.node().image();
+            image.topics.by_name(TOPIC).is_none_or(|topic| topic.partitions[&0].leader == broker.node().id)
+        };
+        let deadline = Instant::now() + PATIENCE;
+        let leader = loop {
+            if let Some(leader) = nodes.iter().find(|(broker, _)| leads(broker)) {
+                break leader;
+            }
+            assert!(Instant::now() < deadline, "the partition has no leader");
+            std::thread::sleep(Duration::from_millis(5));
+        };
+        act(&mut Client::connect(leader.0.addresses()[0]));
+
+        std::thread::scope(|scope| {
+            for (broker, runtime) in nodes {
+                scope.spawn(move || runtime.block_on(Box::pin(broker.shutdown())));
+            }
+        });
+        self.disks.iter().for_each(|disk| disk.crash(Crash::Process));
+    }
+
+    fn release(&self, repair: impl Fn(&SimDisk) + Sync) {
+        self.on_all(repair, |runtime, config, disk| {
+            let releasing = async { milena::release(config, disk, milena::env::system(), |_| {}).await };
+            runtime.block_on(Box::pin(releasing)).map_err(|error| error.to_string())
+        });
+        self.disks.iter().for_each(|disk| assert!(is_kafkas(disk)));
+    }
+
+    /// The record is there, and another can follow.
+    fn check_serves(&self, repair: impl Fn(&SimDisk) + Sync) {
+        self.serve(repair, |client| {
+            let offset = client.append(TOPIC, b"next");
+            assert!(offset > 0 && client.batches(TOPIC, 0)[0].1.ends_with(b"first\0"), "{offset}");
+        });
+        self.disks.iter().for_each(|disk| assert!(DIRS.iter().all(|dir| is_guarded(disk, dir))));
+    }
+}
+
+fn is_guarded(disk: &SimDisk, dir: &str) -> bool {
+    let meta = disk.bytes(&Path::new(dir).join("meta.properties")).unwrap();
+    String::from_utf8(meta).unwrap().contains("in-use-by-milena")
+}
+
+/// Whether a Kafka would start. It must then find all log dirs and the metadata, and Milena must have none.
+fn is_kafkas(disk: &SimDisk) -> bool {
+    if is_guarded(disk, HOME) {
+        return false;
+    }
+    assert!(DIRS.iter().all(|dir| !is_guarded(disk, dir)));
+    let directories = disk.read_dir(Path::new(HOME)).unwrap().into_iter().filter(|entry| entry.is_dir);
+    assert_eq!(directories.map(|entry| entry.name).collect::<Vec<_>>(), ["__cluster_metadata-0"]);
+    assert!(milena_moving::kraft::read(disk, Path::new(HOME)).unwrap().image.topics.by_name(TOPIC).is_some());
+    true
+}
+
+/// Cuts the power after a fault, and checks what a Kafka would find.
+fn restart(seed: u64) -> impl Fn(&SimDisk) + Sync {
+    move |disk| {
+        disk.heal();
+        disk.crash(Crash::Power(seed));
+        is_kafkas(disk);
+    }
+}
+
+fn release_with(adopted: &Cluster, operation: u64, fault: Fault) {
+    let cluster = adopted.fork();
+    cluster.disks[0].fail_after(operation, fault);
+    cluster.release(restart(operation));
+    restart(operation)(&cluster.disks[0]);
+    let snapshots = cluster.disks.iter().map(|disk| milena_moving::kraft::read(disk, Path::new(HOME)).unwrap());
+    assert!(snapshots.collect::<Vec<_>>().windows(2).all(|pair| pair[0] == pair[1]));
+    cluster.check_serves(|_| panic!("no fault is left"));
+}
+
+fn adopt_with(of_kafka: &Cluster, operation: u64, fault: Fault) {
+    let cluster = of_kafka.fork();
+    cluster.disks[0].fail_after(operation, fault);
+    cluster.check_serves(restart(operation));
+}
+
+/// The disk operations of an adoption and of a release on node 0, and the adopted cluster.
+fn measure(of_kafka: &Cluster) -> (u64, u64, Cluster) {
+    let has_finished = |operation: &u64| {
+        let cluster = of_kafka.fork();
+        let disk = &cluster.disks[0];
+        disk.fail_after(*operation, Fault::Stop);
+        assert!(Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone())))).is_err());
+        disk.crash(Crash::Process);
+        let has = |name: &str| disk.metadata(&Path::new(HOME).join(name)).is_ok();
+        has("milena-metadata") && !has("milena-adopting")
+    };
+    let adoption = (0..1000).find(has_finished).unwrap();
+
+    let adopted = of_kafka.fork();
+    adopted.check_serves(|_| panic!("there is no fault"));
+    let released = adopted.fork();
+    released.release(|_| panic!("there is no fault"));
+    (adoption, released.disks[0].operations() - adopted.disks[0].operations(), adopted)
+}
+
+#[test]
+fn a_lone_node_finishes_both_moves_after_a_fault_at_any_operation() {
+    let of_kafka = Cluster::of_kafka(1);
+    let (adoption, release, adopted) = measure(&of_kafka);
+    assert!(adoption > 20 && release > 20, "{adoption} and {release}");
+    for fault in [Fault::Stop, Fault::Full] {
+        (0..adoption).for_each(|operation| adopt_with(&of_kafka, operation, fault));
+        (0..release).for_each(|operation| release_with(&adopted, operation, fault));
+    }
+}
+
+/// `MILENA_EVERY_OPERATION=1` tries all operations instead of every ninth.
+#[test]
+fn three_nodes_finish_both_moves_after_a_crash_of_one() {
+    let (adoption, release, _) = measure(&Cluster::of_kafka(1));
+    let of_kafka = Cluster::of_kafka(3);
+    let adopted = of_kafka.fork();
+    adopted.check_serves(|_| panic!("there is no fault"));
+
+    let step = if std::env::var_os("MILENA_EVERY_OPERATION").is_some() { 1 } else { 9 };
+    std::thread::scope(|scope| {
+        scope.spawn(|| (3..adoption).step_by(step).for_each(|operation| adopt_with(&of_kafka, operation, Fault::Stop)));
+        (3..release).step_by(step).for_each(|operation| release_with(&adopted, operation, Fault::Stop));
+    });
+}
+
+#[test]
+fn a_node_does_not_start_in_the_middle_of_its_release() {
+    let cluster = Cluster::of_kafka(1);
+    cluster.check_serves(|_| panic!("there is no fault"));
+    for mark in ["milena-releasing", "milena-released"] {
+        let disk = cluster.disks[0].fork();
+        disk.replace(&Path::new(HOME).join(mark), b"").unwrap();
+        let before = disk.files();
+        let started = Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))));
+        assert!(started.unwrap_err().to_string().contains("milena storage release"));
+        assert_eq!(disk.files(), before);
+    }
+}
