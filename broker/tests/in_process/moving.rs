@@ -49,7 +49,8 @@ impl Cluster {
 
     fn config(&self, index: usize) -> ServerConfig {
         let address = |index: usize| format!("{}.{}", self.network, index + 1);
-        let voters: Vec<String> = (0..self.disks.len()).map(|index| format!("{index}@{}:29093", address(index))).collect();
+        let voters: Vec<String> =
+            (0..self.disks.len()).map(|index| format!("{index}@{}:29093", address(index))).collect();
         let keys = [
             ("process.roles", "broker,controller".to_owned()),
             ("node.id", index.to_string()),
@@ -181,7 +182,12 @@ fn measure(of_kafka: &Cluster) -> (u64, u64, Cluster) {
         let cluster = of_kafka.fork();
         let disk = &cluster.disks[0];
         disk.fail_after(*operation, Fault::Stop);
-        assert!(Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone())))).is_err());
+        assert!(
+            Runtime::new()
+                .unwrap()
+                .block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))))
+                .is_err()
+        );
         disk.crash(Crash::Process);
         let has = |name: &str| disk.metadata(&Path::new(HOME).join(name)).is_ok();
         has("milena-metadata") && !has("milena-adopting")
@@ -229,7 +235,8 @@ fn a_node_does_not_start_in_the_middle_of_its_release() {
         let disk = cluster.disks[0].fork();
         disk.replace(&Path::new(HOME).join(mark), b"").unwrap();
         let before = disk.files();
-        let started = Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))));
+        let started =
+            Runtime::new().unwrap().block_on(Box::pin(Broker::start_on(cluster.config(0), Arc::new(disk.clone()))));
         assert!(started.unwrap_err().to_string().contains("milena storage release"));
         assert_eq!(disk.files(), before);
     }

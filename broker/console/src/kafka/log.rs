@@ -102,8 +102,13 @@ impl<'a> Reader<'a> {
             }
         }
 
-        // Nothing was read, so compaction has removed the rest of these ranges.
+        // Nothing was read, so compaction has removed the rest of these ranges. But a new leader may not show them yet.
         if self.left == before {
+            for row in &rows {
+                if before.get(&row.partition_index).is_some_and(|range| row.high_watermark < range.end) {
+                    self.fail(row.partition_index, Error::new(code::OFFSET_OUT_OF_RANGE, None));
+                }
+            }
             self.left.retain(|index, _| !asked.contains(index));
         }
     }
