@@ -61,7 +61,6 @@ fn run(arguments: &Arguments, command: impl AsyncFnOnce(Loaded) -> Result<(), Er
         file: Some(arguments.config.clone()),
         environment: milena_jvm::JvmOptions::variables(),
         overrides: Vec::from_iter((!gone.is_empty()).then(|| (GONE_NODES.to_owned(), gone))),
-        ..Sources::default()
     };
     let ran = || -> Result<(), Error> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -88,7 +87,9 @@ fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), 
     {
         if !lines.is_empty() {
             say(title);
-            lines.iter().for_each(|line| say(&format!("  {line}")));
+            for line in lines {
+                say(&format!("  {line}"));
+            }
         }
     }
     if !refusals.is_empty() {

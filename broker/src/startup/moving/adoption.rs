@@ -34,7 +34,8 @@ pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &
     let mut dirs = Dirs::lock(&mut config, disk)?;
     dirs.check_writable()?;
 
-    let (mut own, mut znodes, mut facts) = (None, None, Facts::new());
+    let (mut znodes, mut facts) = (None, Facts::new());
+    let mut own;
     if source == Source::Kraft {
         own = survey::kraft(&config, &dirs)?
             .inspect_err(

@@ -284,6 +284,8 @@ fn conclude(config: &ServerConfig, choice: Option<&Choice>, say: fn(&str)) {
     if config.quorum.zookeeper.is_some() {
         say("Kafka needs KRaft. Remove the keys zookeeper.* from the file, and set these:");
         let voters = choice.iter().flat_map(|choice| choice.copy.voters.values()).filter_map(|it| it.0.first());
-        meeting::lines_for_kafka(config, voters).iter().for_each(|line| say(line));
+        for line in meeting::lines_for_kafka(config, voters) {
+            say(&line);
+        }
     }
 }
