@@ -78,6 +78,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
             .await
             .map_err(|reason| StartError::Adoption { dir, reason })?;
     }
+    Box::pin(moving::await_adoption_by_others(&config, &*disk)).await;
     let sasl = security::load(&mut config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {

@@ -32,6 +32,8 @@ const KAFKA_4: i16 = 22;
 pub(crate) const REMOVED_IN_KAFKA_4: [&str; 3] =
     ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
 
+const TIMESTAMP_DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
+
 /// Checks Kafka's image, and returns the one that Milena begins with. It has no `Cluster` record. Pure.
 pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
     let kafka = &log.image;
@@ -53,8 +55,11 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
                 kept_features.push(feature.clone());
                 return false;
             }
-            Record::Config(config) if config.resource_type == ConfigResourceType::Topic.id() => {
-                return kafka.features.metadata_version() < KAFKA_4 || !REMOVED_IN_KAFKA_4.contains(&&*config.name);
+            Record::Config(config) if kafka.features.metadata_version() >= KAFKA_4 => {
+                // Milena would apply this key of brokers, too.
+                let is_of_topic = config.resource_type == ConfigResourceType::Topic.id();
+                return !(is_of_topic && REMOVED_IN_KAFKA_4.contains(&&*config.name))
+                    && &*config.name != TIMESTAMP_DIFFERENCE;
             }
             Record::RegisterBroker(broker) if !broker.fenced => await_successor(broker),
             Record::Partition(partition) => forget_unknown_directories(partition),

@@ -5,7 +5,7 @@ mod leaders;
 mod snapshot;
 
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
-use milena_metadata::{ConfigResourceType, MetadataImage};
+use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
 
 use crate::names::Names;
 use crate::{Findings, Refusal};
@@ -69,7 +69,18 @@ pub fn check(image: &MetadataImage) -> Findings {
         "Start Milena until they have a leader. If a broker is gone, run an unclean election with kafka-leader-election.sh",
     );
 
+    // Kafka 3 took values at which the brokers of Kafka 4 end.
     let oldest = oldest_level(image, false);
+    let of_topics =
+        image.topics.iter().flat_map(|topic| image.configs.topic(&topic.name).iter().map(move |it| (topic, it)));
+    let is_invalid = |key: &str, value: &str| topic_config::definition(key).is_some_and(|it| it.parse(value).is_err());
+    let invalid = of_topics.filter(|(_, (key, value))| oldest >= KAFKA_4_0 && is_invalid(key, value));
+    invalid.map(|(topic, (key, value))| format!("{key}={value} of {}", topic.name)).collect::<Names>().refuse(
+        &mut findings,
+        "Kafka 4 does not accept these topic configs",
+        "Start Milena, and change them with kafka-configs.sh",
+    );
+
     let configs = image.configs.iter().flat_map(|(resource, configs)| configs.keys().map(move |key| (resource, key)));
     let newer = configs.filter(|(resource, key)| known_since(resource.resource_type, key) > oldest);
     let newer: Names = newer.map(|(resource, key)| format!("{key} of {}", resource.name)).collect();

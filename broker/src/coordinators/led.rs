@@ -20,6 +20,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::NO_SEQUENCE;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
 use milena_storage::error::ProducerStateError;
+use milena_storage::planted::{self, Bug};
 use milena_storage::{AppendError, AppendOrigin};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -438,7 +439,11 @@ impl<S: Shard> Led<S> {
         is_divisible: bool,
         origin: AppendOrigin,
     ) -> Result<(), ResponseError> {
-        let versions = ValueVersions::of(&self.around.replicas.image().features);
+        let versions = if planted::is(Bug::WriteNewestValues) {
+            ValueVersions::LATEST
+        } else {
+            ValueVersions::of(&self.around.replicas.image().features)
+        };
         let mut parts = vec![records];
         while let Some(mut records) = parts.pop() {
             let now = self.around.wall();

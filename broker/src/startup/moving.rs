@@ -28,6 +28,7 @@ pub(crate) use adoption::adopt;
 pub(super) use adoption::tidy;
 pub(crate) use release::rehearse_release;
 pub use release::release;
+pub(super) use survey::await_adoption_by_others;
 pub(crate) use survey::{Rehearsal, rehearse_adoption};
 
 use crate::config::ServerConfig;

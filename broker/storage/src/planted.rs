@@ -71,6 +71,14 @@ pub enum Bug {
     CallGapsDamage,
     /// A follower names a segment after its log end, however wide the gap before the next batch is.
     OverflowSegment,
+    /// An adoption takes the oldest copy of Kafka's metadata, as it may if a node's own log won.
+    AdoptOldestLog,
+    /// Producer ids begin at 0 again after an adoption.
+    RestartProducerIds,
+    /// An adoption raises the features as for a new cluster.
+    RaiseAdoptedFeatures,
+    /// The coordinators write their newest record versions at every feature level.
+    WriteNewestValues,
 }
 
 /// Whether this process has this bug.
@@ -111,7 +119,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 29] = [
+const BUGS: [Bug; 33] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -141,4 +149,8 @@ const BUGS: [Bug; 29] = [
     Bug::RetainInSilence,
     Bug::CallGapsDamage,
     Bug::OverflowSegment,
+    Bug::AdoptOldestLog,
+    Bug::RestartProducerIds,
+    Bug::RaiseAdoptedFeatures,
+    Bug::WriteNewestValues,
 ];

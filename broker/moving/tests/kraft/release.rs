@@ -160,3 +160,14 @@ fn features_and_voters_raise_the_oldest_kafka_and_configs_do_not() {
     let newer = image(&[config(32, "g", "consumer.session.timeout.ms", "50000")]);
     assert_says(&check(&newer).warnings, &["Kafka 3.3 ignores these configs: consumer.session.timeout.ms of g"]);
 }
+
+#[test]
+fn a_topic_config_that_only_kafka_3_accepts_forbids_a_release_to_kafka_4() {
+    let small_segments = |level| {
+        let image = cluster(level, partition(&[1], &[1]), &[]);
+        let name = &image.topics.iter().next().unwrap().name;
+        check(&image.apply(&[config(2, name, "segment.bytes", "1000")], 100, 4).0).refusals
+    };
+    assert_eq!(small_segments(21), []);
+    assert_says(&small_segments(22), &["segment.bytes=1000"]);
+}

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
+use milena_metadata::decide::bootstrap_records;
 use milena_moving::{adopt, kraft, leave_out, zookeeper};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
-use milena_zookeeper::KafkaCluster;
+use milena_storage::planted::{self, Bug};
+use tokio::runtime::Handle;
 
 use super::dirs::Dirs;
 use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, has_consent, read_mark, survey};
@@ -34,7 +36,7 @@ pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &
     let mut dirs = Dirs::lock(&mut config, disk)?;
     dirs.check_writable()?;
 
-    let (mut znodes, mut facts) = (None, Facts::new());
+    let mut facts = Facts::new();
     let mut own;
     if source == Source::Kraft {
         own = survey::kraft(&config, &dirs)?
@@ -66,7 +68,7 @@ pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &
             is_changing: false,
             brokers,
         };
-        (own, znodes) = (Some((copy, image)), Some(cluster));
+        own = Some((copy, image));
     }
 
     // The file may name a keystore that a dynamic config has replaced.
@@ -104,7 +106,7 @@ pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &
         marked,
         gone: gone.clone(),
     };
-    let mut party = Adoption { config, controller, dirs, own, znodes, gone };
+    let mut party = Adoption { config, controller, dirs, own, source, runtime: Handle::current(), gone };
     crate::env::blocking(|| mover.agree(&mut party, env))
 }
 
@@ -113,14 +115,40 @@ struct Adoption {
     controller: ControllerConfig,
     dirs: Dirs,
     own: Option<(MetadataCopy, MetadataImage)>,
-    znodes: Option<KafkaCluster>,
+    source: Source,
+    /// Runs the connection to ZooKeeper.
+    runtime: Handle,
     gone: BTreeSet<i32>,
+}
+
+impl Adoption {
+    /// The image of ZooKeeper as it is now. Kafka may have run on other nodes while this one waited for them.
+    fn read_znodes_again(&self, facts: &BTreeMap<i32, Facts>) -> Result<MetadataImage, Error> {
+        // This thread belongs to the runtime of the agreement.
+        let read = || self.runtime.block_on(survey::znodes_of_stopped(&self.config, &self.dirs));
+        let cluster = std::thread::scope(|scope| scope.spawn(read).join()).map_err(|_| "a thread has panicked")??;
+
+        let is_awaited = |id: &i32| self.own.as_ref().is_some_and(|(copy, _)| copy.brokers.contains(id));
+        let mut in_sync = zookeeper::in_sync_brokers(&cluster).into_iter();
+        if let Some(id) = in_sync.find(|id| !(is_awaited(id) || facts.contains_key(id) || self.gone.contains(id))) {
+            return Err(format!("broker {id} has joined an ISR while this node waited. Start this node again").into());
+        }
+        survey::image_of(&cluster, facts)
+    }
 }
 
 impl Party for Adoption {
     fn propose(&mut self, facts: &BTreeMap<i32, Facts>) -> Result<Choice, Error> {
-        let (copy, image) = self.own.clone().ok_or("this node has no metadata")?;
-        let image = self.znodes.as_ref().map_or(Ok(image), |cluster| survey::image_of(cluster, facts))?;
+        let (copy, mut image) = self.own.clone().ok_or("this node has no metadata")?;
+        if self.source == Source::ZooKeeper {
+            image = self.read_znodes_again(facts)?;
+        }
+        if planted::is(Bug::RestartProducerIds) {
+            image.producer_ids = MetadataImage::empty().producer_ids;
+        }
+        if planted::is(Bug::RaiseAdoptedFeatures) {
+            image = image.apply(&bootstrap_records(&self.config.static_config), image.offset, image.epoch).0;
+        }
         Ok(Choice::new(copy, leave_out(&image, &self.gone)))
     }
 
@@ -128,7 +156,7 @@ impl Party for Adoption {
         for warning in accept(adopt::check_dirs(&choice.image, self.config.node_id, self.dirs.log_dirs()))? {
             tracing::warn!(target: LOG, "{warning}");
         }
-        if choice.copy.is_dynamic && self.config.process_roles.controller && self.znodes.is_none() {
+        if choice.copy.is_dynamic && self.config.process_roles.controller && self.source == Source::Kraft {
             self.dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
             self.controller.directory_id = self.dirs.controller(&self.config)?.directory_id;
         }
@@ -147,7 +175,7 @@ impl Party for Adoption {
             dirs.disk.replace(&dirs.path(ADOPTING), b"")?;
         }
         dirs.remove(&[FOUNDING])?;
-        if self.znodes.is_none() {
+        if self.source == Source::Kraft {
             dirs.remove(&[meeting::NOTE_FILE])?;
         }
 

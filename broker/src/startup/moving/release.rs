@@ -13,7 +13,7 @@ use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 
 use super::dirs::Dirs;
-use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, accept, gone_nodes, read_mark};
+use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes, read_mark};
 use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::guard::RELEASED;
 use crate::startup::check::ReadOnly;
@@ -99,7 +99,7 @@ pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Re
 /// Describes the controller. A node that met the others in ZooKeeper has its address from there.
 async fn describe(config: &mut ServerConfig, dirs: &Dirs) -> Result<ControllerConfig, Error> {
     let controller = dirs.controller(config)?;
-    let has_met = dirs.has(meeting::NOTE_FILE) && dirs.metas[0].version + i32::from(dirs.has(METADATA_DIRECTORY)) > 0;
+    let has_met = dirs.has(meeting::NOTE_FILE) && super::source(config, &*dirs.disk) != Some(Source::ZooKeeper);
     let found = if has_met { Meeting::find(config, &dirs.disk, true).await? } else { None };
     let Some(meeting) = found else { return Ok(controller) };
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_controller::moving::{Error, Facts, MetadataCopy};
-use milena_controller::{Endpoint, Endpoints, NodeId};
+use milena_controller::{Endpoint, Endpoints, METADATA_DIRECTORY, NodeId};
 use milena_metadata::MetadataImage;
 use milena_moving::kraft::{self, ReadError};
 use milena_moving::{Findings, Refusal, adopt, zookeeper};
@@ -106,6 +106,21 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
             tracing::info!(target: LOG, "Waiting for these brokers of Apache Kafka to leave ZooKeeper: {ids}");
         }
         sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// Keeps a node without data from founding an empty cluster, if the others are to adopt a Kafka from ZooKeeper.
+pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, disk: &dyn Disk) {
+    let is_new = disk.metadata(&config.metadata_log_dir.join(METADATA_DIRECTORY)).is_err();
+    let Some(ensemble) = config.quorum.zookeeper.as_ref().filter(|_| is_new && has_consent(config)) else { return };
+    let (connect, timeout) = (&ensemble.connect, ensemble.connection_timeout);
+    // The meeting reports a ZooKeeper that does not answer.
+    while let Ok(cluster) = milena_zookeeper::read_kafka(connect, timeout).await
+        && cluster.cluster_id().is_some()
+        && !(cluster.living_brokers.is_empty() && milena_zookeeper::brokers(connect, timeout).await.is_ok())
+    {
+        tracing::info!(target: LOG, "Waiting for a node with the data of Apache Kafka to begin the adoption. This one has none");
+        sleep(EXPIRY_DELAY).await;
     }
 }
 
