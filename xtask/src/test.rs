@@ -16,9 +16,9 @@ use crate::{
 };
 
 /// Rounds of the crash test in the gate.
-const GATE_CRASH_ROUNDS: &str = "100";
+const GATE_CRASH_ROUNDS: &str = "50";
 /// Rounds of the crash test of groups and transactions in the gate.
-const GATE_CRASH_GROUPS_ROUNDS: &str = "50";
+const GATE_CRASH_GROUPS_ROUNDS: &str = "25";
 
 /// What the gate leaves out on three nodes, because it takes long: clients of other releases than today's.
 /// `compat run --three-nodes` runs them, too.

@@ -9,15 +9,7 @@ use milena_metadata::{
     ConfigResourceType, ConfigType, MetadataImage, Record, record::ConfigRecord, topic_config::ConfigSource,
 };
 
-fn keys(text: &str) -> Vec<(String, String)> {
-    text.split(" | ")
-        .filter(|line| !line.is_empty())
-        .map(|line| {
-            let (key, value) = line.split_once('=').expect("key=value");
-            (key.trim().to_owned(), value.to_owned())
-        })
-        .collect()
-}
+use crate::config::keys;
 
 /// A broker with the static keys behind `data/describe_broker.txt`.
 fn described_config() -> ServerConfig {

@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use milena::Broker;
 use milena::config::ServerConfig;
-use milena_protocol::record_batch::batches;
 use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
 use tokio::runtime::Runtime;
@@ -92,13 +90,7 @@ impl Client {
 
     /// Base offsets of the batches from 0 on.
     fn base_offsets(&mut self, topic: &str) -> Vec<i64> {
-        let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-        self.send(ApiKey::Fetch, 12, &request);
-        let response: FetchResponse = self.receive(ApiKey::Fetch, 12);
-        let records = response.responses[0].partitions[0].records.clone().unwrap_or_default();
-        batches(&records).map(|batch| batch.unwrap().header().base_offset).collect()
+        self.batches(topic, 0).into_iter().map(|(offset, _)| offset).collect()
     }
 }
 

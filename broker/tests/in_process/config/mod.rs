@@ -20,7 +20,7 @@ process.roles=broker,controller
 log.dirs=/data/a
 ";
 
-fn keys(text: &str) -> Vec<(String, String)> {
+pub(crate) fn keys(text: &str) -> Vec<(String, String)> {
     text.split(" | ")
         .filter(|line| !line.is_empty())
         .map(|line| {
