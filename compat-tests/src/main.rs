@@ -20,6 +20,7 @@ mod guides;
 mod java;
 mod load;
 mod logged_errors;
+mod moving;
 mod planted;
 mod questions;
 mod raw;
@@ -163,6 +164,8 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
+    /// Milena adopts the directories of a real Apache Kafka, and releases them to it again.
+    Moving(moving::Options),
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
     Guides {
         /// Only the pages with this in their names.
@@ -258,6 +261,7 @@ fn run(task: Task) -> Outcome<bool> {
         }
         Task::Planted { only } => planted::run(&tools, only.as_deref()),
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
+        Task::Moving(options) => moving::run(&options, &tools),
         Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),
         Task::Rebalances(plan) => bench::rebalances::run(&plan).map(|()| true),

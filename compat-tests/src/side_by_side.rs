@@ -18,6 +18,17 @@ pub(crate) fn run<T: Sync>(
     only: Option<&str>,
     test: impl Fn(&str, &T) -> Outcome + Sync,
 ) -> bool {
+    run_with(JOBS, suite, tests, only, test)
+}
+
+/// The same, with so many tests at a time.
+pub(crate) fn run_with<T: Sync>(
+    jobs: usize,
+    suite: &str,
+    tests: &[(&str, T)],
+    only: Option<&str>,
+    test: impl Fn(&str, &T) -> Outcome + Sync,
+) -> bool {
     let chosen: Vec<_> = tests.iter().filter(|(name, _)| only.is_none_or(|part| name.contains(part))).collect();
     print_line(&format!("\nrunning {} tests", chosen.len()));
     let passes = |(name, input): &(&str, T)| {
@@ -30,7 +41,7 @@ pub(crate) fn run<T: Sync>(
     let work =
         || iter::from_fn(|| chosen.get(next.fetch_add(1, Ordering::Relaxed))).filter(|test| passes(test)).count();
     let passed: usize = thread::scope(|scope| {
-        let workers: Vec<_> = (0..JOBS).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         workers.into_iter().filter_map(|worker| worker.join().ok()).sum()
     });
     let failed = chosen.len() - passed;

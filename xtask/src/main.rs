@@ -143,6 +143,12 @@ enum Task {
         #[arg(long, default_value = "79ed68f")]
         from: String,
     },
+    /// Moves clusters from Apache Kafka 2.8 to 4.3 to Milena and back; installs these Kafkas first.
+    Moving {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
         /// How long they must keep it.
@@ -190,6 +196,7 @@ fn main() -> ExitCode {
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
         Task::Upgrade { from } => test::upgrade(&from),
+        Task::Moving { only } => test::moving(only.as_deref()),
         Task::Soak { minutes } => test::soak(minutes),
         Task::Distant { seconds } => test::distant(seconds),
         Task::Crash { groups, rounds, seed } => test::crash(groups, rounds, seed),

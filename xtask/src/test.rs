@@ -130,6 +130,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("three nodes that break", compat(&["cluster-faults"])),
         job("compacted tables on nodes that break", compat(&["cluster-faults", "--tables", "--seed", "1"])),
         job("the image and the package", container_tests(&built, &broker())?),
+        job("from Apache Kafka and back", compat(&["moving"])),
         job("meetings in ZooKeeper", compat(&["zookeeper"])),
         job("guides", compat(&["guides"])),
         job("two waves of the soak", compat(&["soak"])),
@@ -226,6 +227,14 @@ pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
     // Not optimised, and not in our target directory: cargo would take a build there for that of this commit.
     run(cargo(["build", "--locked", "--package", "milena"]).current_dir(&dir).env_remove("CARGO_TARGET_DIR"))?;
     compat_alone(&["upgrade", "--from", &dir.join("target/debug/milena").to_string_lossy()])
+}
+
+/// All moves from real Apache Kafkas and back, or some of them.
+pub(crate) fn moving(only: Option<&str>) -> Outcome<bool> {
+    Tools::install()?.install_older_kafkas()?;
+    let mut arguments = vec!["moving", "--all"];
+    arguments.extend(option("--only", only));
+    compat_alone(&arguments)
 }
 
 /// Three nodes with slow networks and disks.

@@ -22,6 +22,8 @@ use crate::shell::{Outcome, is_installed, output_of, run, say, workspace};
 const KAFKA_VERSION: &str = "4.3.1";
 /// The newest Kafka that still serves what clients before 2.1 ask for: the reference of those versions.
 const KAFKA_3_VERSION: &str = "3.9.1";
+/// Further Kafkas whose directories `cargo xtask moving` adopts. The gate does not need them.
+const OLDER_KAFKAS: [&str; 2] = ["2.8.2", "3.3.2"];
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";
 /// Older Java clients that must work.
@@ -117,10 +119,7 @@ impl Tools {
                 ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
             ],
         )?;
-        tools.install_jars(
-            &format!("kafka-{KAFKA_3_VERSION}"),
-            &[("org.apache.kafka", "kafka_2.13", KAFKA_3_VERSION), ("org.slf4j", "slf4j-reload4j", SLF4J_VERSION)],
-        )?;
+        tools.install_kafka_before_4(KAFKA_3_VERSION)?;
         tools.install_apps()?;
         tools.install_kafka_tests()?;
         for version in OLDER_CLIENTS.iter().copied().chain([KAFKA_VERSION]) {
@@ -139,6 +138,16 @@ impl Tools {
         tools.install_cargo_deny()?;
         tools.install_prometheus()?;
         Ok(tools)
+    }
+
+    /// Installs the Kafkas that only `cargo xtask moving` needs.
+    pub(crate) fn install_older_kafkas(&self) -> Outcome {
+        OLDER_KAFKAS.iter().try_for_each(|version| self.install_kafka_before_4(version))
+    }
+
+    fn install_kafka_before_4(&self, version: &str) -> Outcome {
+        let artifacts = [("org.apache.kafka", "kafka_2.13", version), ("org.slf4j", "slf4j-reload4j", SLF4J_VERSION)];
+        self.install_jars(&format!("kafka-{version}"), &artifacts)
     }
 
     /// Kafka Streams and Connect's file connectors: what they need beside the broker's own jars, and no more.

@@ -14,6 +14,11 @@ const LOG4J_1: &str = "log4j.rootLogger=INFO, stdout\n\
                        log4j.appender.stdout.layout=org.apache.log4j.PatternLayout\n\
                        log4j.appender.stdout.layout.ConversionPattern=[%d] %p %m (%c)%n\n";
 
+/// Lets a Kafka before 4 log to its standard output.
+pub(crate) fn write_log4j_file(node: &Node) -> Outcome {
+    Ok(fs::write(node.path().join("log4j.properties"), LOG4J_1)?)
+}
+
 /// An Apache Kafka broker.
 pub(crate) struct ApacheKafka {
     node: Node,
@@ -25,7 +30,7 @@ pub(crate) struct ApacheKafka {
 impl ApacheKafka {
     pub(crate) fn create(tools: &Tools, release: Release, config: Config) -> Outcome<Self> {
         let node = Node::create(config)?;
-        fs::write(node.path().join("log4j.properties"), LOG4J_1)?;
+        write_log4j_file(&node)?;
         Ok(Self { scratch: node.scratch_dir(), node, program: Program::kafka(tools, release), formatted: false })
     }
 }

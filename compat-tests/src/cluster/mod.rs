@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 
 use crate::Outcome;
 
-pub(crate) use apache::ApacheKafka;
+pub(crate) use apache::{ApacheKafka, write_log4j_file};
 pub(crate) use milena::Milena;
 pub(crate) use node::{Node, USUAL_SETTINGS, free_port};
 pub(crate) use program::Program;
 use three::ThreeMilenas;
 
 /// The cluster id of both.
-const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+pub(crate) const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// The root of the workspace.
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -35,6 +35,10 @@ pub(crate) enum Release {
     V4_3_1,
     /// The last that serves what Kafka 4 removed (KIP-896).
     V3_9_1,
+    /// The oldest with KRaft that Milena adopts.
+    V3_3_2,
+    /// The last of Kafka 2, with ZooKeeper.
+    V2_8_2,
 }
 
 impl Release {
@@ -42,6 +46,8 @@ impl Release {
         match self {
             Self::V4_3_1 => "4.3.1",
             Self::V3_9_1 => "3.9.1",
+            Self::V3_3_2 => "3.3.2",
+            Self::V2_8_2 => "2.8.2",
         }
     }
 }
@@ -71,6 +77,8 @@ impl Kind {
         match self {
             Self::Kafka(Release::V4_3_1) => "Apache Kafka 4.3.1",
             Self::Kafka(Release::V3_9_1) => "Apache Kafka 3.9.1",
+            Self::Kafka(Release::V3_3_2) => "Apache Kafka 3.3.2",
+            Self::Kafka(Release::V2_8_2) => "Apache Kafka 2.8.2",
             Self::Milena => "Milena",
             Self::ThreeMilenas(_) => "Milena on three nodes",
         }

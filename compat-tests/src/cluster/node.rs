@@ -200,6 +200,16 @@ impl Node {
         Ok(())
     }
 
+    /// Asks it to stop, and does not wait.
+    pub(crate) fn terminate(&self) -> Outcome {
+        self.signal(Signal::TERM)
+    }
+
+    /// Whether its process is gone. [`wait`](Self::wait) still gives the exit code.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.child.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
+    }
+
     /// Stops it where it stands; only a kill or [`thaw`](Self::thaw) ends that.
     pub(crate) fn freeze(&self) -> Outcome {
         self.signal(Signal::STOP)

@@ -43,6 +43,14 @@ impl Program {
         }
     }
 
+    /// The words of `kafka-storage.sh`.
+    pub(crate) fn storage(&self) -> Vec<String> {
+        match self {
+            Self::Milena(binary) => vec![binary.display().to_string(), "storage".to_owned()],
+            Self::Kafka(class_path) => java(class_path, "kafka.tools.StorageTool"),
+        }
+    }
+
     /// The command that runs the broker of this node.
     pub(crate) fn broker_of(&self, node: &Node) -> Command {
         let mut command = in_directory(node, &self.broker());
@@ -52,11 +60,7 @@ impl Program {
 
     /// Formats the log dirs of a node, with these options beside the cluster id and the file.
     pub(crate) fn format(&self, node: &Node, options: &[&str]) -> Outcome {
-        let storage = match self {
-            Self::Milena(binary) => vec![binary.display().to_string(), "storage".to_owned()],
-            Self::Kafka(class_path) => java(class_path, "kafka.tools.StorageTool"),
-        };
-        let mut command = in_directory(node, &storage);
+        let mut command = in_directory(node, &self.storage());
         command.args(["format", "-t", CLUSTER_ID]).args(options).arg("-c").arg(node.properties());
         let output = command.output()?;
         if output.status.success() {

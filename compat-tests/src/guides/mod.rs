@@ -7,16 +7,28 @@ mod page;
 
 use std::{
     fs,
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt, symlink},
     path::Path,
     process::{Command, Stdio},
 };
 
-use crate::{Outcome, cluster::Tools, logged_errors::LoggedErrors, print_line, side_by_side};
+use crate::{
+    Outcome,
+    cluster::{Program, Release, Tools},
+    logged_errors::LoggedErrors,
+    print_line, side_by_side,
+};
 use page::Page;
 
-const GUIDES: [&str; 6] =
-    ["metrics-pipeline", "three-brokers-on-one-host", "losing-a-leader", "see-and-steer", "../security", "../cluster"];
+const GUIDES: [&str; 7] = [
+    "moving-from-kafka",
+    "metrics-pipeline",
+    "three-brokers-on-one-host",
+    "losing-a-leader",
+    "see-and-steer",
+    "../security",
+    "../cluster",
+];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] =
     &[("cluster", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
@@ -39,9 +51,11 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     let (installed, folder, downloaded) = (tempfile::tempdir()?, tempfile::tempdir()?, tools.dir.canonicalize()?);
     symlink(tools.milena.canonicalize()?, installed.path().join("milena"))?;
     symlink(downloaded.join("telegraf/bin/telegraf"), installed.path().join("telegraf"))?;
+    install_kafka_scripts(&Tools { dir: downloaded, ..tools.clone() }, &installed.path().join("bin"))?;
     let mut shell = apart(&page.script());
     shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());
     shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
+    shell.env("KAFKA_HOME", installed.path());
     page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?;
 
     let logs = broker_logs(folder.path())?;
@@ -51,6 +65,17 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     let mut errors = LoggedErrors::default();
     ERRORS.iter().filter(|(guide, _)| *guide == name).for_each(|(_, texts)| errors.declare(texts));
     errors.check(&logs)
+}
+
+/// Two scripts of Apache Kafka's distribution, for its jars.
+fn install_kafka_scripts(tools: &Tools, bin: &Path) -> Outcome {
+    let kafka = Program::kafka(tools, Release::V4_3_1);
+    fs::create_dir(bin)?;
+    for (name, words) in [("kafka-server-start.sh", kafka.broker()), ("kafka-storage.sh", kafka.storage())] {
+        fs::write(bin.join(name), format!("#!/bin/sh\nexec '{}' \"$@\"\n", words.join("' '")))?;
+        fs::set_permissions(bin.join(name), fs::Permissions::from_mode(0o755))?;
+    }
+    Ok(())
 }
 
 /// The output of the brokers that `-daemon` or `milena cluster` started in this folder or below it.

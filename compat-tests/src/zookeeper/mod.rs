@@ -1,7 +1,7 @@
 //! `compat zookeeper`: nodes with files of the ZooKeeper era form one cluster through a real Apache ZooKeeper.
 
 mod local;
-mod setup;
+pub(crate) mod setup;
 
 use std::{fs, thread, time::Duration};
 

@@ -26,13 +26,13 @@ use crate::{
 const PATIENCE: Duration = Duration::from_mins(2);
 
 /// One server with an empty tree. Dropping it kills it.
-pub(super) struct ZooKeeper {
+pub(crate) struct ZooKeeper {
     _process: Daemon,
     _dir: TempDir,
 }
 
 impl ZooKeeper {
-    pub(super) fn start(tools: &Tools, port: u16) -> Outcome<Self> {
+    pub(crate) fn start(tools: &Tools, port: u16) -> Outcome<Self> {
         let dir = tempfile::tempdir()?;
         let settings =
             "clientPortAddress=127.0.0.1\ndataDir=data\ntickTime=1000\nmaxClientCnxns=0\nadmin.enableServer=false";
@@ -173,7 +173,7 @@ pub(super) fn until_logged(node: &Node, words: &str) -> Outcome {
 }
 
 /// Repeats an attempt until it succeeds, quickly at first.
-pub(super) fn until<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+pub(crate) fn until<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
     let begun = Instant::now();
     loop {
         match attempt() {
@@ -183,6 +183,6 @@ pub(super) fn until<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
     }
 }
 
-pub(super) fn require(holds: bool, what: &str) -> Outcome {
+pub(crate) fn require(holds: bool, what: &str) -> Outcome {
     if holds { Ok(()) } else { Err(format!("expected: {what}").into()) }
 }

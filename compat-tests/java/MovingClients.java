@@ -1,0 +1,329 @@
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.concurrent.atomic.AtomicLong;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.NewPartitions;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.RecordsToDelete;
+import org.apache.kafka.clients.admin.ScramCredentialInfo;
+import org.apache.kafka.clients.admin.ScramMechanism;
+import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.admin.UserScramCredentialUpsertion;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.Node;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclBindingFilter;
+import org.apache.kafka.common.acl.AclOperation;
+import org.apache.kafka.common.acl.AclPermissionType;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.quota.ClientQuotaAlteration;
+import org.apache.kafka.common.quota.ClientQuotaEntity;
+import org.apache.kafka.common.quota.ClientQuotaFilter;
+import org.apache.kafka.common.resource.PatternType;
+import org.apache.kafka.common.resource.ResourcePattern;
+import org.apache.kafka.common.resource.ResourceType;
+
+/**
+ * The Java clients of {@code compat moving}, which run while the brokers change. Arguments: the brokers, their listeners with
+ * SCRAM (empty if there are none), and the consumer's group protocol.
+ *
+ * <p>Each line of standard input is a command and the number of a stage. The answer is lines that begin with {@code =}, and then
+ * {@code ok} or {@code failed <reason>}. The consumer prints {@code seen <value>}.
+ */
+public class MovingClients {
+    private static final String PATIENCE_MS = "600000";
+    private static final AtomicLong SENT = new AtomicLong();
+    private static final Map<String, KafkaProducer<String, String>> TRANSACTIONS = new HashMap<>();
+
+    private static String brokers;
+    private static String withScram;
+    private static String groupProtocol;
+    private static Thread writer;
+    private static volatile boolean isStopped;
+
+    public static void main(String[] arguments) {
+        brokers = arguments[0];
+        withScram = arguments[1];
+        groupProtocol = arguments[2];
+        Thread.setDefaultUncaughtExceptionHandler((thread, e) -> fail(e));
+
+        Scanner input = new Scanner(System.in);
+        while (input.hasNextLine()) {
+            String[] words = input.nextLine().split(" ");
+            int stage = Integer.parseInt(words[1]);
+            try (Admin admin = Admin.create(settings())) {
+                switch (words[0]) {
+                    case "start" -> start();
+                    case "change" -> change(admin, stage);
+                    case "fill" -> fill(admin, stage);
+                    case "token" -> createToken(stage);
+                    case "open" -> openTransactions(stage);
+                    case "end" -> endTransactions();
+                    case "describe" -> describe(admin, stage);
+                    case "sent" -> answer(SENT);
+                    case "stop" -> stop();
+                    default -> throw new IllegalArgumentException(words[0]);
+                }
+                System.out.println("ok");
+            } catch (Exception e) {
+                System.out.println("failed " + (e + ", caused by " + e.getCause()).replace('\n', ' '));
+            }
+        }
+    }
+
+    /** Starts the producer and the consumer that live until the end. */
+    private static void start() {
+        writer = new Thread(() -> {
+            try (var producer = new KafkaProducer<String, String>(settings("delivery.timeout.ms", PATIENCE_MS))) {
+                while (!isStopped) {
+                    long number = SENT.getAndIncrement();
+                    producer.send(new ProducerRecord<>("lines", (int) (number % 3), null, "java " + number), (sent, e) -> {
+                        if (e != null) {
+                            fail(e);
+                        }
+                    });
+                    Thread.sleep(100);
+                }
+            } catch (InterruptedException e) {
+                fail(e);
+            }
+        });
+        writer.start();
+
+        Map<String, Object> settings = settings("group.id", "java", "group.protocol", groupProtocol);
+        settings.put("max.poll.interval.ms", PATIENCE_MS);
+        if (groupProtocol.equals("classic")) {
+            settings.put("session.timeout.ms", PATIENCE_MS);
+        }
+        new Thread(() -> {
+            var consumer = new KafkaConsumer<String, String>(settings);
+            consumer.subscribe(List.of("lines"), new KeepsItsPlace(consumer, new HashMap<>()));
+            while (true) {
+                consumer.poll(Duration.ofSeconds(1)).forEach(record -> System.out.println("seen " + record.value()));
+            }
+        }).start();
+    }
+
+    /**
+     * The client rebalances by itself while no broker answers, also between two Kafkas, and cannot commit then. So it remembers its
+     * positions. The group must never have forgotten it.
+     */
+    private record KeepsItsPlace(KafkaConsumer<?, ?> consumer, Map<TopicPartition, Long> positions)
+        implements ConsumerRebalanceListener {
+        @Override
+        public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+            partitions.forEach(partition -> positions.put(partition, consumer.position(partition)));
+        }
+
+        @Override
+        public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+            partitions.stream().filter(positions::containsKey).forEach(it -> consumer.seek(it, positions.get(it)));
+        }
+
+        @Override
+        public void onPartitionsLost(Collection<TopicPartition> partitions) {
+            fail(new IllegalStateException("the group has forgotten its member"));
+        }
+    }
+
+    private static void stop() throws InterruptedException {
+        isStopped = true;
+        writer.join();
+        answer(SENT);
+    }
+
+    /** Adds, changes and removes each kind of metadata. The last change creates the topic "kept-STAGE". */
+    private static void change(Admin admin, int stage) throws Exception {
+        if (stage > 0) {
+            String earlier = "kept-" + (stage - 1);
+            admin.deleteTopics(List.of("doomed-" + (stage - 1), "again")).all().get();
+            admin.deleteAcls(List.of(acl("doomed-" + (stage - 1), PatternType.PREFIXED, stage - 1).toFilter())).all().get();
+            admin.createPartitions(Map.of(earlier, NewPartitions.increaseTo(3))).all().get();
+            admin.deleteRecords(Map.of(new TopicPartition(earlier, 0), RecordsToDelete.beforeOffset(1))).all().get();
+            set(admin, new ConfigResource(ConfigResource.Type.TOPIC, earlier), "max.message.bytes", 200_000 + stage);
+        }
+        set(admin, new ConfigResource(ConfigResource.Type.BROKER, ""), "message.max.bytes", 2_000_000 + stage);
+
+        var acls = List.of(acl("kept-" + stage, PatternType.LITERAL, stage), acl("doomed-" + stage, PatternType.PREFIXED, stage));
+        admin.createAcls(acls).all().get();
+        if (!withScram.isEmpty()) {
+            var kind = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096 + stage);
+            admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(user(stage), kind, "secret"))).all().get();
+        }
+        Map<String, String> everyClient = new HashMap<>(Map.of(ClientQuotaEntity.USER, user(stage)));
+        everyClient.put(ClientQuotaEntity.CLIENT_ID, null);
+        for (var entity : List.of(Map.of(ClientQuotaEntity.USER, user(stage)), everyClient)) {
+            var rate = new ClientQuotaAlteration.Op("producer_byte_rate", 1e6 * entity.size() + stage);
+            admin.alterClientQuotas(List.of(new ClientQuotaAlteration(new ClientQuotaEntity(entity), List.of(rate)))).all().get();
+        }
+
+        // With ZooKeeper, a deleted topic stays for a moment.
+        while (stage > 0 && admin.listTopics().names().get().contains("again")) {
+            Thread.sleep(50);
+        }
+        for (String name : List.of("again", "doomed-" + stage, "kept-" + stage)) {
+            var topic = new NewTopic(name, 2, (short) -1).configs(Map.of("retention.ms", "9000000" + stage));
+            admin.createTopics(List.of(topic)).all().get();
+        }
+    }
+
+    /** Writes to the topics of this stage and of the earlier ones, and commits offsets. */
+    private static void fill(Admin admin, int stage) throws Exception {
+        List<String> topics = new ArrayList<>(List.of("again", "doomed-" + stage));
+        for (int earlier = 0; earlier <= stage; earlier++) {
+            topics.add("kept-" + earlier);
+        }
+        try (var producer = new KafkaProducer<String, String>(settings("compression.type", "gzip"))) {
+            for (String topic : topics) {
+                for (int number = 0; number < 4; number++) {
+                    producer.send(new ProducerRecord<>(topic, number % 2, "key " + number, "of stage " + stage)).get();
+                }
+            }
+        }
+        var offsets = Map.of(new TopicPartition("kept-" + stage, 1), new OffsetAndMetadata(1, "of stage " + stage));
+        admin.alterConsumerGroupOffsets("resting", offsets).all().get();
+    }
+
+    private static void createToken(int stage) throws Exception {
+        try (Admin admin = Admin.create(settingsOf(stage))) {
+            admin.createDelegationToken().delegationToken().get();
+        }
+    }
+
+    private static void openTransactions(int stage) throws Exception {
+        for (String end : List.of("committed", "aborted")) {
+            if (!TRANSACTIONS.containsKey(end)) {
+                TRANSACTIONS.put(end, new KafkaProducer<>(settings("transactional.id", end, "transaction.timeout.ms", "900000")));
+                TRANSACTIONS.get(end).initTransactions();
+            }
+            TRANSACTIONS.get(end).beginTransaction();
+            TRANSACTIONS.get(end).send(new ProducerRecord<>("transactions", 0, null, end + " before " + stage)).get();
+        }
+    }
+
+    private static void endTransactions() throws Exception {
+        for (var entry : TRANSACTIONS.entrySet()) {
+            entry.getValue().send(new ProducerRecord<>("transactions", 0, null, entry.getKey() + " after")).get();
+        }
+        TRANSACTIONS.get("committed").commitTransaction();
+        TRANSACTIONS.get("aborted").abortTransaction();
+    }
+
+    /** Everything that must survive a move, in any order. */
+    private static void describe(Admin admin, int stage) throws Exception {
+        answer("cluster " + admin.describeCluster().clusterId().get());
+        var features = admin.describeFeatures().featureMetadata().get().finalizedFeatures();
+        features.forEach((name, levels) -> answer("feature " + name + " " + levels.maxVersionLevel()));
+        admin.describeAcls(AclBindingFilter.ANY).values().get().forEach(acl -> answer("acl " + acl));
+        admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get()
+            .forEach((entity, rates) -> answer("quota " + entity + " " + rates));
+        admin.listConsumerGroupOffsets("resting").partitionsToOffsetAndMetadata().get()
+            .forEach((partition, offset) -> answer("offset " + partition + " " + offset));
+
+        Set<String> names = admin.listTopics().names().get();
+        List<ConfigResource> resources = new ArrayList<>(List.of(new ConfigResource(ConfigResource.Type.BROKER, "")));
+        List<TopicPartition> resting = new ArrayList<>();
+        for (TopicDescription topic : admin.describeTopics(names).allTopicNames().get().values()) {
+            resources.add(new ConfigResource(ConfigResource.Type.TOPIC, topic.name()));
+            for (var partition : topic.partitions()) {
+                var replicas = partition.replicas().stream().map(Node::id).toList();
+                answer("topic " + topic.name() + "-" + partition.partition() + " " + topic.topicId() + " " + replicas);
+                if (topic.name().matches("again|doomed.*|kept.*|transactions")) {
+                    resting.add(new TopicPartition(topic.name(), partition.partition()));
+                }
+            }
+        }
+        admin.describeConfigs(resources).all().get().forEach((resource, config) -> config.entries().stream()
+            .filter(entry -> resource.name().isEmpty() || entry.source() == ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG)
+            .forEach(entry -> answer("config " + resource.name() + " " + entry.name() + "=" + entry.value())));
+        describeRecords(resting, "read_uncommitted");
+        describeRecords(resting.stream().filter(partition -> partition.topic().equals("transactions")).toList(), "read_committed");
+
+        if (withScram.isEmpty()) {
+            return;
+        }
+        admin.describeUserScramCredentials().all().get().values().forEach(user -> answer("user " + user));
+        for (int earlier = 0; earlier <= stage; earlier++) {
+            try (Admin own = Admin.create(settingsOf(earlier))) {
+                answer("login " + user(earlier) + " " + new TreeSet<>(own.listTopics().names().get()));
+                for (var token : own.describeDelegationToken().delegationTokens().get()) {
+                    var info = token.tokenInfo();
+                    answer("token " + info.owner() + " " + info.expiryTimestamp() + " " + token.hmacAsBase64String());
+                }
+            }
+        }
+    }
+
+    private static void describeRecords(Collection<TopicPartition> partitions, String isolation) {
+        try (var consumer = new KafkaConsumer<String, String>(settings("isolation.level", isolation))) {
+            consumer.assign(partitions);
+            Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
+            ends.forEach((partition, end) -> answer("end " + isolation + " " + partition + " " + end));
+            while (partitions.stream().anyMatch(partition -> consumer.position(partition) < ends.get(partition))) {
+                for (var it : consumer.poll(Duration.ofMillis(100))) {
+                    String place = it.topic() + "-" + it.partition() + " " + it.offset() + " " + it.leaderEpoch();
+                    answer("record " + isolation + " " + place + " " + it.timestamp() + " " + it.key() + " " + it.value());
+                }
+            }
+        }
+    }
+
+    private static void set(Admin admin, ConfigResource resource, String key, int value) throws Exception {
+        var change = new AlterConfigOp(new ConfigEntry(key, String.valueOf(value)), AlterConfigOp.OpType.SET);
+        admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+    }
+
+    private static AclBinding acl(String topic, PatternType type, int stage) {
+        var entry = new AccessControlEntry("User:" + user(stage), "*", AclOperation.READ, AclPermissionType.ALLOW);
+        return new AclBinding(new ResourcePattern(ResourceType.TOPIC, topic, type), entry);
+    }
+
+    /** ZooKeeper stores this name URL-encoded. */
+    private static String user(int stage) {
+        return "user@" + stage;
+    }
+
+    private static Map<String, Object> settingsOf(int stage) {
+        String module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        String login = module + " required username=\"" + user(stage) + "\" password=\"secret\";";
+        return settings("bootstrap.servers", withScram, "security.protocol", "SASL_PLAINTEXT",
+            "sasl.mechanism", "SCRAM-SHA-256", "sasl.jaas.config", login);
+    }
+
+    private static Map<String, Object> settings(String... more) {
+        Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers, "auto.offset.reset", "earliest"));
+        settings.putAll(Map.of("max.block.ms", "120000", "fetch.max.wait.ms", "100", "enable.metrics.push", "false"));
+        for (String of : List.of("key", "value")) {
+            settings.put(of + ".serializer", "org.apache.kafka.common.serialization.StringSerializer");
+            settings.put(of + ".deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
+        }
+        for (int index = 0; index < more.length; index += 2) {
+            settings.put(more[index], more[index + 1]);
+        }
+        return settings;
+    }
+
+    private static void answer(Object line) {
+        System.out.println("=" + line);
+    }
+
+    private static void fail(Throwable e) {
+        e.printStackTrace();
+        Runtime.getRuntime().halt(1);
+    }
+}

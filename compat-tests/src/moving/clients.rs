@@ -1,0 +1,316 @@
+//! Clients that run while the brokers change: of Java, of librdkafka, and a Streams application.
+//!
+//! Two producers write numbered records to the three partitions of `lines`, and two consumers in groups read them.
+
+use std::{
+    collections::BTreeMap,
+    process::Command,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use rdkafka::{
+    Message, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer},
+    error::KafkaError,
+    metadata::{MetadataPartition, MetadataTopic},
+    producer::{BaseProducer, BaseRecord, DefaultProducerContext, Producer, ThreadedProducer},
+};
+use tempfile::TempDir;
+
+use super::site::Site;
+use crate::{
+    Outcome,
+    cluster::Release,
+    crash_groups::client,
+    daemon::Daemon,
+    java::{self, SHORT_LIVED_JVM},
+    zookeeper::setup::{require, until},
+};
+
+const PATIENCE: Duration = Duration::from_mins(2);
+const PAUSE: Duration = Duration::from_millis(100);
+const PARTITIONS: usize = 3;
+const WRITERS: [&str; 2] = ["java", "librdkafka"];
+
+pub(super) struct Clients {
+    bootstrap: String,
+    /// `compat-tests/java/MovingClients.java`.
+    java: (Daemon, TempDir),
+    streams: Option<(Daemon, TempDir)>,
+    transactional: ThreadedProducer<DefaultProducerContext>,
+    shared: Arc<Shared>,
+    writer: Option<thread::JoinHandle<Outcome>>,
+}
+
+/// What the threads of librdkafka's clients share.
+#[derive(Default)]
+struct Shared {
+    is_stopped: AtomicBool,
+    sent: AtomicUsize,
+    seen: Mutex<Vec<String>>,
+}
+
+impl Clients {
+    pub(super) fn start(site: &mut Site) -> Outcome<Self> {
+        for topic in ["lines", "counts", "transactions"] {
+            create_topic(site, topic, &format!("--partitions {PARTITIONS}"))?;
+        }
+        let bootstrap = site.bootstrap();
+        let protocol = if site.layout.release == Release::V4_3_1 { "consumer" } else { "classic" };
+        let arguments = [bootstrap.clone(), site.bootstrap_with_scram(), protocol.to_owned()];
+        let java = java::start_beside(&site.tools, "MovingClients", &arguments)?;
+
+        let shared = Arc::new(Shared::default());
+        let (producer, consumer) = (producer(&bootstrap)?, member(&bootstrap)?);
+        let (for_writer, for_reader) = (Arc::clone(&shared), Arc::downgrade(&shared));
+        let writer = thread::spawn(move || write_numbers(&producer, &for_writer));
+        thread::spawn(move || {
+            while let Some(shared) = for_reader.upgrade() {
+                if let Some(Ok(message)) = consumer.poll(PAUSE) {
+                    shared.seen.lock().expect("nobody panics with this lock").push(text(message.payload()));
+                }
+            }
+        });
+
+        let mut config = client(&bootstrap);
+        config.set("transactional.id", "librdkafka").set("transaction.timeout.ms", "900000").set("log_level", "0");
+        let transactional = config.create()?;
+        let mut clients = Self { bootstrap, java, streams: None, transactional, shared, writer: Some(writer) };
+        clients.ask("start", 0)?;
+        clients.transactional.init_transactions(PATIENCE)?;
+        Ok(clients)
+    }
+
+    /// Starts `compat-tests/java/WordCount.java`, which counts the words of `lines` exactly once.
+    pub(super) fn add_streams(&mut self, site: &Site) -> Outcome {
+        let (dir, jars) = (tempfile::tempdir()?, site.tools.apps_class_path());
+        java::compile("WordCount", &jars, dir.path())?;
+        let mut java = Command::new("java");
+        java.args(SHORT_LIVED_JVM).args(["-Dlog4j2.level=ERROR", "-cp", &format!("{}:{jars}", dir.path().display())]);
+        java.args(["WordCount", &self.bootstrap]).arg(dir.path().join("state"));
+        self.streams = Some((Daemon::start(&mut java)?, dir));
+        Ok(())
+    }
+
+    /// Gives the Java program a command, and returns its answer.
+    pub(super) fn ask(&mut self, command: &str, stage: usize) -> Outcome<Vec<String>> {
+        let (java, _) = &mut self.java;
+        let before = java.lines().len();
+        java.say(&format!("{command} {stage}"))?;
+        java.until(command, |java| {
+            let lines = java.lines().split_off(before);
+            match lines.iter().find(|line| *line == "ok" || line.starts_with("failed ")) {
+                Some(end) if end != "ok" => Err(format!("{command} {end}").into()),
+                end => Ok(end.map(|_| behind("=", &lines))),
+            }
+        })
+    }
+
+    /// Opens three transactions. One of them will be aborted.
+    pub(super) fn open_transactions(&mut self, stage: usize) -> Outcome {
+        self.ask("open", stage)?;
+        self.transactional.begin_transaction()?;
+        self.write_in_transaction(&format!("librdkafka before {stage}"))
+    }
+
+    /// Writes to the open transactions and ends them. Exactly the committed ones of all stages must be there.
+    pub(super) fn end_transactions(&mut self, opened_in: usize) -> Outcome {
+        self.ask("end", opened_in)?;
+        self.write_in_transaction("librdkafka after")?;
+        self.transactional.commit_transaction(PATIENCE)?;
+
+        let of_stage = |stage| {
+            let before = ["committed", "librdkafka"].map(|who| format!("{who} before {stage}"));
+            before.into_iter().chain(["committed after", "librdkafka after"].map(str::to_owned))
+        };
+        let expected: Vec<String> = (0..=opened_in).flat_map(of_stage).collect();
+        // The markers follow the answer.
+        until(|| {
+            let found = values(&self.bootstrap, "transactions")?;
+            require(found == expected, &format!("{expected:?}, not {found:?}"))
+        })
+    }
+
+    fn write_in_transaction(&self, value: &str) -> Outcome {
+        let record = BaseRecord::<(), _>::to("transactions").partition(0).payload(value);
+        self.transactional.send(record).map_err(|(error, _)| error)?;
+        Ok(self.transactional.flush(PATIENCE)?)
+    }
+
+    /// Waits until each reader has seen a new record of each writer in each partition.
+    pub(super) fn until_progress(&mut self) -> Outcome {
+        if let Some(writer) = self.writer.take_if(|writer| writer.is_finished()) {
+            return Err(format!("librdkafka's producer has ended: {:?}", writer.join()).into());
+        }
+        let sent = [self.ask("sent", 0)?.concat().parse()?, self.shared.sent.load(Ordering::Acquire)];
+        self.until_seen(sent.map(|sent| sent + PARTITIONS))
+    }
+
+    /// Stops the writers. Each reader must have seen each record once, and in order.
+    pub(super) fn finish(mut self) -> Outcome {
+        self.shared.is_stopped.store(true, Ordering::Release);
+        self.writer.take().ok_or("no writer")?.join().map_err(|_| "the writer has panicked")??;
+        let sent = [self.ask("stop", 0)?.concat().parse()?, self.shared.sent.load(Ordering::Acquire)];
+        self.until_seen(sent)?;
+
+        let stored = ("a new consumer", values(&self.bootstrap, "lines")?);
+        for (reader, seen) in self.seen().into_iter().chain([stored]) {
+            each_once(&seen, sent).map_err(|error| format!("{reader}: {error}"))?;
+        }
+        if self.streams.is_some() {
+            let counts = self.counts()?;
+            let is_exact = |seen: &[String]| seen.iter().zip(1..).all(|(count, due)| *count == format!("{due}"));
+            let wrong: Vec<_> = counts.iter().filter(|(_, seen)| !is_exact(seen)).collect();
+            require(wrong.is_empty(), &format!("Streams counts 1, 2, 3 …, not {wrong:?}"))?;
+            require(counted(&counts) == sent, &format!("Streams counts {sent:?} records, not {:?}", counted(&counts)))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until each reader has come so far with each writer.
+    fn until_seen(&mut self, ends: [usize; 2]) -> Outcome {
+        let last = |(writer, end)| (end - PARTITIONS..end).map(move |number| format!("{writer} {number}"));
+        let due: Vec<String> = WRITERS.into_iter().zip(ends).flat_map(last).collect();
+        until(|| {
+            for (reader, seen) in self.seen() {
+                let missing: Vec<_> = due.iter().filter(|value| !seen.contains(value)).collect();
+                require(missing.is_empty(), &format!("{reader} sees {missing:?}; {}", self.java.0.errors()))?;
+            }
+            let Some((streams, _)) = &self.streams else { return Ok(()) };
+            let has_counted = counted(&self.counts()?).iter().zip(ends).all(|(count, end)| *count >= end);
+            require(has_counted, &format!("Streams counts {ends:?} records; {}", streams.errors()))
+        })
+    }
+
+    fn seen(&self) -> [(&'static str, Vec<String>); 2] {
+        let of_librdkafka = self.shared.seen.lock().expect("nobody panics with this lock").clone();
+        [("Java's consumer", behind("seen ", &self.java.0.lines())), ("librdkafka's consumer", of_librdkafka)]
+    }
+
+    /// The counts that Streams has written for each word.
+    fn counts(&self) -> Outcome<BTreeMap<String, Vec<String>>> {
+        let mut counts = BTreeMap::<_, Vec<_>>::new();
+        for (word, count) in read(&self.bootstrap, "counts")? {
+            counts.entry(word).or_default().push(count);
+        }
+        Ok(counts)
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.shared.is_stopped.store(true, Ordering::Release);
+    }
+}
+
+fn counted(counts: &BTreeMap<String, Vec<String>>) -> [usize; 2] {
+    WRITERS.map(|writer| counts.get(writer).map_or(0, Vec::len))
+}
+
+/// Checks the values of `lines`, of which each writer has sent so many.
+fn each_once(seen: &[String], sent: [usize; 2]) -> Outcome {
+    for (writer, end) in WRITERS.into_iter().zip(sent) {
+        let numbers = behind(&format!("{writer} "), seen).into_iter().map(|number| number.parse());
+        let numbers = numbers.collect::<Result<Vec<usize>, _>>()?;
+        for partition in 0..PARTITIONS {
+            let found: Vec<_> = numbers.iter().copied().filter(|number| number % PARTITIONS == partition).collect();
+            let is_exact = found.iter().copied().eq((partition..end).step_by(PARTITIONS));
+            require(is_exact, &format!("each third number of {writer} below {end}, not {found:?}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn write_numbers(producer: &BaseProducer, shared: &Shared) -> Outcome {
+    while !shared.is_stopped.load(Ordering::Acquire) {
+        let number = shared.sent.fetch_add(1, Ordering::AcqRel);
+        let value = format!("librdkafka {number}");
+        let record = BaseRecord::<(), _>::to("lines").partition((number % PARTITIONS) as i32).payload(&value);
+        producer.send(record).map_err(|(error, _)| error)?;
+        producer.poll(Duration::ZERO);
+        thread::sleep(PAUSE);
+    }
+    Ok(producer.flush(PATIENCE)?)
+}
+
+/// An idempotent producer that never gives up.
+pub(super) fn producer(bootstrap: &str) -> Outcome<BaseProducer> {
+    Ok(client(bootstrap).set("enable.idempotence", "true").set("message.timeout.ms", "0").create()?)
+}
+
+fn member(bootstrap: &str) -> Outcome<BaseConsumer> {
+    let mut config = client(bootstrap);
+    config.set("group.id", "librdkafka").set("auto.offset.reset", "earliest");
+    config.set("partition.assignment.strategy", "cooperative-sticky");
+    // It would give up its partitions when a move takes longer than its session.
+    config.set("session.timeout.ms", "600000").set("max.poll.interval.ms", "600000");
+    let consumer: BaseConsumer = config.create()?;
+    consumer.subscribe(&["lines"])?;
+    Ok(consumer)
+}
+
+/// Creates a topic with these options of `milena topics`, and waits until all brokers have it.
+pub(super) fn create_topic(site: &mut Site, name: &str, options: &str) -> Outcome {
+    let mut command = Command::new(&site.tools.milena);
+    command.args(["topics", "--bootstrap-server", &site.bootstrap(), "--create", "--topic", name]);
+    let output = command.args(options.split(' ')).output()?;
+    require(output.status.success(), &format!("{name} is created: {output:?}"))?;
+    site.until_whole(&[name])
+}
+
+/// The committed values of a topic.
+pub(super) fn values(bootstrap: &str, topic: &str) -> Outcome<Vec<String>> {
+    Ok(read(bootstrap, topic)?.into_iter().map(|(_, value)| value).collect())
+}
+
+fn read(bootstrap: &str, topic: &str) -> Outcome<Vec<(String, String)>> {
+    let mut config = client(bootstrap);
+    config.set("group.id", "never-joined").set("enable.auto.commit", "false").set("enable.partition.eof", "true");
+    let consumer: BaseConsumer = config.set("fetch.wait.max.ms", "50").create()?;
+    let metadata = consumer.fetch_metadata(Some(topic), PATIENCE)?;
+    let mut unread: Vec<i32> =
+        metadata.topics().iter().flat_map(MetadataTopic::partitions).map(MetadataPartition::id).collect();
+    let mut partitions = TopicPartitionList::new();
+    unread.iter().try_for_each(|partition| partitions.add_partition_offset(topic, *partition, Offset::Beginning))?;
+    consumer.assign(&partitions)?;
+
+    let (mut records, begun) = (Vec::new(), Instant::now());
+    while !unread.is_empty() {
+        require(begun.elapsed() < PATIENCE, &format!("the end of {topic}"))?;
+        match consumer.poll(PAUSE) {
+            Some(Ok(message)) => records.push((text(message.key()), text(message.payload()))),
+            Some(Err(KafkaError::PartitionEOF(partition))) => unread.retain(|other| *other != partition),
+            _ => {}
+        }
+    }
+    Ok(records)
+}
+
+fn text(bytes: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned()
+}
+
+/// The rest of each line that begins with this prefix.
+fn behind(prefix: &str, lines: &[String]) -> Vec<String> {
+    lines.iter().filter_map(|line| line.strip_prefix(prefix)).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_repeated_or_late_record_is_noticed() {
+        let passes = |numbers: &[u8]| {
+            let seen: Vec<_> = numbers.iter().map(|number| format!("java {number}")).collect();
+            each_once(&seen, [4, 0]).is_ok()
+        };
+        assert!(passes(&[1, 0, 3, 2]));
+        assert!(!passes(&[0, 1, 2]) && !passes(&[0, 1, 1, 2, 3]) && !passes(&[3, 1, 2, 0]));
+    }
+}

@@ -1,0 +1,107 @@
+//! `compat moving`: Milena adopts the directories of a real Apache Kafka, and releases them to it again.
+
+mod agreement;
+mod clients;
+mod figure;
+mod files;
+mod site;
+mod trips;
+
+use std::sync::Mutex;
+
+use clap::Args;
+
+use crate::{
+    Outcome,
+    cluster::{
+        Release::{V2_8_2, V3_3_2, V3_9_1, V4_3_1},
+        Tools,
+    },
+    side_by_side,
+};
+use site::{
+    Layout,
+    Quorum::{Dynamic, Fixed, ZooKeeper},
+    Site,
+};
+
+/// What the command line says.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// All cases, and not only the first. They need the Kafkas that `cargo xtask moving` installs.
+    #[arg(long)]
+    all: bool,
+    /// Only the cases with this in their names.
+    #[arg(long)]
+    only: Option<String>,
+    /// Prints how long the adoption of 3,000 partitions takes, with 0.1 GB and with so many GB on all disks together.
+    #[arg(long, value_name = "GB", conflicts_with_all = ["all", "only"])]
+    figure: Option<f64>,
+}
+
+/// What a case begins with.
+enum Start {
+    /// Empty directories.
+    New(Layout),
+    /// A copy of what [`agreement::leave_a_stale_voter`] has left.
+    Stale,
+}
+
+type Case = (Start, fn(&mut Site) -> Outcome);
+
+const BOTH: &str = "broker,controller";
+const ONE: &[&str] = &[BOTH];
+const THREE: &[&str] = &[BOTH; 3];
+const BROKERS: &[&str] = &["broker"; 3];
+const APART: &[&str] = &["controller", "broker", "broker"];
+
+const USUAL: Layout = Layout { release: V4_3_1, quorum: Fixed, roles: THREE, settings: "" };
+const MANY_DIRS: &str = "log.dirs=(dir)/data/a,(dir)/data/b\nmetadata.log.dir=(dir)/data/metadata\n";
+const SHORT_METADATA_LOG: &str =
+    "metadata.log.segment.ms=2000\nmetadata.log.max.snapshot.interval.ms=2000\nmetadata.max.retention.ms=1\n";
+
+/// The gate runs the first one.
+const CASES: &[(&str, Case)] = &[
+    ("round-trip-4.3", (Start::New(USUAL), trips::round_trip)),
+    ("round-trip-3.9-with-streams", (Start::New(Layout { release: V3_9_1, ..USUAL }), trips::with_streams)),
+    ("round-trip-3.3", (Start::New(Layout { release: V3_3_2, roles: ONE, ..USUAL }), trips::round_trip)),
+    ("killed-dynamic-voters", (Start::New(Layout { quorum: Dynamic, ..USUAL }), trips::killed)),
+    ("separate-controller", (Start::New(Layout { roles: APART, settings: MANY_DIRS, ..USUAL }), trips::round_trip)),
+    ("trimmed-log", (Start::New(Layout { roles: ONE, settings: SHORT_METADATA_LOG, ..USUAL }), trips::trimmed)),
+    ("began-on-milena", (Start::New(USUAL), trips::from_milena)),
+    ("zookeeper-2.8", (Start::New(Layout { release: V2_8_2, ..WITH_ZOOKEEPER }), trips::from_zookeeper)),
+    ("zookeeper-3.9", (Start::New(WITH_ZOOKEEPER), trips::from_zookeeper)),
+    ("kafka-still-runs", (Start::New(USUAL), agreement::kafka_still_runs)),
+    ("stale-in-every-order", (Start::Stale, agreement::every_order)),
+    ("stale-with-longer-log", (Start::Stale, agreement::longer_log_of_a_lower_epoch)),
+    ("stale-and-empty", (Start::Stale, agreement::empty_voter)),
+    ("stale-and-damaged", (Start::Stale, agreement::damaged_voter)),
+    ("stale-and-refused", (Start::Stale, agreement::refusals)),
+    ("stale-and-gone", (Start::Stale, agreement::gone_node)),
+    ("stale-and-interrupted", (Start::Stale, agreement::interrupted)),
+];
+const WITH_ZOOKEEPER: Layout = Layout { release: V3_9_1, quorum: ZooKeeper, roles: BROKERS, settings: "" };
+
+/// True if all chosen cases pass.
+pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
+    if let Some(gigabytes) = options.figure {
+        return figure::measure(&mut Site::create(tools, USUAL)?, gigabytes).map(|()| true);
+    }
+
+    let cases = if options.all || options.only.is_some() { CASES } else { &CASES[..1] };
+    let stale = Mutex::new(None);
+    // One at a time: three Kafkas need a whole machine to start.
+    Ok(side_by_side::run_with(1, "moving", cases, options.only.as_deref(), |name, (start, case)| match start {
+        Start::New(layout) => Site::create(tools, *layout)?.attempt(name, case),
+        Start::Stale => {
+            let mut stale = stale.lock().map_err(|_| "a case has panicked")?;
+            if stale.is_none() {
+                let mut site = Site::create(tools, USUAL)?;
+                site.attempt(name, agreement::leave_a_stale_voter)?;
+                *stale = Some(site);
+            }
+            let site = stale.as_mut().ok_or("no site")?;
+            site.attempt(name, |site| site.restore().and_then(|()| case(site)))
+        }
+    }))
+}

@@ -1,0 +1,221 @@
+//! A cluster changes its program several times, under living clients.
+//!
+//! Each stage adds, changes and deletes metadata and records, and leaves transactions open. The next program must describe and
+//! serve exactly the same.
+
+use std::{collections::BTreeSet, fs};
+
+use kafka_protocol::messages::InitProducerIdRequest;
+
+use super::{
+    clients::Clients,
+    site::{
+        KRAFT_AUTHORIZER, Quorum,
+        Side::{self, Kafka, Milena},
+        Site,
+    },
+};
+use crate::{
+    Outcome,
+    cluster::Release,
+    raw::Connection,
+    zookeeper::setup::{require, until},
+};
+
+/// Features that only one of the two programs shows.
+const OWN_FEATURES: [&str; 3] = ["feature milena.version", "feature share.version", "feature streams.version"];
+/// The first word of each kind of line in a description.
+const KINDS: [&str; 8] = ["cluster", "acl", "quota", "offset", "topic", "config", "end", "record"];
+const KINDS_WITH_SCRAM: [&str; 3] = ["user", "login", "token"];
+const CONSENT: &str = "adoption.from.zookeeper=true";
+
+pub(super) fn round_trip(site: &mut Site) -> Outcome {
+    Trip::begin(site, Kafka)?.there_and_back(Site::stop)
+}
+
+pub(super) fn with_streams(site: &mut Site) -> Outcome {
+    let mut trip = Trip::begin(site, Kafka)?;
+    trip.clients.add_streams(trip.site)?;
+    trip.there_and_back(Site::stop)
+}
+
+pub(super) fn killed(site: &mut Site) -> Outcome {
+    let mut trip = Trip::begin(site, Kafka)?;
+    trip.clients.add_streams(trip.site)?;
+    trip.there_and_back(Site::kill)
+}
+
+/// The metadata log begins with a snapshot. Kafka looks for old segments once a minute.
+pub(super) fn trimmed(site: &mut Site) -> Outcome {
+    let trip = Trip::begin(site, Kafka)?;
+    let first = trip.site.node(1).data_dir().join("__cluster_metadata-0/00000000000000000000.log");
+    until(|| require(!first.exists(), "Kafka deletes the first segment"))?;
+    trip.there_and_back(Site::stop)
+}
+
+pub(super) fn from_milena(site: &mut Site) -> Outcome {
+    let mut trip = Trip::begin(site, Milena)?;
+    trip.switch(Kafka, |site, all| site.stop(all).and_then(|()| site.release(all, "release")))?;
+    trip.switch(Milena, Site::stop)?;
+    trip.finish()
+}
+
+/// The way back leads to Kafka 4 with KRaft.
+pub(super) fn from_zookeeper(site: &mut Site) -> Outcome {
+    let mut trip = Trip::begin(site, Kafka)?;
+    trip.switch(Milena, |site, all| {
+        site.stop(all)?;
+        site.without_change(all, |site| {
+            site.launch(Milena, all)?;
+            all.iter().try_for_each(|id| site.require_end(*id, 1, CONSENT))?;
+            require(site.said(1).contains("KRaft"), "the request for consent names the way back")
+        })?;
+        all.iter().try_for_each(|id| site.node(*id).add_settings(&format!("{CONSENT}\n")))?;
+        site.without_change(all, |site| all.iter().try_for_each(|id| site.beside(*id, "adopt --dry-run", 0)))
+    })?;
+
+    trip.switch(Kafka, |site, all| {
+        site.stop(all)?;
+        kafka_does_not_start(site, all)?;
+        site.release(all, "release")?;
+        site.layout.release = Release::V4_3_1;
+        all.iter().try_for_each(|id| change_file_to_kraft(site, *id))
+    })?;
+    trip.finish()
+}
+
+/// Takes over the settings that the release has printed.
+fn change_file_to_kraft(site: &Site, id: usize) -> Outcome {
+    let (file, said) = (fs::read_to_string(site.node(id).properties())?, site.said(id));
+    let is_setting = |line: &&str| line.split_once('=').is_some_and(|(key, _)| !key.contains(' '));
+    let kept = file.lines().filter(|line| !line.contains("zookeeper"));
+    let lines: Vec<_> = kept.chain(said.lines().map(str::trim).filter(is_setting)).chain([KRAFT_AUTHORIZER]).collect();
+    Ok(fs::write(site.node(id).properties(), lines.join("\n"))?)
+}
+
+fn kafka_does_not_start(site: &mut Site, ids: &[usize]) -> Outcome {
+    site.without_change(ids, |site| {
+        site.launch(Kafka, ids)?;
+        ids.iter().try_for_each(|id| site.require_end(*id, 1, "in-use-by-milena"))
+    })
+}
+
+/// Kafka writes all the time, so it stands still for the comparison.
+fn dry_run_beside_kafka(site: &mut Site, id: usize) -> Outcome {
+    site.beside(id, "adopt --dry-run", 0)?;
+    site.node(id).freeze()?;
+    site.node(id).until_still()?;
+    site.without_change(&[id], |site| site.beside(id, "adopt --dry-run", 0))?;
+    site.node(id).thaw()
+}
+
+struct Trip<'a> {
+    site: &'a mut Site,
+    clients: Clients,
+    side: Side,
+    /// The number of switches so far.
+    stage: usize,
+    highest_producer_id: i64,
+    /// The features that only Kafka shows, as it first had them.
+    kafka_features: Option<BTreeSet<String>>,
+}
+
+impl<'a> Trip<'a> {
+    fn begin(site: &'a mut Site, side: Side) -> Outcome<Self> {
+        if side == Kafka {
+            site.format()?;
+        }
+        site.start(side, &site.all())?;
+        let clients = Clients::start(site)?;
+        Ok(Self { site, clients, side, stage: 0, highest_producer_id: -1, kafka_features: None })
+    }
+
+    /// From Kafka to Milena, to the same Kafka, and to Milena again.
+    fn there_and_back(mut self, stop: fn(&mut Site, &[usize]) -> Outcome) -> Outcome {
+        self.switch(Milena, |site, all| {
+            all.iter().try_for_each(|id| dry_run_beside_kafka(site, *id))?;
+            stop(site, all)
+        })?;
+        self.switch(Kafka, |site, all| {
+            stop(site, all)?;
+            all.iter().try_for_each(|id| site.require_no_errors(*id))?;
+            kafka_does_not_start(site, all)?;
+            site.without_change(all, |site| all.iter().try_for_each(|id| site.beside(*id, "release --dry-run", 0)))?;
+            site.release(all, "release")
+        })?;
+        self.switch(Milena, stop)?;
+        self.finish()
+    }
+
+    /// Works with the running program, ends it with `between`, and starts the next one.
+    fn switch(&mut self, to: Side, between: impl FnOnce(&mut Site, &[usize]) -> Outcome) -> Outcome {
+        let (all, what) = (self.site.all(), format!("switch {} from {:?} to {to:?}", self.stage + 1, self.side));
+        self.work().map_err(|error| format!("before {what}: {error}"))?;
+
+        let steps = || {
+            self.clients.open_transactions(self.stage)?;
+            let before = self.describe()?;
+            between(self.site, &all)?;
+            self.site.start(to, &all)?;
+            self.side = to;
+
+            let after = self.describe()?;
+            let (lost, new): (Vec<_>, Vec<_>) =
+                (before.difference(&after).collect(), after.difference(&before).collect());
+            require(before == after, &format!("the same description, but lost: {lost:#?}, new: {new:#?}"))?;
+            self.clients.end_transactions(self.stage)
+        };
+        steps().map_err(|error| format!("{what}: {error}"))?;
+        self.stage += 1;
+        Ok(())
+    }
+
+    fn work(&mut self) -> Outcome {
+        self.clients.ask("change", self.stage)?;
+        self.site.until_whole(&[&format!("kept-{}", self.stage)])?;
+        if self.site.has_scram() {
+            self.clients.ask("token", self.stage)?;
+        }
+        self.clients.ask("fill", self.stage)?;
+        self.clients.until_progress()?;
+        self.site.until_whole(&[])?;
+
+        let ids = self.site.running_brokers().into_iter().map(|id| until(|| new_producer_id(self.site, id)));
+        let ids = ids.collect::<Outcome<Vec<_>>>()?;
+        let are_new = ids.iter().all(|id| *id > self.highest_producer_id);
+        require(are_new, &format!("producer ids above {}, not {ids:?}", self.highest_producer_id))?;
+        self.highest_producer_id = ids.into_iter().max().ok_or("no broker")?;
+        Ok(())
+    }
+
+    /// The lines that both programs must agree on. Kafka must also keep the features that only it shows.
+    fn describe(&mut self) -> Outcome<BTreeSet<String>> {
+        let mut lines: BTreeSet<String> = self.clients.ask("describe", self.stage)?.into_iter().collect();
+        for kind in KINDS.into_iter().chain(KINDS_WITH_SCRAM.into_iter().filter(|_| self.site.has_scram())) {
+            require(lines.iter().any(|line| line.starts_with(kind)), &format!("a line \"{kind}\" in {lines:#?}"))?;
+        }
+
+        if self.site.layout.quorum == Quorum::ZooKeeper {
+            lines.retain(|line| !line.starts_with("feature"));
+        }
+        let own = lines.extract_if(.., |line| OWN_FEATURES.iter().any(|name| line.starts_with(name))).collect();
+        if self.side == Kafka {
+            let first = self.kafka_features.get_or_insert_with(|| BTreeSet::clone(&own));
+            require(*first == own, &format!("Kafka keeps the features {first:?}, not {own:?}"))?;
+        }
+        Ok(lines)
+    }
+
+    fn finish(mut self) -> Outcome {
+        self.work().map_err(|error| format!("in the last stage: {error}"))?;
+        self.clients.finish()?;
+        if self.side == Milena { self.site.stop(&self.site.all()) } else { Ok(()) }
+    }
+}
+
+fn new_producer_id(site: &Site, id: usize) -> Outcome<i64> {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let answer = Connection::open(&site.node(id).bootstrap())?.call(1, &request)?.response().ok_or("no answer")?;
+    require(answer.error_code == 0, &format!("a producer id: {answer:?}"))?;
+    Ok(answer.producer_id.0)
+}
