@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::{Buf, BufMut};
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 use rdkafka::producer::{BaseRecord, Producer};
 
@@ -44,12 +45,16 @@ pub(super) fn leave_a_stale_voter(site: &mut Site) -> Outcome {
     site.start(Kafka, ALL)?;
     create_topic(site, "orders", "--replica-assignment 3:1:2")?;
     write(site, 0..3)?;
+    // The first consumer makes Kafka create its topic of offsets.
+    values(&site.bootstrap(), "orders")?;
+    site.until_whole(&["__consumer_offsets"])?;
 
     site.kill(&[3])?;
     site.until_whole(&[])?;
     write(site, 3..ACKNOWLEDGED)?;
     create_topic(site, "later", "--replica-assignment 1:2:3")?;
     require_records(site, ACKNOWLEDGED)?;
+    until(|| require([1, 2].iter().all(|id| site.node(*id).data_dir().join("later-0").exists()), "both logs"))?;
     site.kill(ALL)?;
     site.save()
 }
@@ -68,8 +73,8 @@ pub(super) fn every_order(site: &mut Site) -> Outcome {
 }
 
 pub(super) fn longer_log_of_a_lower_epoch(site: &mut Site) -> Outcome {
-    append(site, 3, 0, &vec![NO_OP_RECORD; 2_000])?;
-    [1, 2].into_iter().try_for_each(|id| append(site, id, 1, &[NO_OP_RECORD]))?;
+    append(site, 3, &vec![NO_OP_RECORD; 2_000])?;
+    [1, 2].into_iter().try_for_each(|id| append_election(site, id))?;
     serve(site, Milena, ALL, ACKNOWLEDGED)
 }
 
@@ -81,6 +86,12 @@ pub(super) fn empty_voter(site: &mut Site) -> Outcome {
         serve(site, Milena, ALL, ACKNOWLEDGED).map_err(|error| format!("without data/{lost}: {error}"))?;
     }
     Ok(())
+}
+
+/// Kafka was killed after it had committed a topic, and before any broker had created its log.
+pub(super) fn topic_without_logs(site: &mut Site) -> Outcome {
+    [1, 2].into_iter().try_for_each(|id| fs::remove_dir_all(site.node(id).data_dir().join("later-0")))?;
+    serve(site, Milena, ALL, ACKNOWLEDGED)
 }
 
 /// One damaged copy is outvoted. With two, only the stale one is left.
@@ -103,7 +114,7 @@ pub(super) fn refusals(site: &mut Site) -> Outcome {
     let other_id = "AAAAAAAAAAAAAAAAAAAAAg";
     type Fault<'a> = &'a dyn Fn(&Site) -> Outcome;
     let faults: [(&str, Fault<'_>); 3] = [
-        ("an unknown record", &|site| ALL.iter().try_for_each(|id| append(site, *id, 0, &[UNKNOWN_RECORD]))),
+        ("an unknown record", &|site| ALL.iter().try_for_each(|id| append(site, *id, &[UNKNOWN_RECORD]))),
         ("another topic id", &|site| {
             let file = site.node(2).data_dir().join("orders-0/partition.metadata");
             Ok(fs::write(file, format!("version: 0\ntopic_id: {other_id}"))?)
@@ -133,7 +144,7 @@ pub(super) fn refusals(site: &mut Site) -> Outcome {
     site.without_change(ALL, |site| {
         site.launch_storage(ALL, "release")?;
         site.require_end(2, 1, "backup")?;
-        until_held_back(site, &[1, 3])
+        until_held_back(site, &[1, 3], "Waiting")
     })?;
     serve(site, Milena, ALL, ACKNOWLEDGED)
 }
@@ -184,7 +195,7 @@ pub(super) fn gone_node(site: &mut Site) -> Outcome {
 
     // Its Milena must not serve beside the Kafkas.
     site.launch(Milena, &[3])?;
-    until_held_back(site, &[3])?;
+    until_held_back(site, &[3], "has no leader")?;
     site.release(&[3], "release")?;
     site.launch(Kafka, &[3])?;
     require_records(site, 18)
@@ -278,15 +289,16 @@ impl State {
 fn holds_back(site: &mut Site, ids: &[usize]) -> Outcome {
     site.without_change(ALL, |site| {
         site.launch(Milena, ids)?;
-        until_held_back(site, ids)
+        until_held_back(site, ids, "Waiting")
     })
 }
 
-/// Waits until each of the nodes has refused or has waited for long, and kills it.
-fn until_held_back(site: &mut Site, ids: &[usize]) -> Outcome {
+/// Waits until each of the nodes has refused or has repeated these words, and kills it.
+fn until_held_back(site: &mut Site, ids: &[usize], words: &str) -> Outcome {
     for id in ids {
-        let is_held = |site: &mut Site| site.node_mut(*id).has_ended() || has_waited(site, *id, "Waiting");
+        let is_held = |site: &mut Site| site.node_mut(*id).has_ended() || has_waited(site, *id, words);
         until(|| require(is_held(site), &format!("node {id} refuses or waits: {}", site.said(*id))))?;
+        require(!site.said(*id).contains("Kafka Server started"), &format!("node {id} does not serve"))?;
         if site.node_mut(*id).has_ended() {
             site.require_end(*id, 1, "")?;
         }
@@ -328,15 +340,27 @@ fn segment(site: &Site, id: usize) -> PathBuf {
     site.node(id).data_dir().join("__cluster_metadata-0/00000000000000000000.log")
 }
 
-/// Appends a batch to Kafka's metadata log. Its epoch lies so far above the last one.
-fn append(site: &Site, id: usize, epochs: i32, records: &[&str]) -> Outcome {
-    let (bytes, mut batch) = (fs::read(segment(site, id))?, Batch::new(0, records));
-    let mut rest = &bytes[..];
-    while let Some(header) = rest.get(..27) {
-        let number = |at: usize| header[at..at + 4].try_into().map(i32::from_be_bytes);
-        batch.base_offset = i64::from_be_bytes(header[..8].try_into()?) + i64::from(number(23)?) + 1;
-        batch.leader_epoch = number(12)? + epochs;
-        rest = rest.get(12 + usize::try_from(number(8)?)?..).ok_or("the last batch is torn")?;
+/// Appends a batch to Kafka's metadata log, in its last epoch.
+fn append(site: &Site, id: usize, records: &[&str]) -> Outcome {
+    append_batch(site, id, 0, &Batch::new(0, records).encode())
+}
+
+/// Begins a new epoch with a copy of the log's first batch, which announces a leader.
+fn append_election(site: &Site, id: usize) -> Outcome {
+    let log = fs::read(segment(site, id))?;
+    append_batch(site, id, 1, &log[..12 + (&log[8..]).get_u32() as usize])
+}
+
+/// The checksum of a batch covers neither its offset nor its epoch.
+fn append_batch(site: &Site, id: usize, more_epochs: i32, batch: &[u8]) -> Outcome {
+    let (log, mut batch) = (fs::read(segment(site, id))?, batch.to_vec());
+    let mut rest = &log[..];
+    while !rest.is_empty() {
+        let (offset, length, epoch) = (rest.get_i64(), rest.get_u32() as usize, (&rest[..]).get_i32());
+        let last_offset_delta = (&rest[11..]).get_i32();
+        (&mut batch[..]).put_i64(offset + i64::from(last_offset_delta) + 1);
+        (&mut batch[12..]).put_i32(epoch + more_epochs);
+        rest.advance(length);
     }
-    Ok(File::options().append(true).open(segment(site, id))?.write_all(&batch.encode())?)
+    Ok(File::options().append(true).open(segment(site, id))?.write_all(&batch)?)
 }

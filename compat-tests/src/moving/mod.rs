@@ -75,6 +75,7 @@ const CASES: &[(&str, Case)] = &[
     ("stale-in-every-order", (Start::Stale, agreement::every_order)),
     ("stale-with-longer-log", (Start::Stale, agreement::longer_log_of_a_lower_epoch)),
     ("stale-and-empty", (Start::Stale, agreement::empty_voter)),
+    ("stale-without-logs", (Start::Stale, agreement::topic_without_logs)),
     ("stale-and-damaged", (Start::Stale, agreement::damaged_voter)),
     ("stale-and-refused", (Start::Stale, agreement::refusals)),
     ("stale-and-gone", (Start::Stale, agreement::gone_node)),
