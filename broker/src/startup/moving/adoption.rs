@@ -191,7 +191,7 @@ impl Party for Adoption {
 
         let how = choice.map_or_else(
             || "from the other nodes, which moved earlier".to_owned(),
-            |choice| format!("with {} topics", choice.image.topics.iter().count()),
+            |choice| format!("(topics: {})", choice.image.topics.iter().count()),
         );
         tracing::info!(target: LOG, "Adopted the metadata of Apache Kafka {how}. \"milena storage release\" hands it back");
         Ok(())

@@ -87,7 +87,7 @@ pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Re
     let nodes: BTreeSet<i32> = copy.voters.keys().map(|voter| voter.id).chain(copy.brokers).collect();
     let report = vec![
         format!(
-            "{} topics, for Apache Kafka {} or newer",
+            "Topics: {}, for Apache Kafka {} or newer",
             image.topics.iter().count(),
             release::oldest_kafka(&image, copy.is_dynamic)
         ),
