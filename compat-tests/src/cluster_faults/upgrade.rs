@@ -75,7 +75,9 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
     until("the level rises", || raise_level(nodes))?;
 
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
-    if restart(nodes, NODES, earlier).is_ok() || !nodes.node(NODES).log().contains("Upgrade that node") {
+    // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it.
+    let names_reason = |log: String| ["in-use-by-milena", "Upgrade that node"].iter().any(|text| log.contains(text));
+    if restart(nodes, NODES, earlier).is_ok() || !names_reason(nodes.node(NODES).log()) {
         return Err("the earlier release was not refused, or not with the reason".into());
     }
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=60000\n")?;
