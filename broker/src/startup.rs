@@ -72,9 +72,9 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
-    if moving::adopts_at_start(&config, &*disk) {
+    if let Some(source) = moving::source_at_start(&config, &*disk) {
         let dir = config.metadata_log_dir.display().to_string();
-        Box::pin(moving::adopt(config.clone(), &disk, &env))
+        Box::pin(moving::adopt(config.clone(), source, &disk, &env))
             .await
             .map_err(|reason| StartError::Adoption { dir, reason })?;
     }

@@ -1,5 +1,6 @@
 //! Checks that a Kafka can take over Milena's metadata and log dirs, and writes the snapshot that it starts from.
 
+mod crashes;
 mod dirs;
 mod leaders;
 mod snapshot;
@@ -9,6 +10,7 @@ use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
 
 use crate::names::Names;
 use crate::{Findings, Refusal};
+pub use crashes::{LogEnds, keep_best_logs, log_ends};
 pub use dirs::check_dirs;
 pub use snapshot::snapshot;
 

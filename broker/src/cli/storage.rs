@@ -57,7 +57,7 @@ pub(super) enum Command {
     RandomUuid,
     /// Begin a new quorum on this stopped node, after the majority of the controllers is gone for good.
     Recover(recover::Arguments),
-    /// Take over the directories of a stopped Apache Kafka, as a start does. --dry-run only checks.
+    /// With --dry-run: check that a start can take over the directories of an Apache Kafka.
     Adopt(moving::Arguments),
     /// Hand the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
     Release(moving::Arguments),

@@ -16,7 +16,7 @@ pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     check_security(config.clone())?;
     moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
-    if moving::adopts_at_start(&config, &*disk) {
+    if moving::source_at_start(&config, &*disk).is_some() {
         tracing::warn!(
             "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"
         );

@@ -24,8 +24,7 @@ use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_moving::{Findings, Refusal, kraft};
 use milena_storage::disk::Disk;
 
-pub(crate) use adoption::adopt;
-pub(super) use adoption::tidy;
+pub(super) use adoption::{adopt, tidy};
 pub(crate) use release::rehearse_release;
 pub use release::release;
 pub(super) use survey::await_adoption_by_others;
@@ -52,7 +51,7 @@ pub(super) enum Source {
 }
 
 /// The source of the metadata, if the directories are a Kafka's. A node that has Milena's metadata keeps it.
-pub(super) fn source(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
+fn source(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
     let has = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_ok();
     if has(METADATA_DIRECTORY) || has(SET_ASIDE_DIRECTORY) {
         return None;
@@ -68,9 +67,9 @@ fn has_consent(config: &ServerConfig) -> bool {
     config.static_config.get(FROM_ZOOKEEPER).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Whether a start adopts the directories. Without consent, the check of the log dirs asks for it.
-pub(super) fn adopts_at_start(config: &ServerConfig, disk: &dyn Disk) -> bool {
-    source(config, disk).is_some_and(|source| source == Source::Kraft || has_consent(config))
+/// The source from which a start adopts the directories. Without consent, the check of the log dirs asks for it.
+pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
+    source(config, disk).filter(|source| *source == Source::Kraft || has_consent(config))
 }
 
 /// Refuses the start of a node whose release has begun.

@@ -23,6 +23,8 @@ pub(super) enum Heard {
     Milena { founder: Digest, is_adopted: bool, leads: bool },
     /// Apache Kafka runs there, and may lead its quorum in this epoch.
     Kafka { leader_epoch: Option<i32> },
+    /// The first attempt to reach it is under way.
+    Asked,
     /// It does not answer, for this reason.
     Silent(String),
 }
@@ -40,15 +42,15 @@ pub(super) enum Step {
     Mark,
     /// It acts on the stored choice.
     Finish,
-    /// The cluster has moved without it.
-    Follow,
+    /// The cluster has moved without it. After an adoption, this node leads.
+    Follow(Option<i32>),
     Refuse(String),
 }
 
 /// What a node decides on.
 pub(super) struct Situation<'a> {
     pub(super) own: &'a Note,
-    /// By node id, without the nodes that are gone.
+    /// By node id.
     pub(super) heard: &'a BTreeMap<i32, Heard>,
     pub(super) gone: &'a BTreeSet<i32>,
     /// A Kafka that leads in this epoch or a later one has this node's metadata.
@@ -57,7 +59,7 @@ pub(super) struct Situation<'a> {
 
 impl Situation<'_> {
     pub(super) fn step(&self) -> Step {
-        if let Some(step) = self.heard.values().find_map(|heard| self.after_the_move(heard)) {
+        if let Some(step) = self.heard.iter().find_map(|(id, heard)| self.after_the_move(*id, heard)) {
             return step;
         }
         let (own, me) = (self.own, self.own.node.id);
@@ -109,30 +111,30 @@ impl Situation<'_> {
     /// The step if a node shows that the move has happened.
     ///
     /// A node without the choice follows only a leader or a finished release. Any other node may have missed a later move.
-    fn after_the_move(&self, heard: &Heard) -> Option<Step> {
+    fn after_the_move(&self, id: i32, heard: &Heard) -> Option<Step> {
         let is_mine = |digest: Digest| self.own.marked == Some(digest);
         match (self.own.direction, heard) {
             (direction, Heard::Note(note)) if note.is_done && note.direction == direction => match note.marked? {
                 digest if is_mine(digest) => Some(Step::Finish),
-                _ => (direction == Direction::Release).then_some(Step::Follow),
+                _ => (direction == Direction::Release).then_some(Step::Follow(None)),
             },
             (Direction::Adoption, Heard::Milena { founder, .. }) if is_mine(*founder) => Some(Step::Finish),
-            (Direction::Adoption, Heard::Milena { leads: true, is_adopted: true, .. }) => Some(Step::Follow),
+            (Direction::Adoption, Heard::Milena { leads: true, is_adopted: true, .. }) => Some(Step::Follow(Some(id))),
             (Direction::Adoption, Heard::Milena { leads: true, .. }) => Some(Step::Refuse(NOT_ADOPTED.to_owned())),
             (Direction::Release, Heard::Kafka { leader_epoch }) => {
-                (*leader_epoch >= Some(self.kafka_epoch_min)).then_some(Step::Follow)
+                (*leader_epoch >= Some(self.kafka_epoch_min)).then_some(Step::Follow(None))
             }
             _ => None,
         }
     }
 
-    /// The notes of this move, this node's included.
+    /// The notes of this move: this node's, too, and none of a node that is gone.
     fn notes(&self) -> impl Iterator<Item = &Note> {
         let others = self.heard.values().filter_map(|heard| match heard {
             Heard::Note(note) if note.direction == self.own.direction => Some(&**note),
             _ => None,
         });
-        others.chain((!self.gone.contains(&self.own.node.id)).then_some(self.own))
+        others.chain([self.own]).filter(|note| !self.gone.contains(&note.node.id))
     }
 
     fn candidates(&self) -> impl Iterator<Item = (&Note, &MetadataCopy)> {
@@ -149,7 +151,14 @@ impl Situation<'_> {
     /// Those of `nodes` that do not take part, with the reasons.
     fn absent(&self, nodes: impl Iterator<Item = i32>) -> BTreeMap<i32, String> {
         let reason = |id: i32| match (self.heard.get(&id), self.own.direction) {
-            _ if id == self.own.node.id || self.gone.contains(&id) => None,
+            _ if id == self.own.node.id => None,
+            (Some(Heard::Asked), _) => Some("no answer yet".to_owned()),
+            (Some(Heard::Kafka { .. }), Direction::Adoption) | (Some(Heard::Milena { .. }), Direction::Release)
+                if self.gone.contains(&id) =>
+            {
+                Some("it is named as gone, and still runs".to_owned())
+            }
+            _ if self.gone.contains(&id) => None,
             (Some(Heard::Note(note)), direction) if note.direction == direction => None,
             (Some(Heard::Empty), Direction::Adoption) => None,
             (Some(Heard::Note(_)), _) => Some("it moves in the other direction".to_owned()),
@@ -237,6 +246,9 @@ mod tests {
         assert_eq!(waits_for(&steps(&notes, &[])[1]), [3, 4]);
         assert_eq!(waits_for(&step_beside(&notes[1], &notes, &[(3, Heard::Kafka { leader_epoch: None })], &[4])), [3]);
         assert_eq!(proposer(&notes, &[3, 4]), Some(2));
+
+        let runs = [(3, Heard::Kafka { leader_epoch: None })];
+        assert_eq!(waits_for(&step_beside(&notes[1], &notes, &runs, &[3, 4])), [3], "a node that runs is not gone");
     }
 
     #[test]
@@ -294,7 +306,7 @@ mod tests {
     fn a_late_node_follows_only_the_leader_of_an_adopted_cluster() {
         let milena = |is_adopted, leads| [(2, Heard::Milena { founder: CHOICE, is_adopted, leads })];
         let late = note(1, Some(copy(2, 30)));
-        assert_eq!(step_beside(&late, &[], &milena(true, true), &[]), Step::Follow);
+        assert_eq!(step_beside(&late, &[], &milena(true, true), &[]), Step::Follow(Some(2)));
         assert_eq!(waits_for(&step_beside(&late, &[], &milena(true, false), &[])), [2, 3]);
         assert!(matches!(step_beside(&late, &[], &milena(false, true), &[]), Step::Refuse(_)));
         assert_eq!(step_beside(&Note { marked: Some(CHOICE), ..late }, &[], &milena(true, false), &[]), Step::Finish);
@@ -304,7 +316,7 @@ mod tests {
     fn a_late_release_follows_only_a_kafka_that_leads_with_released_metadata() {
         let late = Note { direction: Direction::Release, ..note(1, Some(copy(2, 30))) };
         let step = |leader_epoch| step_beside(&late, &[], &[(2, Heard::Kafka { leader_epoch })], &[]);
-        assert_eq!(step(Some(100)), Step::Follow);
+        assert_eq!(step(Some(100)), Step::Follow(None));
         assert_eq!((waits_for(&step(Some(99))), waits_for(&step(None))), (vec![2, 3], vec![2, 3]));
     }
 }

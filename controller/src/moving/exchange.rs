@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -105,12 +106,12 @@ impl Exchange {
         }
     }
 
-    /// The choice of another node; `None` if it cannot be had at the moment.
-    pub(super) async fn fetch(&self, id: i32) -> Option<Choice> {
+    /// The choice of another node, or the records of a running controller; `None` if it cannot be had at the moment.
+    pub(super) async fn fetch(&self, id: i32) -> Option<Bytes> {
         let address = self.state.lock().addresses.get(&id).cloned()?;
         let mut link = Link::greet(&self.peers, &address.host, address.port, id).await.ok()?;
         let Ok(Answer::Move(bytes)) = link.call(&Request::Choice, TIMEOUT).await else { return None };
-        Choice::decode(bytes)
+        Some(bytes)
     }
 
     pub(super) fn hear(&self, id: i32, heard: Heard) {
@@ -119,7 +120,7 @@ impl Exchange {
         let is_durable = |known: &Heard| matches!(known, Heard::Note(note) if note.marked.is_some() || note.is_done);
         let stays = matches!(heard, Heard::Silent(_)) && state.heard.get(&id).is_some_and(is_durable);
         let has_room = state.heard.len() < NODES_MAX || state.heard.contains_key(&id);
-        if !stays && has_room && !self.gone.contains(&id) {
+        if !stays && has_room {
             state.heard.insert(id, heard);
         }
     }

@@ -21,7 +21,11 @@ use std::{
     time::Duration,
 };
 
-use milena_metadata::{MetadataImage, record::ClusterRecord, recovery::EPOCH_LEAP};
+use milena_metadata::{
+    MetadataImage,
+    record::{ClusterRecord, decode_all},
+    recovery::EPOCH_LEAP,
+};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
 use parking_lot::Mutex;
@@ -64,6 +68,8 @@ pub trait Party {
     fn propose(&mut self, facts: &BTreeMap<i32, Facts>) -> Result<Choice, Error>;
     /// Checks that this node can move with the choice. Changes nothing.
     fn check(&mut self, choice: &Choice) -> Result<(), Error>;
+    /// The same for a node that the cluster has moved without. In an adoption, `image` is that of the active controller.
+    fn check_late(&mut self, image: Option<&MetadataImage>) -> Result<(), Error>;
     /// Guards the directories and stores the choice, durably.
     fn mark(&mut self, choice: &Choice) -> Result<(), Error>;
     /// Hands the directories over: with the marked choice, or without one if the cluster has moved without this node.
@@ -157,7 +163,7 @@ impl Meeting {
 
     fn ask(&self, key: i32, host: String, port: u16) {
         if !self.exchange.state.lock().heard.contains_key(&key) {
-            self.exchange.hear(key, Heard::Silent(format!("{host}:{port}: no answer yet")));
+            self.exchange.hear(key, Heard::Asked);
         }
         tokio::spawn(Arc::clone(&self.exchange).ask(key, host, port));
     }
@@ -208,7 +214,7 @@ impl Meeting {
                     self.check(party, exchange.peers.me.id, choice)?;
                 }
                 Step::Check(winner) => {
-                    if let Some(choice) = exchange.fetch(winner).await {
+                    if let Some(choice) = exchange.fetch(winner).await.and_then(Choice::decode) {
                         self.check(party, winner, choice)?;
                     }
                     sleep(DECIDE_AGAIN).await;
@@ -225,7 +231,14 @@ impl Meeting {
                     self.linger().await;
                     return Ok(());
                 }
-                Step::Follow => return party.finish(None),
+                Step::Follow(None) => return party.check_late(None).and_then(|()| party.finish(None)),
+                Step::Follow(Some(leader)) => {
+                    if let Some(records) = exchange.fetch(leader).await.and_then(|bytes| decode_all(&bytes).ok()) {
+                        party.check_late(Some(&MetadataImage::from_records(&records, 0, 0)))?;
+                        return party.finish(None);
+                    }
+                    sleep(DECIDE_AGAIN).await;
+                }
                 Step::Refuse(reason) => return Err(reason.into()),
             }
         }
@@ -234,7 +247,8 @@ impl Meeting {
     fn facts(&self) -> BTreeMap<i32, Facts> {
         let state = self.exchange.state.lock();
         let notes = state.heard.values().filter_map(|it| if let Heard::Note(note) = it { Some(&**note) } else { None });
-        notes.chain([&state.own]).map(|note| (note.node.id, note.facts.clone())).collect()
+        let present = notes.chain([&state.own]).filter(|note| !self.exchange.gone.contains(&note.node.id));
+        present.map(|note| (note.node.id, note.facts.clone())).collect()
     }
 
     fn check(&self, party: &mut impl Party, source: i32, choice: Choice) -> Result<(), Error> {

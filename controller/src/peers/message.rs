@@ -75,7 +75,7 @@ pub(crate) enum Request {
     Reverse,
     /// The caller's note in a move between Apache Kafka and Milena.
     Move(Bytes),
-    /// Send the metadata that this node has checked for a move.
+    /// Send the metadata that this node has checked for a move. A running controller sends its records.
     Choice,
 }
 

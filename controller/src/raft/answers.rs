@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use milena_metadata::{decide::Operation, record::decode_all};
+use milena_metadata::{
+    decide::Operation,
+    record::{decode_all, encode_all},
+};
 use milena_storage::env::Clock;
 use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
@@ -182,7 +185,8 @@ impl Answering for Answers {
             Request::DescribeQuorum => Answer::Quorum(node.quorum(self.clock.now())),
             Request::ChangeVoter(request) => node.change_voter(&request).await,
             Request::Reverse => refused("it is no question"),
-            Request::Move(_) | Request::Choice => refused("it is starting"),
+            Request::Move(_) => refused("it is starting"),
+            Request::Choice => Answer::Move(encode_all(&self.published.image().records()).into()),
         }
     }
 }

@@ -424,7 +424,7 @@ async fn a_broker_without_the_controller_role_is_fenced_when_its_process_has_end
     let hidden = nodes.start_observer(5, &empty_disk()).await;
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     broker_at(&hidden, 5, vec![closed]).await;
-    drop(releases::greet(nodes.voters[0].port, 5, Some(1)).unwrap());
+    drop(releases::greet(nodes.voters[0].port, 5, Some(milena_metadata::image::MILENA_VERSION_MAX)).unwrap());
 
     drop(listener);
     end(ending).await;

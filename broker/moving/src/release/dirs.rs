@@ -27,7 +27,7 @@ pub fn check_dirs(image: &MetadataImage, dirs: &[LogDir]) -> Findings {
         let survey = Survey::of(image, node_id, dirs)?;
         survey.check_contradictions(findings)?;
         check_names(image, &survey, findings);
-        check_replicas(&survey, node_id, findings);
+        check_replicas(&survey, findings);
         Ok(())
     })
 }
@@ -63,7 +63,7 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
     strays.warn(findings, "The metadata does not place these logs here, so Kafka deletes or renames them");
 }
 
-fn check_replicas(survey: &Survey<'_>, node_id: i32, findings: &mut Findings) {
+fn check_replicas(survey: &Survey<'_>, findings: &mut Findings) {
     // An only replica without any trace was never created, or has nothing left to lose.
     let mut traces: BTreeSet<_> = survey.checkpointed();
     let renamed = survey.renamed.iter().filter(|(_, found)| survey.registration(found).is_some());
@@ -75,23 +75,12 @@ fn check_replicas(survey: &Survey<'_>, node_id: i32, findings: &mut Findings) {
         "Start Milena until they are back, and stop it cleanly",
     );
 
-    let (mut nameless, mut unsure) = (Names::default(), Names::default());
-    for (name, (_, found)) in &survey.logs {
-        let Some(partition) = survey.registration(found).filter(|it| survey.is_trusted(it)) else { continue };
-        if found.topic_id.is_none() {
-            nameless.add(found.path.display());
-        }
-        if partition.leader == node_id && partition.isr.len() > 1 && !survey.has_stopped_cleanly() {
-            unsure.add(name);
-        }
-    }
-    nameless.refuse(
+    let is_trusted = |found| survey.registration(found).is_some_and(|partition| survey.is_trusted(partition));
+    let logs = survey.logs.values().map(|(_, found)| found);
+    let nameless = logs.filter(|found| found.topic_id.is_none() && is_trusted(found));
+    nameless.map(|found| found.path.display()).collect::<Names>().refuse(
         findings,
         "Kafka discards these logs, because they have no readable partition.metadata",
         "Start Milena once, which writes that file, and stop it cleanly",
-    );
-    unsure.warn(
-        findings,
-        "This node did not stop cleanly. If its machine lost power, start Milena once before the release, or Kafka may lose the last records of",
     );
 }

@@ -140,10 +140,34 @@ fn directories_that_would_stop_or_mislead_kafka_forbid_a_release() {
 }
 
 #[test]
-fn a_leader_that_crashed_gets_a_warning_at_a_release() {
-    let node = Node::crashed().with_log("/a/t-0", TOPIC_ID, 5);
-    node.releases(&image(&[1, 2], &[1, 2]), &[], &["did not stop cleanly"]);
-    node.releases(&image(&[1, 2], &[2, 1]), &[], &[]);
+fn a_crashed_log_ends_at_its_first_torn_batch_or_gap() {
+    let batch = |offset: i64| {
+        let mut batch = BatchBuilder::new();
+        batch.append(0, None, Some(b"x"), []);
+        [&offset.to_be_bytes()[..], &batch.build().unwrap()[8..]].concat()
+    };
+    let end = |first: Vec<u8>| {
+        let node = Node::crashed().with("/a/t-0/00000000000000000000.log", first);
+        release::log_ends(&node.with("/a/t-0/00000000000000000002.log", batch(2)).dirs()).unwrap()["t-0"]
+    };
+    assert_eq!(end([batch(0), batch(1)].concat()), 3);
+    assert_eq!(end([&batch(0)[..], &batch(1)[..65]].concat()), 1);
+    assert_eq!((end(batch(0)), end(Vec::new())), (1, 0));
+}
+
+/// After a power cut Kafka elected the last leader with an empty log, and the other replicas erased theirs.
+#[test]
+fn after_crashes_a_release_names_a_clean_replica_or_else_the_longest_log() {
+    let chosen = |ends: &[(i32, i64)]| {
+        let crashed = ends.iter().map(|(id, end)| (*id, [("t-0".to_owned(), *end)].into())).collect();
+        let image = release::keep_best_logs(&image(&[1, 2, 3], &[1, 2, 3]), &crashed);
+        let partition = image.topics.partition("t", 0).unwrap();
+        (partition.leader, partition.isr.clone())
+    };
+    assert_eq!(chosen(&[]), (1, vec![1, 2, 3]));
+    assert_eq!(chosen(&[(1, 9), (2, 9)]), (3, vec![3]));
+    assert_eq!(chosen(&[(1, 9), (2, 9), (3, 9)]), (1, vec![1]));
+    assert_eq!(chosen(&[(1, 0), (2, 9), (3, 8)]), (2, vec![2]));
 }
 
 #[test]

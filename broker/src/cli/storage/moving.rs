@@ -4,12 +4,11 @@ use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use milena_controller::moving::Error;
-use milena_storage::{OsDisk, disk::Disk};
+use milena_storage::OsDisk;
 
 use super::say;
 use crate::{
     config::{Loaded, ServerConfig, Sources, load},
-    logging::{self, Levels},
     startup::{
         self,
         moving::{self, GONE_NODES, Rehearsal},
@@ -30,17 +29,16 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
+    if !arguments.dry_run {
+        return Err(
+            "This command only checks, and needs --dry-run. A start of Milena adopts the directories.".to_owned()
+        );
+    }
     run(arguments, async |Loaded { config, warnings, .. }| {
-        let env = crate::env::system();
-        if arguments.dry_run {
-            let mut rehearsal = moving::rehearse_adoption(config.clone(), env.clock.now()).await?;
-            startup::check_security(config)?;
-            rehearsal.findings.warnings.extend(warnings);
-            return show(&rehearsal, "Milena");
-        }
-        check_user(&config)?;
-        logging::install(Levels::from_environment(&[]));
-        moving::adopt(config, &(Arc::new(OsDisk) as Arc<dyn Disk>), &env).await
+        let mut rehearsal = moving::rehearse_adoption(config.clone(), crate::env::system().clock.now()).await?;
+        startup::check_security(config)?;
+        rehearsal.findings.warnings.extend(warnings);
+        show(&rehearsal, "Milena")
     })
 }
 

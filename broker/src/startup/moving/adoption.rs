@@ -15,23 +15,23 @@ use milena_storage::planted::{self, Bug};
 use tokio::runtime::Handle;
 
 use super::dirs::Dirs;
-use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, has_consent, read_mark, survey};
+use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, read_mark, survey};
 use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::startup::log_dirs::random_uuid;
 use crate::startup::meeting::{self, Meeting};
-use crate::startup::{StartError, bind, security};
+use crate::startup::{bind, security};
 use crate::{guard, kept_security};
 
 /// Kafka's files in the metadata log dir. They move into Milena's metadata log.
 const KAFKAS_FILES: [&str; 2] = [kraft::DIRECTORY, "bootstrap.checkpoint"];
 
 /// Adopts this node's directories together with the other nodes. Nothing changes before all of them have passed their checks.
-pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &Env) -> Result<(), Error> {
-    let source = super::source(&config, &**disk).ok_or_else(|| survey::nothing_to_adopt(&config))?;
-    if source == Source::ZooKeeper && !has_consent(&config) {
-        return Err(StartError::OfZooKeeper(config.metadata_log_dir.display().to_string()).into());
-    }
-    super::check_not_releasing(&config, &**disk)?;
+pub(in crate::startup) async fn adopt(
+    mut config: ServerConfig,
+    source: Source,
+    disk: &Arc<dyn Disk>,
+    env: &Env,
+) -> Result<(), Error> {
     let (gone, listeners) = (gone_nodes(&config)?, bind(&config)?);
     let mut dirs = Dirs::lock(&mut config, disk)?;
     dirs.check_writable()?;
@@ -97,6 +97,9 @@ pub(crate) async fn adopt(mut config: ServerConfig, disk: &Arc<dyn Disk>, env: &
     };
     security::of_controller(&mut controller, &config, &sasl)?;
 
+    if !gone.is_empty() {
+        tracing::warn!(target: LOG, "{GONE_NODES} names the nodes {:?}, so they are not awaited. Remove the key after the move", Vec::from_iter(&gone));
+    }
     let marked = read_mark(&**disk, &dirs.path(ADOPTING));
     let mover = Mover {
         config: controller.clone(),
@@ -153,12 +156,18 @@ impl Party for Adoption {
     }
 
     fn check(&mut self, choice: &Choice) -> Result<(), Error> {
-        for warning in accept(adopt::check_dirs(&choice.image, self.config.node_id, self.dirs.log_dirs()))? {
-            tracing::warn!(target: LOG, "{warning}");
-        }
+        self.check_late(Some(&choice.image))?;
         if choice.copy.is_dynamic && self.config.process_roles.controller && self.source == Source::Kraft {
             self.dirs.metas[0].other.insert(INITIAL_CONTROLLERS.to_owned(), String::new());
             self.controller.directory_id = self.dirs.controller(&self.config)?.directory_id;
+        }
+        Ok(())
+    }
+
+    fn check_late(&mut self, image: Option<&MetadataImage>) -> Result<(), Error> {
+        let image = image.ok_or("the active controller has sent no metadata")?;
+        for warning in accept(adopt::check_dirs(image, self.config.node_id, self.dirs.log_dirs()))? {
+            tracing::warn!(target: LOG, "{warning}");
         }
         Ok(())
     }

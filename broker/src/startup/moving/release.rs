@@ -26,10 +26,10 @@ const DIRECTORY_IDS: i16 = 17;
 /// The `metadata.version` from which Kafka's log can name the voters.
 const DYNAMIC_VOTERS: i16 = 21;
 
-/// The facts of a node: the id of its metadata log dir, where its controller listens, and whether it crashed.
+/// The facts of a node: the id of its metadata log dir, where its controller listens, and after a crash where its logs end.
 const DIRECTORY: &str = "directory";
 const ENDPOINTS: &str = "endpoints";
-const CRASHED: &str = "crashed";
+const LOG_ENDS: &str = "log ends";
 
 /// Releases this node together with the others, which run the same at the same time. `say` gets the lines for the operator.
 ///
@@ -42,7 +42,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     let sasl = security::load(&mut config, &*disk)?;
     let mut controller = describe(&mut config, &dirs).await?;
     security::of_controller(&mut controller, &config, &sasl)?;
-    let (direction, facts) = (Direction::Release, facts(&config, &controller, &dirs));
+    let (direction, facts) = (Direction::Release, Facts::new());
     let mut mover = Mover { config: controller, direction, own: None, facts, marked: None, gone: gone.clone() };
 
     if dirs.has(RELEASED) && !dirs.has(ADOPTING) && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)) {
@@ -69,7 +69,11 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     if let Some((copy, image)) = &mover.own {
         accept(check_image(copy, image))?;
     }
+    mover.facts = self::facts(&config, &mover.config, &dirs)?;
     mover.marked = read_mark(&*disk, &dirs.path(RELEASING));
+    if !gone.is_empty() {
+        say(&format!("The nodes {:?} are named as gone, and are not awaited.", Vec::from_iter(&gone)));
+    }
     let mut party = Release { config, dirs, own: mover.own.clone(), gone, say };
     crate::env::blocking(|| mover.agree(&mut party, &env))
 }
@@ -123,19 +127,20 @@ fn read(
     Ok((MetadataCopy { brokers, ..log.copy(env)? }, image))
 }
 
-fn facts(config: &ServerConfig, controller: &ControllerConfig, dirs: &Dirs) -> Facts {
+fn facts(config: &ServerConfig, controller: &ControllerConfig, dirs: &Dirs) -> Result<Facts, Error> {
     let mut endpoints = controller.endpoints.clone();
     for endpoint in &mut endpoints.0 {
         endpoint.name = meeting::name_for_kafka(config, &endpoint.name).to_owned();
     }
     let has_crashed =
         config.process_roles.broker && !dirs.log_dirs().iter().all(milena_storage::LogDir::was_clean_shutdown);
+    let log_ends = has_crashed.then(|| release::log_ends(dirs.log_dirs())).transpose()?;
     let facts = [
         (DIRECTORY, dirs.metas[0].directory_id.map(kafka_uuid::encode)),
         (ENDPOINTS, (!endpoints.0.is_empty() && controller.voters.is_empty()).then(|| endpoints.to_string())),
-        (CRASHED, has_crashed.then(String::new)),
+        (LOG_ENDS, log_ends.map(|ends| serde_json::to_string(&ends)).transpose()?),
     ];
-    facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+    Ok(facts.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect())
 }
 
 fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
@@ -181,8 +186,9 @@ impl Party for Release {
         });
         copy.voters = voters.collect();
 
-        let crashed = facts.keys().copied().filter(|id| fact(*id, CRASHED).is_some()).collect();
-        Ok(Choice::new(copy, leave_out(&leave_out(&image, &self.gone), &crashed)))
+        let log_ends = |id: &i32| Some((*id, serde_json::from_str(fact(*id, LOG_ENDS)?).ok()?));
+        let crashed = facts.keys().filter_map(log_ends).collect();
+        Ok(Choice::new(copy, release::keep_best_logs(&leave_out(&image, &self.gone), &crashed)))
     }
 
     fn check(&mut self, choice: &Choice) -> Result<(), Error> {
@@ -193,6 +199,13 @@ impl Party for Release {
         Ok(())
     }
 
+    fn check_late(&mut self, _: Option<&MetadataImage>) -> Result<(), Error> {
+        let Some((copy, image)) = &self.own else { return Ok(()) };
+        accept(release::check_dirs(image, self.dirs.log_dirs()))?;
+        prepare_metas(&mut self.dirs, copy, image);
+        Ok(())
+    }
+
     fn mark(&mut self, choice: &Choice) -> Result<(), Error> {
         self.dirs.guard()?;
         Ok(self.dirs.disk.replace(&self.dirs.path(RELEASING), choice.bytes())?)
@@ -200,10 +213,6 @@ impl Party for Release {
 
     fn finish(&mut self, choice: Option<&Choice>) -> Result<(), Error> {
         let dirs = &mut self.dirs;
-        if let (None, Some((copy, image))) = (choice, &self.own) {
-            accept(release::check_dirs(image, dirs.log_dirs()))?;
-            prepare_metas(dirs, copy, image);
-        }
         dirs.guard()?;
         dirs.remove(&[ADOPTING])?;
         // Without a choice the file is empty: Kafka's leader sends its metadata.

@@ -179,7 +179,7 @@ pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) 
     Ok(Rehearsal { report, findings })
 }
 
-pub(super) fn nothing_to_adopt(config: &ServerConfig) -> Error {
+fn nothing_to_adopt(config: &ServerConfig) -> Error {
     let reason =
         format!("{} has no metadata of an Apache Kafka, or Milena has adopted it", config.metadata_log_dir.display());
     Refusal::new(reason, "Check log.dirs, metadata.log.dir and zookeeper.connect").into()

@@ -69,8 +69,13 @@ impl<'a> Candidates<'a> {
             is_active: is_active(*id),
             is_directory_online: is_directory_online(image, partition, *id),
         };
+        // A broker that Kafka left out of sync may be gone for good, so no election waits for its report.
+        let is_trusted =
+            |id: &i32| [&partition.isr, &partition.elr, &partition.last_known_elr].iter().any(|it| it.contains(id));
+        let is_awaited =
+            |id: &&i32| is_trusted(id) || !image.brokers.get(**id).is_some_and(|it| image.is_left_by_kafka(it));
         Self {
-            replicas: partition.replicas.iter().map(candidate).collect(),
+            replicas: partition.replicas.iter().filter(is_awaited).map(candidate).collect(),
             last_leader: partition.last_known_elr.first().copied(),
             all_can_report: all_can_report(image, partition),
         }
@@ -143,8 +148,8 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// Whether no replica is on a broker of a release that does not report logs. A registration that Kafka left counts as
-/// such a broker: it may be gone for good, and no election must wait for its report.
+/// Whether no replica is on a broker of a release of Milena that does not report logs.
 pub(super) fn all_can_report(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
-    partition.replicas.iter().all(|id| image.brokers.get(*id).is_none_or(|broker| broker.reports_logs()))
+    let brokers = partition.replicas.iter().filter_map(|id| image.brokers.get(*id));
+    brokers.filter(|broker| !image.is_left_by_kafka(broker)).all(|broker| broker.reports_logs())
 }

@@ -4,8 +4,10 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::decide::LogReports;
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::{LogReport, LogTail, Loss};
-use milena_metadata::record::{ConfigRecord, FeatureLevelRecord, NO_LEADER};
-use milena_metadata::{ConfigResourceType, Operation, PartitionRegistration, Record, UNASSIGNED_DIRECTORY};
+use milena_metadata::record::{AdoptedRecord, ConfigRecord, FeatureLevelRecord, NO_LEADER};
+use milena_metadata::{
+    ConfigResourceType, MetadataImage, Operation, PartitionRegistration, Record, UNASSIGNED_DIRECTORY,
+};
 
 use crate::support::{Cluster, directory};
 use crate::topics::{assigned, create};
@@ -260,5 +262,27 @@ fn beside_a_broker_of_an_older_release_the_last_known_leader_returns_unless_it_h
         outage.0.run(outage.operation(3, NO_LOG, loss));
         outage.0.heartbeat(3, false, false);
         assert_eq!(outage.leader(), expected);
+    }
+}
+
+/// Beside a broker that was gone at the adoption, the last leader was elected with an empty log, and erased the other's.
+#[test]
+fn the_best_log_leads_beside_a_registration_that_kafka_left() {
+    for features_off in [&[][..], &[ELIGIBLE_LEADER_REPLICAS_VERSION]] {
+        let mut outage = Outage::before(features_off);
+        outage.fence(3);
+        let mut records = outage.0.image.records();
+        for record in &mut records {
+            match record {
+                Record::RegisterBroker(broker) if broker.broker_id == 3 => broker.features.clear(),
+                _ => {}
+            }
+        }
+        records.push(Record::Adopted(AdoptedRecord { end_offset: 0, epoch: 0, kept_features: Vec::new() }));
+        outage.0.image = MetadataImage::from_records(&records, outage.0.image.offset, 1);
+
+        (1..=2).for_each(|id| outage.restart(id));
+        assert_eq!((outage.leader(), outage.report(2, NO_LOG)), (NO_LEADER, NO_LEADER));
+        assert_eq!(outage.report(1, (&[(0, 0)], 10)), 1);
     }
 }
