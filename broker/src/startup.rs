@@ -71,7 +71,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
-    moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
+    moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
     if let Some(source) = moving::source_at_start(&config, &*disk) {
         let dir = config.metadata_log_dir.display().to_string();
         Box::pin(moving::adopt(config.clone(), source, &disk, &env))
@@ -192,6 +192,7 @@ impl Opened {
             duties.shutdown().await;
             give_up_metadata(&controller, &**disk, home).await?;
         };
+        crate::guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
         if let Some(presence) = presence {
             presence.conclude(&controller, of_quorum.directory_id).await?;
         }
@@ -311,7 +312,7 @@ pub(crate) async fn open_stopped(
     disk: &Arc<dyn Disk>,
     env: &Env,
 ) -> Result<(ControllerConfig, (Directories, Option<LogDir>)), StartError> {
-    moving::check_not_releasing(&config, &**disk).map_err(StartError::Moving)?;
+    moving::check_state(&config, &**disk).map_err(StartError::Moving)?;
     let sasl = security::load(&mut config, &**disk)?;
     let descriptors = Descriptors::new(1, 0);
     let found = log_dirs::open(&mut config, disk, &descriptors).await?;
@@ -389,7 +390,7 @@ fn describe_quorum(
     let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
     controller.voters = config.quorum.voters.iter().map(voter).collect();
     if config.quorum.voters.is_empty() {
-        quorum::describe(&mut controller, config, home_meta)?;
+        quorum::describe(&mut controller, config, home_meta, disk)?;
     } else {
         controller.endpoints = quorum::configured(config);
     }

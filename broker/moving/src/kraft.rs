@@ -21,7 +21,7 @@ pub use voters::Voter;
 /// The directory of the log, in Kafka's `metadata.log.dir`.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 /// The records that `kafka-storage.sh format` leaves for the first leader.
-const BOOTSTRAP: &str = "bootstrap.checkpoint";
+pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Maximum reads of a log whose files keep changing.
 const ATTEMPTS: usize = 3;
 

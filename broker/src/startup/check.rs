@@ -15,7 +15,7 @@ use crate::config::ServerConfig;
 pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     check_security(config.clone())?;
-    moving::check_not_releasing(&config, &*disk).map_err(StartError::Moving)?;
+    moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
     if moving::source_at_start(&config, &*disk).is_some() {
         tracing::warn!(
             "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"

@@ -21,6 +21,10 @@ use super::{StartError, moving};
 use crate::config::ServerConfig;
 use crate::replica::directories::FoundDir;
 
+/// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
+/// log that it creates meanwhile must not let its next start begin a new cluster.
+pub(super) const LOST: &str = "milena-metadata.lost";
+
 /// What a start finds on its disks.
 pub(super) struct Opened {
     /// The log dirs with their ids.
@@ -105,6 +109,15 @@ pub(super) async fn open(
     }
     if is_home_separate && separate_home.is_none() {
         separate_home = Some(LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir)?);
+    }
+    if has_lost_metadata {
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "This node has partitions, and no metadata log in {}. It waits for that of the other controllers. If it should \
+             have its own, check metadata.log.dir and the mounts",
+            config.metadata_log_dir.display()
+        );
+        disk.replace(&config.metadata_log_dir.join(LOST), b"")?;
     }
     let usable = found.iter().filter_map(|found| Some(&found.dir.as_ref()?.0));
     let home = usable.chain(&separate_home).find(|dir| dir.path() == config.metadata_log_dir);
@@ -193,7 +206,7 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
         );
     }
     if disk.metadata(&expected).is_ok() {
-        return Ok(false);
+        return Ok(disk.metadata(&config.metadata_log_dir.join(LOST)).is_ok());
     }
     let mut has_lost_metadata = false;
     for dir in dirs {

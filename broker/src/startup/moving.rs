@@ -17,7 +17,7 @@ mod release;
 mod survey;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use milena_controller::moving::{Choice, Error};
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
@@ -30,6 +30,7 @@ pub use release::release;
 pub(super) use survey::await_adoption_by_others;
 pub(crate) use survey::{Rehearsal, rehearse_adoption};
 
+use super::log_dirs::LOST;
 use crate::config::ServerConfig;
 
 const ADOPTING: &str = "milena-adopting";
@@ -53,7 +54,8 @@ pub(super) enum Source {
 /// The source of the metadata, if the directories are a Kafka's. A node that has Milena's metadata keeps it.
 fn source(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
     let has = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_ok();
-    if has(METADATA_DIRECTORY) || has(SET_ASIDE_DIRECTORY) {
+    let is_elsewhere = config.log_dirs.iter().any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
+    if has(METADATA_DIRECTORY) || has(SET_ASIDE_DIRECTORY) || is_elsewhere {
         return None;
     }
     let is_of_zookeeper = |dir: &Path| dirs::read_meta(disk, dir).is_some_and(|meta| meta.version == 0);
@@ -72,14 +74,21 @@ pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> Option<
     source(config, disk).filter(|source| *source == Source::Kraft || has_consent(config))
 }
 
-/// Refuses the start of a node whose release has begun.
-pub(super) fn check_not_releasing(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
+/// Refuses the start of a node whose release has begun, or that has an empty log from a start without Kafka's metadata.
+pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
     let home = &config.metadata_log_dir;
     let has = |name: &str| disk.metadata(&home.join(name)).is_ok();
     if has(RELEASING) || (has(crate::guard::RELEASED) && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded)) {
         let reason = format!("The release of {} to Apache Kafka has begun", home.display());
         let remedy = "Run \"milena storage release\" on all nodes until it ends. Kafka or Milena may start afterwards";
         return Err(Refusal::new(reason, remedy).into());
+    }
+
+    let has_waited = |dir: &&PathBuf| disk.metadata(&dir.join(LOST)).is_ok();
+    if let Some(dir) = config.log_dirs.iter().chain([home]).find(has_waited).filter(|_| has(kraft::DIRECTORY)) {
+        let reason =
+            format!("An earlier start did not find the metadata of Apache Kafka, and left files in {}", dir.display());
+        return Err(Refusal::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} there")).into());
     }
     Ok(())
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning};
+use milena_moving::kraft;
+use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 
 use super::StartError;
@@ -23,12 +25,22 @@ pub(super) fn describe(
     controller: &mut ControllerConfig,
     config: &ServerConfig,
     meta: Option<&MetaProperties>,
+    disk: &dyn Disk,
 ) -> Result<(), StartError> {
     controller.endpoints = Endpoints(config.controller_listeners.iter().map(|it| endpoint(it, config)).collect());
     let bootstrap = config.quorum.bootstrap_servers.iter();
     controller.bootstrap_servers = bootstrap.map(|server| (server.host.clone(), server.port)).collect();
     controller.joins_by_itself = config.quorum.joins_by_itself;
-    let Some(controllers) = meta.and_then(|meta| meta.other.get(INITIAL_CONTROLLERS)) else { return Ok(()) };
+    let Some(controllers) = meta.and_then(|meta| meta.other.get(INITIAL_CONTROLLERS)) else {
+        // Kafka's own tool leaves only this file with --no-initial-controllers.
+        let is_formatted_by_kafka = disk.metadata(&config.metadata_log_dir.join(kraft::BOOTSTRAP)).is_ok();
+        let is_own = |port: u16| config.controller_listeners.iter().any(|listener| listener.port == port);
+        let servers = &config.quorum.bootstrap_servers;
+        if is_formatted_by_kafka && (servers.len() > 1 || servers.iter().any(|server| !is_own(server.port))) {
+            controller.beginning = QuorumBeginning::Joining;
+        }
+        return Ok(());
+    };
     controller.beginning = if controllers.is_empty() {
         QuorumBeginning::Joining
     } else {

@@ -33,13 +33,23 @@ impl Client {
 
     /// Returns the error code.
     pub(crate) fn try_to_create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> i16 {
+        self.try_to_create_replicated_topic(name, (partitions, 1), configs)
+    }
+
+    /// The same with a number of partitions and a replication factor.
+    pub(crate) fn try_to_create_replicated_topic(
+        &mut self,
+        name: &str,
+        (partitions, factor): (i32, i16),
+        configs: &[(&str, &str)],
+    ) -> i16 {
         let config = |(key, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
         };
         let topic = CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(partitions)
-            .with_replication_factor(1)
+            .with_replication_factor(factor)
             .with_configs(configs.iter().map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         self.send(ApiKey::CreateTopics, 7, &request);

@@ -235,3 +235,20 @@ async fn log_dirs_are_cordoned_from_metadata_version_4_3_on() {
     tokio::time::timeout(PATIENCE, cordoned).await.expect("the controller hears of the log dir");
     broker.shutdown().await;
 }
+
+/// Kafka's own tool leaves only `bootstrap.checkpoint` with `--no-initial-controllers`. Each such node began a cluster of its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_controller_that_kafka_formatted_without_voters_joins_the_others() {
+    let cluster = Cluster::new();
+    cluster.format(1, &["--standalone"]);
+    let dir = cluster.dir.path().join("2");
+    std::fs::create_dir(&dir).unwrap();
+    std::fs::write(dir.join("meta.properties"), format!("version=1\nnode.id=2\ncluster.id={CLUSTER_ID}\n")).unwrap();
+    std::fs::write(dir.join("bootstrap.checkpoint"), "").unwrap();
+
+    let (second, first) = tokio::join!(Box::pin(cluster.start(2)), Box::pin(cluster.start(1)));
+    let (first, second) = (first.unwrap(), second.unwrap());
+    assert!(second.node().controller.quorum().voters.iter().map(|voter| voter.node.id).eq([1]));
+    Box::pin(second.shutdown()).await;
+    Box::pin(first.shutdown()).await;
+}

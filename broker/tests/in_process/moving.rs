@@ -37,7 +37,10 @@ impl Cluster {
     /// A cluster that began on Milena, has one record, and was released.
     fn of_kafka(nodes: u64) -> Self {
         let cluster = Self::on((0..nodes).map(SimDisk::new));
-        cluster.serve(|_| {}, |client| client.create_topic(TOPIC, 1, &[]));
+        cluster.serve(
+            |_| {},
+            |client| assert_eq!(client.try_to_create_replicated_topic(TOPIC, (1, nodes as i16), &[]), 0),
+        );
         cluster.serve(|_| {}, |client| assert_eq!(client.append(TOPIC, b"first"), 0));
         cluster.release(|_| {});
         cluster
@@ -59,7 +62,6 @@ impl Cluster {
             ("listeners", format!("PLAINTEXT://{0}:29092,CONTROLLER://{0}:29093", address(index))),
             ("log.dirs", DIRS[1..].join(",")),
             ("metadata.log.dir", HOME.to_owned()),
-            ("default.replication.factor", self.disks.len().to_string()),
         ];
         ServerConfig::from_properties(keys).unwrap()
     }
@@ -99,8 +101,11 @@ impl Cluster {
             image.topics.by_name(TOPIC).is_none_or(|topic| topic.partitions[&0].leader == broker.node().id)
         };
         let deadline = Instant::now() + PATIENCE;
+        // Every node has the others unfenced, and so the newest leader.
+        let sees_all = |broker: &Broker| broker.node().image().brokers.alive().count() == nodes.len();
         let leader = loop {
-            if let Some(leader) = nodes.iter().find(|(broker, _)| leads(broker)) {
+            let is_settled = nodes.iter().all(|(broker, _)| sees_all(broker));
+            if let Some(leader) = nodes.iter().find(|(broker, _)| is_settled && leads(broker)) {
                 break leader;
             }
             assert!(Instant::now() < deadline, "the partition has no leader");
@@ -240,4 +245,35 @@ fn a_node_does_not_start_in_the_middle_of_its_release() {
         assert!(started.unwrap_err().to_string().contains("milena storage release"));
         assert_eq!(disk.files(), before);
     }
+}
+
+/// Kafka's metadata log dir was not mounted. The first start waited, and the second began an empty cluster.
+#[test]
+fn nodes_with_partitions_and_without_metadata_never_begin_a_cluster() {
+    let cluster = Cluster::of_kafka(3);
+    let (log, away) = (Path::new("/metadata/__cluster_metadata-0"), Path::new("/away"));
+    cluster.disks.iter().for_each(|disk| disk.rename(log, away).unwrap());
+    let refusals = || {
+        let refusals = cluster.on_all(
+            |_| {},
+            |runtime, mut config, disk| {
+                config.quorum.registration_timeout = Duration::from_secs(3);
+                Ok(runtime.block_on(Box::pin(Broker::start_on(config, disk))).unwrap_err().to_string())
+            },
+        );
+        let refusals: Vec<String> = refusals.into_iter().map(|(refusal, _)| refusal).collect();
+        cluster.disks.iter().for_each(|disk| disk.crash(Crash::Process));
+        refusals
+    };
+    for _ in 0..2 {
+        assert!(refusals().iter().any(|refusal| refusal.contains("the metadata log that says what they are is gone")));
+    }
+
+    cluster.disks.iter().for_each(|disk| disk.rename(away, log).unwrap());
+    assert!(refusals().iter().all(|refusal| refusal.contains("Remove milena-metadata and milena-metadata.lost")));
+    for disk in &cluster.disks {
+        disk.remove_dir_all(Path::new("/metadata/milena-metadata")).unwrap();
+        disk.remove_file(Path::new("/metadata/milena-metadata.lost")).unwrap();
+    }
+    cluster.check_serves(|_| panic!("there is no fault"));
 }

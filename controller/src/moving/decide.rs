@@ -79,7 +79,11 @@ impl Situation<'_> {
             return Step::Wait(absent);
         }
         if let Some(reason) = self.lacks_majority(copy) {
-            return Step::Refuse(reason);
+            // These nodes have given up an adoption that this one had finished. Kafka's metadata is on them.
+            let given_up =
+                self.notes().filter(|note| note.is_done).map(|note| (note.node.id, "it is released".to_owned()));
+            let given_up: BTreeMap<i32, String> = given_up.collect();
+            return if given_up.is_empty() { Step::Refuse(reason) } else { Step::Wait(given_up) };
         }
 
         let chosen = winner.checked.filter(|(source, _)| *source == winner.node.id);
@@ -310,6 +314,13 @@ mod tests {
         assert_eq!(waits_for(&step_beside(&late, &[], &milena(true, false), &[])), [2, 3]);
         assert!(matches!(step_beside(&late, &[], &milena(false, true), &[]), Step::Refuse(_)));
         assert_eq!(step_beside(&Note { marked: Some(CHOICE), ..late }, &[], &milena(true, false), &[]), Step::Finish);
+    }
+
+    #[test]
+    fn a_release_waits_for_kafka_beside_a_majority_that_gave_the_adoption_up() {
+        let releasing = |note: Note| Note { direction: Direction::Release, ..note };
+        let others = [2, 3].map(|id| releasing(Note { is_done: true, ..note(id, None) }));
+        assert_eq!(waits_for(&step_beside(&releasing(note(1, Some(copy(3, 1)))), &others, &[], &[])), [2, 3]);
     }
 
     #[test]

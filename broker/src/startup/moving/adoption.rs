@@ -23,7 +23,7 @@ use crate::startup::{bind, security};
 use crate::{guard, kept_security};
 
 /// Kafka's files in the metadata log dir. They move into Milena's metadata log.
-const KAFKAS_FILES: [&str; 2] = [kraft::DIRECTORY, "bootstrap.checkpoint"];
+const KAFKAS_FILES: [&str; 2] = [kraft::DIRECTORY, kraft::BOOTSTRAP];
 
 /// Adopts this node's directories together with the other nodes. Nothing changes before all of them have passed their checks.
 pub(in crate::startup) async fn adopt(

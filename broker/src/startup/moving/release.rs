@@ -1,6 +1,7 @@
 //! Hands the directories of a stopped node to Apache Kafka, with all that was written under Milena.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
@@ -17,8 +18,9 @@ use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes
 use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::guard::RELEASED;
 use crate::startup::check::ReadOnly;
+use crate::startup::log_dirs::LOST;
 use crate::startup::meeting::{self, Meeting};
-use crate::startup::{bind, security};
+use crate::startup::{StartError, bind, security};
 use crate::{bootstrap_records, replaced_metadata};
 
 /// The `metadata.version` from which Kafka uses directory ids. Older releases refuse `meta.properties` that differ.
@@ -39,6 +41,12 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     let gone = gone_nodes(&config)?;
     let mut dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
+    let has_log =
+        |dir: &&PathBuf| **dir != config.metadata_log_dir && disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok();
+    if let Some(found) = config.log_dirs.iter().find(has_log) {
+        let (found, expected) = (found.display().to_string(), config.metadata_log_dir.display().to_string());
+        return Err(StartError::MetadataElsewhere { found, expected }.into());
+    }
     let sasl = security::load(&mut config, &*disk)?;
     let mut controller = describe(&mut config, &dirs).await?;
     security::of_controller(&mut controller, &config, &sasl)?;
@@ -240,6 +248,7 @@ fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
         FOUNDING,
         kraft::DIRECTORY,
         RELEASING,
+        LOST,
         bootstrap_records::FILE,
     ])?;
     let log = dirs.path(kraft::DIRECTORY);

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use milena_controller::moving::{Error, Facts, MetadataCopy};
 use milena_controller::{Endpoint, Endpoints, METADATA_DIRECTORY, NodeId};
-use milena_metadata::MetadataImage;
+use milena_metadata::decide::bootstrap_records;
+use milena_metadata::{MetadataImage, Record};
 use milena_moving::kraft::{self, ReadError};
 use milena_moving::{Findings, Refusal, adopt, zookeeper};
 use milena_protocol::{Timestamp, kafka_uuid};
@@ -35,7 +36,13 @@ pub(super) fn kraft(
         Err(ReadError::Damaged(reason)) => return Ok(Err(reason)),
         Err(ReadError::Refused(refusal)) => return Err(refusal.into()),
     };
-    let image = adopt::image(&log).map_err(refuse)?;
+    let mut image = adopt::image(&log).map_err(refuse)?;
+    if log.end_offset == 0 && image.features.elr_enabled() {
+        // Kafka's first leader would have written the cluster's `min.insync.replicas`.
+        let mut records = bootstrap_records(&config.static_config);
+        records.retain(|record| matches!(record, Record::Config(_)));
+        image = image.apply(&records, image.offset, image.epoch).0;
+    }
 
     let dynamic = |voter: &kraft::Voter| {
         let endpoints = voter.endpoints.iter().cloned().map(|(name, host, port)| Endpoint { name, host, port });
@@ -151,8 +158,8 @@ pub(crate) struct Rehearsal {
 /// Runs the checks of an adoption that need no other node. It works beside a running Kafka.
 pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
+    super::check_state(&config, &*disk)?;
     let source = source(&config, &*disk).ok_or_else(|| nothing_to_adopt(&config))?;
-    super::check_not_releasing(&config, &*disk)?;
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
 
