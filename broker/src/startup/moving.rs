@@ -25,6 +25,7 @@ use milena_moving::{Findings, Refusal, kraft};
 use milena_storage::disk::Disk;
 
 pub(super) use adoption::{adopt, tidy};
+pub(crate) use dirs::owner_below_root;
 pub(crate) use release::rehearse_release;
 pub use release::release;
 pub(super) use survey::await_adoption_by_others;

@@ -1,6 +1,6 @@
 //! `milena storage adopt` and `milena storage release`: the move from Apache Kafka, and the way back.
 
-use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use milena_controller::moving::Error;
@@ -8,7 +8,7 @@ use milena_storage::OsDisk;
 
 use super::say;
 use crate::{
-    config::{Loaded, ServerConfig, Sources, load},
+    config::{Loaded, Sources, load},
     startup::{
         self,
         moving::{self, GONE_NODES, Rehearsal},
@@ -48,7 +48,11 @@ pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
         if arguments.dry_run {
             return show(&moving::rehearse_release(config, &env)?, "Apache Kafka");
         }
-        check_user(&config)?;
+        if let Some(owner) = moving::owner_below_root(&config) {
+            let dir = config.metadata_log_dir.display();
+            let remedy = format!("If Milena has run as root, run \"chown -R {owner}\" on the directories first");
+            return Err(format!("{dir} belongs to user {owner}. Run this command as that user. {remedy}").into());
+        }
         moving::release(config, Arc::new(OsDisk), env, say).await
     })
 }
@@ -66,16 +70,6 @@ fn run(arguments: &Arguments, command: impl AsyncFnOnce(Loaded) -> Result<(), Er
         runtime.block_on(Box::pin(command(loaded)))
     };
     ran().map_err(|error| format!("refused: {error}"))
-}
-
-/// Refuses root on the directories of another user, who could not change the new files.
-fn check_user(config: &ServerConfig) -> Result<(), Error> {
-    let owner = config.metadata_log_dir.metadata().map_or(0, |found| found.uid());
-    if rustix::process::geteuid().is_root() && owner != 0 {
-        let dir = config.metadata_log_dir.display();
-        return Err(format!("{dir} belongs to user {owner}. Run this command as that user").into());
-    }
-    Ok(())
 }
 
 fn show(Rehearsal { report, findings }: &Rehearsal, target: &str) -> Result<(), Error> {

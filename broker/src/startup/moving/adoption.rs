@@ -14,7 +14,7 @@ use milena_storage::env::Env;
 use milena_storage::planted::{self, Bug};
 use tokio::runtime::Handle;
 
-use super::dirs::Dirs;
+use super::dirs::{Dirs, warning_of_root};
 use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, read_mark, survey};
 use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::startup::log_dirs::random_uuid;
@@ -35,6 +35,9 @@ pub(in crate::startup) async fn adopt(
     let (gone, listeners) = (gone_nodes(&config)?, bind(&config)?);
     let mut dirs = Dirs::lock(&mut config, disk)?;
     dirs.check_writable()?;
+    if let Some(warning) = warning_of_root(&config) {
+        tracing::warn!(target: LOG, "{warning}");
+    }
 
     let mut facts = Facts::new();
     let mut own;

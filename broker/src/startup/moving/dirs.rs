@@ -1,6 +1,7 @@
 //! The locked directories of a moving node, and their guards.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use milena_controller::moving::Error;
 use milena_moving::Refusal;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
-use milena_storage::{Descriptors, LogDir};
+use milena_storage::{Descriptors, LogDir, LogDirError};
 use rustix::fs::{Access, access};
 use uuid::Uuid;
 
@@ -21,6 +22,20 @@ use crate::startup::{describe_quorum, metadata_log_dir};
 /// `meta.properties` of a directory that need not be locked; `None` if it is missing or damaged.
 pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
     MetaProperties::decode(&disk.read(&dir.join("meta.properties")).ok()?).ok()
+}
+
+/// The owner of the metadata log dir, if this process runs as root and the owner is another user.
+pub(crate) fn owner_below_root(config: &ServerConfig) -> Option<u32> {
+    let owner = config.metadata_log_dir.metadata().ok()?.uid();
+    (rustix::process::geteuid().is_root() && owner != 0).then_some(owner)
+}
+
+/// The warning for an adoption as root.
+pub(super) fn warning_of_root(config: &ServerConfig) -> Option<String> {
+    let owner = owner_below_root(config)?;
+    Some(format!(
+        "The directories belong to user {owner}. If Milena runs as root, the way back needs \"chown -R {owner}\" on them"
+    ))
 }
 
 /// The log dirs and the metadata log dir of a node.
@@ -44,7 +59,15 @@ impl Dirs {
             // Milena does not format a separate metadata log dir.
             let may_be_unformatted = *path == home && is_home_separate && !is_missing(path);
             if !is_missing(&path.join("meta.properties")) || may_be_unformatted {
-                all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path)?);
+                all.push(LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path).map_err(
+                    |error| match error {
+                        LogDirError::Locked(_) => Error::from(Refusal::new(
+                            format!("Failed to acquire lock on file .lock in {}", path.display()),
+                            "Stop the Milena or the Kafka that uses this directory",
+                        )),
+                        error => error.into(),
+                    },
+                )?);
             } else if *path == home || config.process_roles.broker {
                 let reason = format!("{} has no meta.properties", path.display());
                 let remedy = "Mount its disk. If the directory is new or lost, remove it from log.dirs for the move";

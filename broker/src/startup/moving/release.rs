@@ -91,6 +91,10 @@ pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Re
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
+    if super::source(&config, &*disk).is_some() && !dirs.has(RELEASING) {
+        let report = vec!["Its own metadata: this node was released, or has not finished an adoption".to_owned()];
+        return Ok(Rehearsal { report, findings: Findings::default() });
+    }
     let (copy, image) = read(&dirs.controller(&config)?, &disk, env)?;
 
     let (mut findings, of_dirs) = (check_image(&copy, &image), check_dirs(&config, &dirs, &image));

@@ -16,7 +16,7 @@ use milena_zookeeper::KafkaCluster;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::dirs::Dirs;
+use super::dirs::{Dirs, warning_of_root};
 use super::{FROM_ZOOKEEPER, LOG, Source, gone_nodes, has_consent, refuse, source};
 use crate::config::ServerConfig;
 use crate::startup::check::ReadOnly;
@@ -159,11 +159,11 @@ pub(crate) struct Rehearsal {
 pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;
-    let source = source(&config, &*disk).ok_or_else(|| nothing_to_adopt(&config))?;
+    let source = source(&config, &*disk).ok_or_else(|| nothing_to_adopt(&config, &*disk))?;
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
 
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(warning_of_root(&config));
     let (image, nodes): (_, BTreeSet<i32>) = if source == Source::Kraft {
         let (copy, image) = kraft(&config, &dirs)?.map_err(|reason| {
             let remedy = "The node can move only if a majority of the voters has a sound copy";
@@ -186,8 +186,11 @@ pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) 
     Ok(Rehearsal { report, findings })
 }
 
-fn nothing_to_adopt(config: &ServerConfig) -> Error {
-    let reason =
-        format!("{} has no metadata of an Apache Kafka, or Milena has adopted it", config.metadata_log_dir.display());
+fn nothing_to_adopt(config: &ServerConfig, disk: &dyn Disk) -> Error {
+    let home = &config.metadata_log_dir;
+    if disk.metadata(&home.join(METADATA_DIRECTORY)).is_ok() {
+        return format!("{} has Milena's metadata already, so there is nothing to adopt", home.display()).into();
+    }
+    let reason = format!("{} has no metadata of an Apache Kafka", home.display());
     Refusal::new(reason, "Check log.dirs, metadata.log.dir and zookeeper.connect").into()
 }
