@@ -6,6 +6,7 @@
 
 mod cargo_deny;
 mod containers;
+mod kdc;
 mod prometheus;
 
 use std::{
@@ -67,6 +68,7 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["default-jdk-headless"], present: || is_installed("javac") },
     DebianPackage { names: &["maven"], present: || is_installed("mvn") },
     DebianPackage { names: &["kcat"], present: || is_installed("kcat") },
+    DebianPackage { names: &["libsasl2-modules-gssapi-mit"], present: || has_file("/usr/lib", "sasl2/libgssapiv2.so") },
     DebianPackage { names: &["chromium"], present: || is_installed("chromium") },
     DebianPackage { names: &["rsyslog"], present: || is_installed("rsyslogd") },
     DebianPackage { names: &["rsyslog-kafka"], present: || has_file("/usr/lib", "rsyslog/omkafka.so") },
@@ -79,6 +81,7 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["openssl"], present: || is_installed("openssl") },
     DebianPackage { names: &["golang-go"], present: || is_installed("go") },
     DebianPackage { names: &["python3", "python3-venv"], present: || runs(PYTHON, &["-c", "import ensurepip, venv"]) },
+    DebianPackage { names: &["python3-gssapi"], present: || has_file("/usr/lib", "dist-packages/gssapi") },
     DebianPackage { names: &["docker.io"], present: || is_installed("dockerd") },
     DebianPackage { names: &["docker-compose"], present: || is_installed("docker-compose") },
     DebianPackage { names: &["debootstrap"], present: || is_installed("debootstrap") },
@@ -137,6 +140,7 @@ impl Tools {
         tools.install_for_containers()?;
         tools.install_cargo_deny()?;
         tools.install_prometheus()?;
+        tools.install_kdc()?;
         Ok(tools)
     }
 

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::identity_provider::now_ms;
 use crate::tls::HANDSHAKE_TIMEOUT;
-use crate::{ConnectionSetup, PeerStream, token};
+use crate::{ConnectionSetup, PeerStream, ticket, token};
 
 /// Maximum size of an answer during SASL: the default of `sasl.server.max.receive.size`.
 const SASL_ANSWER_BYTES_MAX: usize = 512 * 1024;
@@ -72,6 +72,9 @@ impl Connector {
         let Some(SaslClient { login, client_id, opening }) = &self.sasl else { return Ok(()) };
         let began = Instant::now();
         let (mut exchange, mut frame) = ClientExchange::start(login, client_id, *opening, now_ms());
+        if let Some(initiator) = login.kerberos() {
+            exchange.show(ticket::get(initiator, host).await?.map_err(ClientError::Failed).map_err(denied)?);
+        }
         loop {
             stream.send(&frame).await?;
             let answer = stream.receive(SASL_ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;

@@ -104,6 +104,11 @@ impl FrameReader {
         }
     }
 
+    /// Takes the empty frame that [`next`](Self::next) has refused, if that was the reason.
+    pub fn take_empty(&mut self) -> Option<Frame> {
+        (self.large.is_empty() && self.buffer.starts_with(&[0; LENGTH_BYTES])).then(|| self.cut(0))
+    }
+
     /// Waits for bytes, or for the end of the stream. Who has been quiet for a while waits without a buffer.
     async fn readable(&mut self) -> io::Result<()> {
         poll_fn(|task| {

@@ -19,6 +19,7 @@ pub mod route;
 pub mod send;
 mod setup;
 pub mod socket;
+mod ticket;
 mod tls;
 mod token;
 

@@ -13,6 +13,7 @@ use milena_protocol::kafka_protocol::messages::{
 use milena_protocol::kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
+use crate::kerberos::Ticket;
 use crate::login::{Login, Proof};
 use crate::scram::client::Account;
 use crate::scram::random_text;
@@ -89,6 +90,10 @@ enum Awaited {
         nonce: String,
     },
     ScramSignature(Secret),
+    /// The offer of security layers. The ticket is missing until [`ClientExchange::show`].
+    KerberosOffer(Option<Ticket>),
+    /// The server accepts the choice of a layer.
+    KerberosEnd,
 }
 
 impl ClientExchange {
@@ -98,6 +103,7 @@ impl ClientExchange {
             Proof::Plain { user, password } => (plain::message(user, password), Awaited::Acceptance),
             Proof::UnsignedToken(template) => (oauth::message(&template.token(now_ms)), Awaited::Acceptance),
             Proof::ProvidedToken(provider) => (provider.message(), Awaited::Acceptance),
+            Proof::Kerberos(_) => (String::new(), Awaited::KerberosOffer(None)),
             Proof::Scram(account) => {
                 let nonce = random_text();
                 (account.first_message(&nonce), Awaited::ScramChallenge { account: account.clone(), nonce })
@@ -118,6 +124,11 @@ impl ClientExchange {
         (exchange, frame)
     }
 
+    /// Gives the exchange of a [Kerberos login](Login::kerberos) its ticket, before the first answer.
+    pub fn show(&mut self, ticket: Ticket) {
+        self.awaited = Awaited::KerberosOffer(Some(ticket));
+    }
+
     /// Takes the answer to the last frame.
     pub fn receive(&mut self, answer: Bytes) -> Result<ClientStep, ClientError> {
         match self.sent.api_key {
@@ -129,7 +140,14 @@ impl ClientExchange {
             }
             HANDSHAKE => {
                 self.check_handshake(&self.read(answer)?)?;
-                Ok(self.send(self.first_message.expose().to_owned()))
+                match &self.awaited {
+                    // With bare frames, the server would not answer the last message.
+                    Awaited::KerberosOffer(_) if self.authenticate_version.is_none() => {
+                        Err(ClientError::UnsupportedMechanism("GSSAPI needs a server of Kafka 1.0 or newer".to_owned()))
+                    }
+                    Awaited::KerberosOffer(Some(ticket)) => Ok(self.send(ticket.token.clone())),
+                    _ => Ok(self.send(self.first_message.expose().to_owned())),
+                }
             }
             _ if self.authenticate_version.is_none() => self.evaluate(&answer, 0),
             _ => {
@@ -164,7 +182,13 @@ impl ClientExchange {
 
     fn evaluate(&mut self, message: &[u8], lifetime_ms: i64) -> Result<ClientStep, ClientError> {
         let failed = |reason: &str| ClientError::Failed(reason.to_owned());
-        match &self.awaited {
+        match &mut self.awaited {
+            Awaited::KerberosOffer(ticket) => {
+                let ticket = ticket.as_mut().ok_or_else(|| failed("The client has no Kerberos ticket"))?;
+                let choice = ticket.choose(message).map_err(ClientError::Failed)?;
+                self.awaited = Awaited::KerberosEnd;
+                Ok(self.send(choice))
+            }
             Awaited::ScramChallenge { account, nonce } => {
                 let (proof, signature) = account.prove(nonce, message).map_err(failed)?;
                 self.awaited = Awaited::ScramSignature(signature);
@@ -185,7 +209,7 @@ impl ClientExchange {
         }
     }
 
-    fn send(&mut self, message: String) -> ClientStep {
+    fn send(&mut self, message: impl Into<Bytes>) -> ClientStep {
         self.sent.api_key = AUTHENTICATE;
         let Some(version) = self.authenticate_version else { return ClientStep::Send(message.into()) };
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());

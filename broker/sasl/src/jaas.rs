@@ -160,10 +160,16 @@ impl Modules {
         let known = Mechanism::ALL.map(Mechanism::login_module);
         match modules.iter().find(|module| !known.contains(&module.class.as_str())) {
             Some(Module { class, .. }) => Err(ConfigError(format!(
-                "the login module {class} is not supported: only Kafka's own for PLAIN, SCRAM and OAUTHBEARER are"
+                "the login module {class} is not supported: only Krb5LoginModule and Kafka's own for PLAIN, SCRAM and \
+                 OAUTHBEARER are"
             ))),
             None => Ok(Some(Self(modules, jvm.clone()))),
         }
+    }
+
+    /// How many of the modules are the mechanism's own.
+    pub(crate) fn count(&self, mechanism: Mechanism) -> usize {
+        self.0.iter().filter(|module| module.class == mechanism.login_module()).count()
     }
 
     /// The options of a mechanism's own modules whose names begin with `prefix`, without it.

@@ -1,15 +1,16 @@
-//! SASL as Kafka speaks it: PLAIN, SCRAM and OAUTHBEARER, for servers and clients.
+//! SASL as Kafka speaks it: PLAIN, SCRAM, OAUTHBEARER and GSSAPI, for servers and clients.
 //!
 //! A [`Server`] is the configuration of one listener, a [`Login`] that of a client. [`ServerExchange`] and
 //! [`ClientExchange`] take the frames of one authentication, without their lengths, and return the frames to send.
 //!
-//! Absent: sockets, files and clocks. Nonces come from the operating system. No error or `Debug` output contains a
-//! secret.
+//! Absent: sockets, files and clocks, except in [`kerberos`], which uses the system's library. Nonces come from the
+//! operating system. No error or `Debug` output contains a secret.
 
 mod client_exchange;
 mod frames;
 pub mod jaas;
 mod jvm;
+pub mod kerberos;
 mod login;
 mod mechanism;
 pub mod oauth;

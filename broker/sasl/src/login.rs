@@ -7,6 +7,7 @@ use milena_jvm::JvmOptions;
 
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_endpoint, check_mechanism};
+use crate::kerberos::{Initiator, unusable};
 use crate::mechanism::Mechanism;
 use crate::oauth::Provider;
 use crate::oauth::unsigned::Template;
@@ -27,6 +28,7 @@ pub(crate) enum Proof {
     Scram(Account),
     UnsignedToken(Template),
     ProvidedToken(Arc<Provider>),
+    Kerberos(Arc<Initiator>),
 }
 
 impl Login {
@@ -56,6 +58,11 @@ impl Login {
         if let Proof::ProvidedToken(provider) = &self.proof { Some(provider) } else { None }
     }
 
+    /// Returns the source of tickets if this login uses Kerberos.
+    pub fn kerberos(&self) -> Option<&Arc<Initiator>> {
+        if let Proof::Kerberos(initiator) = &self.proof { Some(initiator) } else { None }
+    }
+
     fn new(
         keys: &BTreeMap<String, String>,
         mechanism_key: &str,
@@ -64,7 +71,11 @@ impl Login {
         let mechanism =
             Mechanism::configured(mechanism_key, keys.get(mechanism_key).map_or("GSSAPI", |name| name.trim()))?;
         let settings = Settings::of(keys, mechanism)?;
-        let modules = modules(settings)?;
+        let explained = |reason: String| match mechanism {
+            Mechanism::Gssapi => unusable(&reason, mechanism_key, keys),
+            _ => ConfigError(reason),
+        };
+        let modules = modules(settings).map_err(|error| explained(error.0))?;
         check_mechanism(mechanism, &modules.1)?;
         let option = |name| {
             let missing = || ConfigError(format!("the JAAS configuration lacks the option {name}"));
@@ -83,6 +94,9 @@ impl Login {
                 Proof::ProvidedToken(Arc::new(provider))
             }
             Mechanism::OAuthBearer => Proof::UnsignedToken(Template::configure(&modules)?),
+            Mechanism::Gssapi => {
+                Proof::Kerberos(Arc::new(Initiator::configure(settings, &modules).map_err(explained)?))
+            }
         };
         Ok(Self { mechanism, proof })
     }

@@ -9,20 +9,25 @@ pub(crate) enum Mechanism {
     Plain,
     Scram(ScramMechanism),
     OAuthBearer,
+    Gssapi,
 }
 
 impl Mechanism {
     /// In the order of Kafka's SaslHandshake answer, which clients print.
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Plain, Self::Scram(ScramMechanism::Sha512), Self::Scram(ScramMechanism::Sha256), Self::OAuthBearer];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Plain,
+        Self::Scram(ScramMechanism::Sha512),
+        Self::Gssapi,
+        Self::Scram(ScramMechanism::Sha256),
+        Self::OAuthBearer,
+    ];
 
     /// The mechanism that the configuration key `key` names.
     pub(crate) fn configured(key: &str, name: &str) -> Result<Self, ConfigError> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name).ok_or_else(|| {
-            let note = if name == "GSSAPI" { " (Kerberos, Kafka's default)" } else { "" };
             ConfigError(format!(
-                "the SASL mechanism {name}{note} is not supported: set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or \
-                 OAUTHBEARER"
+                "the SASL mechanism {name} is not supported: set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \
+                 OAUTHBEARER or GSSAPI"
             ))
         })
     }
@@ -32,6 +37,7 @@ impl Mechanism {
             Self::Plain => "PLAIN",
             Self::Scram(hash) => hash.name(),
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 
@@ -41,6 +47,7 @@ impl Mechanism {
             Self::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
             Self::Scram(_) => "org.apache.kafka.common.security.scram.ScramLoginModule",
             Self::OAuthBearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+            Self::Gssapi => "com.sun.security.auth.module.Krb5LoginModule",
         }
     }
 }
@@ -68,6 +75,8 @@ pub(crate) enum Refusal {
     Told(String),
     /// Only the log gets this text. The client is told that its credentials are invalid.
     Hidden(&'static str),
+    /// The same with a text of Kerberos, which may name the client.
+    Kerberos(String),
     /// A text for the client, and one for the log.
     Both(String, &'static str),
 }

@@ -9,6 +9,7 @@ use milena_metadata::scram::ScramMechanism;
 
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_endpoint, check_mechanism};
+use crate::kerberos::{server::Acceptor, unusable};
 use crate::mechanism::Mechanism;
 use crate::oauth::{Jwks, Validator};
 use crate::scram::token_credentials::TokenCredentials;
@@ -40,6 +41,7 @@ pub(crate) enum Check {
     Plain { users: BTreeMap<String, Secret> },
     Scram { hash: ScramMechanism, tokens: Option<TokenCredentials> },
     OAuthBearer(Validator),
+    Gssapi(Acceptor),
 }
 
 impl Server {
@@ -57,14 +59,19 @@ impl Server {
         for mechanism in Mechanism::ALL.into_iter().filter(|mechanism| named.contains(mechanism)) {
             check_mechanism(mechanism, jvm)?;
             let settings = Settings::of(keys, mechanism)?;
-            let modules = Modules::of_listener(listener, settings, file, jvm)?;
+            let modules = Modules::of_listener(listener, settings, file, jvm);
             let check = match mechanism {
-                Mechanism::Plain => Check::Plain { users: modules.with_prefix(mechanism, "user_") },
-                Mechanism::Scram(hash) => Check::Scram {
-                    hash,
-                    tokens: common.text("delegation.token.secret.key").map(|key| TokenCredentials::new(hash, key)),
-                },
-                Mechanism::OAuthBearer => Check::OAuthBearer(Validator::configure(settings, &modules)?),
+                Mechanism::Plain => Check::Plain { users: modules?.with_prefix(mechanism, "user_") },
+                Mechanism::Scram(hash) => {
+                    modules?;
+                    let key = common.text("delegation.token.secret.key");
+                    Check::Scram { hash, tokens: key.map(|key| TokenCredentials::new(hash, key)) }
+                }
+                Mechanism::OAuthBearer => Check::OAuthBearer(Validator::configure(settings, &modules?)?),
+                Mechanism::Gssapi => {
+                    let acceptor = modules.map_err(|error| error.0).and_then(|it| Acceptor::configure(settings, &it));
+                    Check::Gssapi(acceptor.map_err(|reason| unusable(&reason, MECHANISMS, keys))?)
+                }
             };
             if let Check::OAuthBearer(Validator::Signed(rules)) = &check {
                 check_endpoint(&rules.jwks.endpoint, jvm)?;

@@ -18,6 +18,7 @@ use milena_protocol::kafka_protocol::messages::{
 use milena_protocol::principal::Principal;
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
+use crate::kerberos::server::{Candidate, Step};
 use crate::mechanism::{Identity, Mechanism, Refusal};
 use crate::oauth::Rejection;
 use crate::plain;
@@ -46,8 +47,8 @@ pub enum ServerStep {
     ApiVersions,
     /// The peer has authenticated.
     Done {
-        /// The last frame to send.
-        answer: Bytes,
+        /// The last frame to send. GSSAPI has none if the frames are bare.
+        answer: Option<Bytes>,
         /// Who it is.
         session: Session,
     },
@@ -80,6 +81,7 @@ enum Awaited {
     ScramProof(Box<Challenge>),
     /// The client confirms that it has read why its token is not accepted.
     Confirmation(Rejection),
+    Kerberos(Candidate),
 }
 
 enum Progress {
@@ -96,6 +98,11 @@ impl ServerExchange {
     /// For a connection that authenticates again.
     pub fn renewing(server: Arc<Server>, previous: Session) -> Self {
         Self { server, previous: Some(previous), state: State::Handshake }
+    }
+
+    /// Whether the next frame may have no bytes: in GSSAPI, a client with bare frames confirms the server's token that way.
+    pub fn allows_empty_frame(&self) -> bool {
+        matches!(self.state, State::Messages { is_bare: true, awaited: Awaited::Kerberos(_), .. })
     }
 
     /// Takes the peer's next frame. `image` has the SCRAM users and the delegation tokens; `now_ms` is the wall clock.
@@ -154,24 +161,30 @@ impl ServerExchange {
         message: &[u8],
         image: &MetadataImage,
         now_ms: i64,
-    ) -> Result<(String, Progress), Refusal> {
+    ) -> Result<(Bytes, Progress), Refusal> {
+        let kerberos = |step: Result<Step, String>| match step.map_err(Refusal::Kerberos)? {
+            Step::Challenge(answer, candidate) => Ok((answer.into(), Progress::Awaits(Awaited::Kerberos(candidate)))),
+            Step::Done(identity) => Ok((Bytes::new(), Progress::Done(self.session(enabled, &identity, now_ms)?))),
+        };
         let (identity, answer) = match (awaited, &enabled.check) {
             (Awaited::First, Check::Plain { users }) => (plain::check(users, message)?, String::new()),
             (Awaited::First, Check::Scram { hash, tokens }) => {
                 let lookup = Lookup { hash: *hash, image, tokens: tokens.as_ref(), now_ms };
                 let (challenge, answer) = Challenge::new(message, &lookup, &random_text())?;
-                return Ok((answer, Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
+                return Ok((answer.into(), Progress::Awaits(Awaited::ScramProof(Box::new(challenge)))));
             }
             (Awaited::ScramProof(challenge), _) => challenge.verify(message)?,
             (Awaited::First, Check::OAuthBearer(validator)) => match validator.check(message, now_ms)? {
                 Ok(identity) => (identity, String::new()),
                 Err(rejection) => {
-                    return Ok((rejection.json.clone(), Progress::Awaits(Awaited::Confirmation(rejection))));
+                    return Ok((rejection.json.clone().into(), Progress::Awaits(Awaited::Confirmation(rejection))));
                 }
             },
             (Awaited::Confirmation(Rejection { json, reason }), _) => return Err(Refusal::Both(json, reason)),
+            (Awaited::First, Check::Gssapi(acceptor)) => return kerberos(acceptor.accept(message)),
+            (Awaited::Kerberos(candidate), _) => return kerberos(candidate.receive(message)),
         };
-        Ok((answer, Progress::Done(self.session(enabled, &identity, now_ms)?)))
+        Ok((answer.into(), Progress::Done(self.session(enabled, &identity, now_ms)?)))
     }
 
     fn session(&self, enabled: &Enabled, identity: &Identity, now_ms: i64) -> Result<Session, Refusal> {
@@ -194,12 +207,12 @@ impl ServerExchange {
         &mut self,
         head: Option<&RequestHead>,
         enabled: Arc<Enabled>,
-        outcome: Result<(String, Progress), Refusal>,
+        outcome: Result<(Bytes, Progress), Refusal>,
     ) -> ServerStep {
-        let framed = |message: String, lifetime: Option<Duration>| {
-            let Some(head) = head else { return Bytes::from(message) };
+        let framed = |message: Bytes, lifetime: Option<Duration>| {
+            let Some(head) = head else { return message };
             let lifetime_ms = lifetime.filter(|_| head.api_version >= 1).unwrap_or_default().as_millis() as i64;
-            let response = SaslAuthenticateResponse::default().with_auth_bytes(message.into());
+            let response = SaslAuthenticateResponse::default().with_auth_bytes(message);
             frames::answer(head, &response.with_session_lifetime_ms(lifetime_ms))
         };
         match outcome {
@@ -208,7 +221,8 @@ impl ServerExchange {
                 ServerStep::Send(framed(message, None))
             }
             Ok((message, Progress::Done(session))) => {
-                ServerStep::Done { answer: framed(message, session.lifetime), session }
+                let has_answer = head.is_some() || enabled.mechanism != Mechanism::Gssapi;
+                ServerStep::Done { answer: has_answer.then(|| framed(message, session.lifetime)), session }
             }
             Err(refusal) => {
                 let (reason, told) = self.texts(enabled.mechanism, refusal);
@@ -230,6 +244,7 @@ impl ServerExchange {
         match refusal {
             Refusal::Told(text) => (text.clone(), text),
             Refusal::Hidden(reason) => (format!("{invalid}: {reason}"), invalid),
+            Refusal::Kerberos(reason) => (format!("{invalid}: {reason:.1000}"), invalid),
             Refusal::Both(text, reason) => (format!("{invalid}: {reason}"), text),
         }
     }

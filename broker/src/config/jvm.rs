@@ -10,11 +10,12 @@ pub(crate) const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
 const SECURITY_MANAGER: &str = "java.security.manager";
 
 /// Prefixes of the properties that get a warning because they have no effect. Options for JVM internals get none.
-const WITHOUT_EFFECT: [&str; 9] = [
+const WITHOUT_EFFECT: [&str; 10] = [
     "com.sun.management.jmxremote.port",
     "http.proxyHost",
     "https.proxyUser",
-    "java.security.krb5.",
+    "java.security.krb5.kdc",
+    "java.security.krb5.realm",
     "javax.net.debug",
     "javax.net.ssl.keyStore",
     "jdk.certpath.disabledAlgorithms",

@@ -1,4 +1,5 @@
-//! Reads the SASL settings of each listener from the keys and the JAAS file. It never contacts an identity provider.
+//! Reads the SASL settings of each listener from the keys and the JAAS file. It never contacts an identity provider
+//! or a KDC.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +24,13 @@ pub(crate) fn server(config: &ServerConfig, listener: &str) -> Result<Server, Co
 /// How this node authenticates at the `listener` of other nodes.
 pub(crate) fn login(config: &ServerConfig, listener: &str, mechanism_key: &str) -> Result<Login, ConfigError> {
     let keys = keys(config, listener);
-    let enabled = keys.get("sasl.enabled.mechanisms").filter(|_| config.sasl_listeners().any(|it| it.name == listener));
-    if let (Some(enabled), Some(mechanism)) = (enabled, keys.get(mechanism_key))
-        && !enabled.split(',').any(|enabled| enabled.trim() == mechanism.trim())
+    let value = |key| keys.get(key).map_or("GSSAPI", |value| value.trim());
+    let mechanism = value(mechanism_key);
+    if config.sasl_listeners().any(|it| it.name == listener)
+        && !value("sasl.enabled.mechanisms").split(',').any(|enabled| enabled.trim() == mechanism)
     {
-        return Err(about(listener, &format!("{mechanism_key} must be included in sasl.enabled.mechanisms")));
+        let note = if keys.contains_key(mechanism_key) { "" } else { "; its default is GSSAPI" };
+        return Err(about(listener, &format!("{mechanism_key} must be included in sasl.enabled.mechanisms{note}")));
     }
     Login::of_node(listener, &keys, mechanism_key, jaas_file(config)?.as_ref(), &config.jvm)
         .map_err(|error| about(listener, &error))

@@ -2,7 +2,10 @@
 
 /// The beginnings of keys without effect, by the reason that is given.
 const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
-    ("Kerberos is not served", &["sasl.kerberos."]),
+    (
+        "the system's Kerberos library renews tickets from the keytab",
+        &["sasl.kerberos.kinit.", "sasl.kerberos.min.time.", "sasl.kerberos.ticket."],
+    ),
     ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
     (
         "this broker has its own times for asking an identity provider",
@@ -14,7 +17,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
 /// The key about SASL that a name stands for, behind the prefixes of a listener and a mechanism.
 pub(super) fn sasl_key(name: &str) -> Option<&str> {
     let name = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, key)| key);
-    let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
+    let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
     let key = mechanisms.iter().find_map(|mechanism| name.strip_prefix(mechanism)).unwrap_or(name);
     let is_about_sasl = key.starts_with("sasl.") || key == "connections.max.reauth.ms";
     (is_about_sasl && super::broker_keys::broker_key(key).is_some()).then_some(key)

@@ -81,7 +81,10 @@ impl Authentication<'_> {
                     drop(frame);
                     self.send(&answer).await?;
                 }
-                ServerStep::Done { answer, session } => return self.send(&answer).await.map(|()| session),
+                ServerStep::Done { answer: None, session } => return Ok(session),
+                ServerStep::Done { answer: Some(answer), session } => {
+                    return self.send(&answer).await.map(|()| session);
+                }
                 ServerStep::Failed { answer, reason } => {
                     drop(frame);
                     tokio::time::sleep(self.server.failure_delay()).await;
@@ -93,7 +96,10 @@ impl Authentication<'_> {
                     return Err(End::Unauthenticated(reason));
                 }
             }
-            frame = self.receive().await?;
+            frame = match self.receive().await {
+                Err(end @ End::Size(_)) if exchange.allows_empty_frame() => self.frames.take_empty().ok_or(end)?,
+                frame => frame?,
+            };
         }
     }
 

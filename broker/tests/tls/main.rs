@@ -5,6 +5,8 @@
 mod check;
 mod cluster;
 mod identity_providers;
+mod kdc;
+mod kerberos;
 mod listeners;
 mod node;
 mod options;

@@ -103,7 +103,10 @@ async fn authenticate(
         match exchange.receive(frame, image, clock.now()) {
             ServerStep::Send(answer) => stream.send(&answer).await?,
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
-            ServerStep::Done { answer, session } => return stream.send(&answer).await.map(|()| session.principal),
+            ServerStep::Done { answer: None, session } => return Ok(session.principal),
+            ServerStep::Done { answer: Some(answer), session } => {
+                return stream.send(&answer).await.map(|()| session.principal);
+            }
             ServerStep::Failed { answer, reason } => {
                 tokio::time::sleep(server.failure_delay()).await;
                 if let Some(answer) = answer {

@@ -2,9 +2,9 @@
 
 use super::{ALICE, SCRAM, configure, keys, login, module};
 use crate::jaas::{JaasFile, Modules};
-use crate::mechanism::Mechanism::Plain;
+use crate::mechanism::Mechanism::{Gssapi, Plain};
 use crate::settings::Settings;
-use crate::{JvmOptions, Login};
+use crate::{JvmOptions, Login, Server};
 
 fn jvm(options: &str) -> JvmOptions {
     JvmOptions::of_node(&[("KAFKA_OPTS".to_owned(), options.to_owned())]).unwrap()
@@ -79,9 +79,39 @@ fn cve_2023_25194_and_cve_2025_27819_no_foreign_class_is_accepted() {
         ("plain.sasl.jaas.config", "com.sun.security.auth.module.LdapLoginModule required;"),
         ("plain.sasl.server.callback.handler.class", "my.Handler"),
         ("principal.builder.class", "my.Builder"),
-        ("sasl.enabled.mechanisms", "PLAIN,GSSAPI"),
+        ("sasl.enabled.mechanisms", "PLAIN,DIGEST-MD5"),
     ] {
         assert!(configure(&[(key, value)]).unwrap_err().0.contains("is not supported"), "{value}");
+    }
+}
+
+/// None of these gets as far as the library.
+#[test]
+fn kerberos_options_that_cannot_be_honoured_are_refused() {
+    const KEYTAB: &str = "useKeyTab=true keyTab=file principal=kafka";
+    let server = |options: &str, properties| {
+        let set = keys(&[("gssapi.sasl.jaas.config", &module(Gssapi, options))]);
+        Server::configure("A", &set, None, &jvm(properties)).unwrap_err().0
+    };
+    let client = |options: &str| {
+        let set = keys(&[("sasl.jaas.config", &module(Gssapi, options)), ("sasl.kerberos.service.name", "kafka")]);
+        Login::of_client(&set, None, &jvm("")).unwrap_err().0
+    };
+    for (error, reason) in [
+        (configure(&[("sasl.enabled.mechanisms", "PLAIN,GSSAPI")]).unwrap_err().0, "must have one com.sun."),
+        (server(KEYTAB, ""), "needs storeKey=true. It is Kafka's default"),
+        (server("useKeyTab=true keyTab=file storeKey=true principal=*", ""), "the name of one principal"),
+        (server("useTicketCache=true principal=kafka", ""), "needs useKeyTab=true"),
+        (server(KEYTAB, "-Djava.security.krb5.realm=SHOP"), "realm is not supported"),
+        (server(KEYTAB, "-Djava.security.krb5.conf=/absent"), "cannot read /absent"),
+        (server(KEYTAB, "-Djava.security.krb5.conf=/dev/null"), "does not reach the library"),
+        (client("keyTab=file principal=ann"), "keyTab needs useKeyTab=true"),
+        (client("ticketCache=file"), "ticketCache needs useTicketCache=true"),
+        (client("useTicketCache=true serviceName=other"), "but sasl.kerberos.service.name is kafka"),
+        (client("useTicketCache=true isInitiator=false"), "isInitiator=true"),
+        (client("useFirstPass=true"), "useFirstPass is not supported"),
+    ] {
+        assert!(error.contains(reason), "{error}");
     }
 }
 

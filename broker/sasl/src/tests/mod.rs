@@ -63,10 +63,15 @@ fn module(mechanism: Mechanism, options: &str) -> String {
     format!("{} required {options};", mechanism.login_module())
 }
 
-/// A listener with all mechanisms.
+/// GSSAPI needs a KDC, so `broker/tests/tls/kerberos.rs` tests it.
+fn mechanisms() -> impl Iterator<Item = Mechanism> {
+    Mechanism::ALL.into_iter().filter(|mechanism| *mechanism != Mechanism::Gssapi)
+}
+
+/// A listener with all these mechanisms.
 fn configure(more: &[(&str, &str)]) -> Result<Server, ConfigError> {
     let file = format!("KafkaServer {{ {} }};", module(Mechanism::Plain, "user_alice=pencil user_bob=pen"));
-    let all = Mechanism::ALL.map(Mechanism::name).join(",");
+    let all = mechanisms().map(Mechanism::name).collect::<Vec<_>>().join(",");
     let mut set = keys(&[("sasl.enabled.mechanisms", &all), (SERVER_HANDLER, UNSECURED_VALIDATOR)]);
     set.extend(keys(more));
     Server::configure("SECURE", &set, Some(&JaasFile::parse(&file)?), &JvmOptions::default())
@@ -87,7 +92,7 @@ fn over(mut server: ServerExchange, login: &Login, mut wire: impl FnMut(Bytes) -
     loop {
         let (answer, session) = match server.receive(wire(frame), &KNOWN, NOW_MS) {
             ServerStep::Send(answer) | ServerStep::Failed { answer: Some(answer), .. } => (answer, None),
-            ServerStep::Done { answer, session } => (answer, Some(session)),
+            ServerStep::Done { answer, session } => (answer.unwrap(), Some(session)),
             ServerStep::ApiVersions | ServerStep::Failed { .. } => return Err("closed".to_owned()),
         };
         match client.receive(wire(answer)).map_err(|error| error.to_string())? {
@@ -105,7 +110,7 @@ fn exchange(server: ServerExchange, mechanism: Mechanism, options: &str) -> Resu
 
 #[test]
 fn every_mechanism_finds_the_user() {
-    for mechanism in Mechanism::ALL {
+    for mechanism in mechanisms() {
         assert_eq!(exchange(server(&[]), mechanism, ALICE).unwrap().principal.as_str(), "User:alice");
     }
     assert_eq!(exchange(server(&[]), SCRAM, "username='a=b,c' password=pencil").unwrap().principal.name(), "a=b,c");

@@ -1,0 +1,25 @@
+//! Gets Kerberos tickets on a thread of their own, because the library blocks while it asks the KDC.
+
+use std::sync::Arc;
+use std::{io, thread};
+
+use milena_sasl::kerberos::{Initiator, Ticket};
+use tokio::sync::{Semaphore, oneshot};
+
+/// One call at a time: connections share a login, and a silent KDC holds only one thread.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+/// Returns the proof for a connection to `host`, or the reason of Kerberos. A call that is cancelled goes on, and leaves its
+/// ticket in the cache for the next one.
+pub(crate) async fn get(initiator: &Arc<Initiator>, host: &str) -> io::Result<Result<Ticket, String>> {
+    let turn = TURN.acquire().await.map_err(io::Error::other)?;
+    let (initiator, host) = (Arc::clone(initiator), host.to_owned());
+    let (sender, outcome) = oneshot::channel();
+
+    // Not `spawn_blocking`: a runtime that shuts down would wait for the KDC.
+    thread::Builder::new().name("kerberos".to_owned()).spawn(move || {
+        _ = sender.send(initiator.ticket(&host));
+        drop(turn);
+    })?;
+    outcome.await.map_err(io::Error::other)
+}

@@ -1,0 +1,87 @@
+//! The client's side of GSSAPI. Source: `KerberosLogin`, and `GssKrb5Client` of the JDK.
+
+use super::library::{Context, Credentials, Name, SERVICE_AT_HOST, Usage};
+use super::{Keytab, NO_LAYER, Options, has_no_layer};
+use crate::jaas::Modules;
+use crate::settings::Settings;
+
+const SERVICE_NAME: &str = "sasl.kerberos.service.name";
+
+/// Where a client gets its tickets. As in Java, the ticket cache comes before the keytab.
+#[derive(Debug)]
+pub struct Initiator {
+    service: String,
+    cache: Option<Cache>,
+    keytab: Option<Keytab>,
+}
+
+/// A ticket cache that `kinit` fills. The library has defaults for both fields.
+#[derive(Debug)]
+struct Cache {
+    file: Option<String>,
+    principal: Option<String>,
+}
+
+/// The proof for one connection.
+pub struct Ticket {
+    context: Context,
+    pub(crate) token: Vec<u8>,
+}
+
+impl Initiator {
+    /// Loads the library and reads the keytab. It does not ask the KDC.
+    pub(crate) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, String> {
+        let options = Options::read(modules)?;
+        let service = match (options.text("serviceName"), settings.text(SERVICE_NAME)) {
+            (Some(option), Some(key)) if option != key => {
+                return Err(format!("serviceName is {option} in the JAAS configuration, but {SERVICE_NAME} is {key}"));
+            }
+            (Some(service), _) | (_, Some(service)) => service.to_owned(),
+            (None, None) => {
+                return Err(format!("No serviceName defined in either JAAS or Kafka config ({SERVICE_NAME})"));
+            }
+        };
+        if options.text("isInitiator").is_some() && !options.is_true("isInitiator") {
+            return Err("a login needs isInitiator=true".to_owned());
+        }
+
+        let cache = Cache { file: options.file("ticketCache"), principal: options.principal.clone() };
+        let cache = options.is_true("useTicketCache").then_some(cache);
+        let keytab = if cache.is_some() { options.keytab().ok() } else { Some(options.keytab()?) };
+        match (&cache, &keytab) {
+            (None, Some(keytab)) => _ = keytab.keys()?,
+            _ => _ = Name::new(&service, SERVICE_AT_HOST)?,
+        }
+        Ok(Self { service, cache, keytab })
+    }
+
+    /// Makes the proof for a connection to `host`. It blocks while it asks the KDC.
+    pub fn ticket(&self, host: &str) -> Result<Ticket, String> {
+        let ticket = |principal: Option<&str>, store: &[_]| {
+            let own = Credentials::acquire(principal, Usage::Initiate, store)?;
+            let service = Name::new(&format!("{}@{host}", self.service), SERVICE_AT_HOST)?;
+            Context::initiate(&own, &service).map(|(context, token)| Ticket { context, token })
+        };
+
+        let mut outcome = Err(String::new());
+        if let Some(Cache { file, principal }) = &self.cache {
+            outcome = ticket(principal.as_deref(), file.as_deref().map(|file| (c"ccache", file)).as_slice());
+        }
+        // The library keeps these tickets in memory, and logs in again when half of their life is over.
+        let memory = self.keytab.as_ref().map(|keytab| format!("MEMORY:{} {}", keytab.principal, keytab.file));
+        if let (Err(_), Some(Keytab { file, principal }), Some(memory)) = (&outcome, &self.keytab, &memory) {
+            outcome = ticket(Some(principal), &[(c"client_keytab", file), (c"ccache", memory)]);
+        }
+        outcome.map_err(|reason| format!("Kerberos gives no ticket for {}/{host}: {reason}", self.service))
+    }
+}
+
+impl Ticket {
+    /// Answers the server's offer. Its signature proves that the server has the key of the service.
+    pub(crate) fn choose(&mut self, offer: &[u8]) -> Result<Vec<u8>, String> {
+        if !has_no_layer(&self.context.verify(offer)?) {
+            return Err("the server demands a security layer of GSSAPI".to_owned());
+        }
+        self.context.wrap(&[NO_LAYER, 0, 0, 0])
+    }
+}

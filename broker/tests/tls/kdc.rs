@@ -1,0 +1,102 @@
+//! MIT's KDC for the realm SHOP, on loopback and with files of its own. It makes no DNS lookups.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+
+use crate::node::{printed, until};
+
+pub(crate) struct Kdc {
+    dir: TempDir,
+    process: Option<Child>,
+}
+
+/// The directory that `cargo xtask tools` fills.
+pub(crate) fn tools() -> PathBuf {
+    std::env::var_os("MILENA_TOOLS").expect("MILENA_TOOLS names the tools").into()
+}
+
+impl Kdc {
+    /// Starts with the principal `kafka/127.0.0.1` in the keytab `kafka`, and each user in a keytab of the same name.
+    pub(crate) fn start(users: &[&str]) -> Self {
+        let mut kdc = Self { dir: tempfile::tempdir().unwrap(), process: None };
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let (dir, libraries) = (kdc.dir.path().display(), libraries("usr/lib"));
+        let config = format!(
+            "[libdefaults]\ndefault_realm = SHOP\nudp_preference_limit = 1\ndns_lookup_kdc = false\n\
+             dns_lookup_realm = false\ndns_canonicalize_hostname = false\nrdns = false\nqualify_shortname = \"\"\n\
+             default_ccache_name = {dir}/cache\n\
+             [realms]\nSHOP = {{\nkdc = {address}\nkdc_listen = \"\"\nkdc_tcp_listen = {address}\n\
+             database_name = {dir}/database\nkey_stash_file = {dir}/stash\n}}\n\
+             [dbmodules]\ndb_module_dir = {libraries}/krb5/plugins/kdb\n[logging]\ndefault = FILE:{dir}/log\n"
+        );
+        fs::write(kdc.path("krb5.conf"), config).unwrap();
+
+        printed(kdc.command("sbin/kdb5_util").args(["create", "-s", "-P", "master"])).unwrap();
+        kdc.add("kafka/127.0.0.1", "kafka");
+        for user in users {
+            kdc.add(user, user);
+        }
+        kdc.process = Some(kdc.command("sbin/krb5kdc").arg("-n").stderr(Stdio::null()).spawn().unwrap());
+        until("the KDC listens", || TcpStream::connect(address).is_ok());
+        kdc
+    }
+
+    pub(crate) fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.dir.path().display())
+    }
+
+    pub(crate) fn add(&self, principal: &str, keytab: &str) {
+        self.admin(&format!("addprinc -randkey {principal}"));
+        self.admin(&format!("ktadd -k {keytab} {principal}"));
+    }
+
+    /// Runs a command of `kadmin`.
+    pub(crate) fn admin(&self, line: &str) {
+        printed(self.command("sbin/kadmin.local").args(["-p", "admin"]).args(line.split(' '))).unwrap();
+    }
+
+    /// Fills the default ticket cache.
+    pub(crate) fn kinit(&self, user: &str, lifetime: &str) {
+        printed(self.command("bin/kinit").args(["-l", lifetime, "-k", "-t", user, user])).unwrap();
+    }
+
+    /// The environment of a node, a tool or a JVM.
+    pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
+        let option = format!("-Djava.security.krb5.conf={}", self.path("krb5.conf"));
+        vec![("JAVA_TOOL_OPTIONS", option), ("KRB5RCACHEDIR", self.path(""))]
+    }
+
+    /// The login module for the principal in a keytab.
+    pub(crate) fn jaas(&self, principal: &str, keytab: &str) -> String {
+        format!(
+            "sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true \
+             keyTab=\"{}\" principal=\"{principal}@SHOP\";",
+            self.path(keytab)
+        )
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(tools().join("krb5/usr").join(program));
+        command.env_clear().current_dir(self.dir.path());
+        command.env("LD_LIBRARY_PATH", ["usr/lib", "lib"].map(libraries).join(":"));
+        command.envs(["KRB5_CONFIG", "KRB5_KDC_PROFILE"].map(|name| (name, self.path("krb5.conf"))));
+        command
+    }
+}
+
+fn libraries(folder: &str) -> String {
+    format!("{}/krb5/{folder}/{}-linux-gnu", tools().display(), std::env::consts::ARCH)
+}
+
+impl Drop for Kdc {
+    fn drop(&mut self) {
+        if let Some(process) = &mut self.process {
+            _ = process.kill();
+            _ = process.wait();
+        }
+    }
+}
