@@ -105,6 +105,11 @@ impl ServerExchange {
         matches!(self.state, State::Messages { is_bare: true, awaited: Awaited::Kerberos(_), .. })
     }
 
+    /// Whether the next frame may read a keytab and write the replay cache.
+    pub fn may_block(&self) -> bool {
+        matches!(&self.state, State::Messages { enabled, .. } if enabled.mechanism == Mechanism::Gssapi)
+    }
+
     /// Takes the peer's next frame. `image` has the SCRAM users and the delegation tokens; `now_ms` is the wall clock.
     pub fn receive(&mut self, mut frame: Bytes, image: &MetadataImage, now_ms: i64) -> ServerStep {
         let state = std::mem::replace(&mut self.state, State::Ended);

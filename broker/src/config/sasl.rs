@@ -13,7 +13,12 @@ pub(crate) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.pro
 pub(crate) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 /// The dynamic configs that take effect at the broker's next start. As in Kafka, other SASL configs are only stored.
-pub(crate) const AT_NEXT_START: [&str; 2] = ["sasl.enabled.mechanisms", INTER_BROKER_MECHANISM];
+pub(crate) const AT_NEXT_START: [&str; 4] = [
+    "sasl.enabled.mechanisms",
+    INTER_BROKER_MECHANISM,
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.kerberos.service.name",
+];
 
 /// The settings with which a listener authenticates its peers.
 pub(crate) fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {

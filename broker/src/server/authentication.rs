@@ -74,7 +74,10 @@ impl Authentication<'_> {
             None => (ServerExchange::new(server), self.receive().await?),
         };
         loop {
-            let step = exchange.receive(Bytes::copy_from_slice(&frame.bytes), &self.node.image(), self.node.now());
+            let may_block = exchange.may_block();
+            let mut receive =
+                || exchange.receive(Bytes::copy_from_slice(&frame.bytes), &self.node.image(), self.node.now());
+            let step = if may_block { crate::env::blocking(receive) } else { receive() };
             match step {
                 ServerStep::ApiVersions => self.api_versions(frame).await?,
                 ServerStep::Send(answer) => {

@@ -23,7 +23,8 @@ impl Kdc {
     /// Starts with the principal `kafka/127.0.0.1` in the keytab `kafka`, and each user in a keytab of the same name.
     pub(crate) fn start(users: &[&str]) -> Self {
         let mut kdc = Self { dir: tempfile::tempdir().unwrap(), process: None };
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = reserved.local_addr().unwrap();
         let (dir, libraries) = (kdc.dir.path().display(), libraries("usr/lib"));
         let config = format!(
             "[libdefaults]\ndefault_realm = SHOP\nudp_preference_limit = 1\ndns_lookup_kdc = false\n\
@@ -40,6 +41,7 @@ impl Kdc {
         for user in users {
             kdc.add(user, user);
         }
+        drop(reserved);
         kdc.process = Some(kdc.command("sbin/krb5kdc").arg("-n").stderr(Stdio::null()).spawn().unwrap());
         until("the KDC listens", || TcpStream::connect(address).is_ok());
         kdc

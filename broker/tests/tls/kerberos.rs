@@ -175,10 +175,10 @@ fn a_ticket_that_is_replayed_or_has_expired_is_refused() {
     fs::write(kdc.path("strict.conf"), config.replace("rdns", "clockskew = 1\nrdns")).unwrap();
     node.variables.push(("KAFKA_OPTS", format!("-Djava.security.krb5.conf={}", kdc.path("strict.conf"))));
     node.start(&[&settings(&kdc, "kafka")]).serves();
-    kdc.admin("modprinc -maxlife 3s kafka/127.0.0.1");
-    kdc.kinit("Ann", "3s");
+    kdc.admin("modprinc -maxlife 10s kafka/127.0.0.1");
+    kdc.kinit("Ann", "10s");
     let frames = unused_ticket(&kdc, &node);
-    thread::sleep(Duration::from_secs(5));
+    thread::sleep(Duration::from_secs(12));
     assert!(is_refused(&node, &frames));
     node.logs("Ticket expired");
     fails(tool(&kdc, &node.broker, FROM_CACHE, "topics --list"), "expired");

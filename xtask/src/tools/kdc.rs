@@ -20,7 +20,7 @@ impl Tools {
         fetch.arg(format!("-oDir::Cache::archives={}", root.display()));
         download(fetch.args(["krb5-kdc", "krb5-admin-server", "krb5-user"]))?;
         run(as_root("sh")
-            .args(["-c", "for it in *.deb; do dpkg-deb -x $it . && rm $it || exit; done; touch complete"])
+            .args(["-c", "for it in *.deb; do dpkg-deb -x $it . && rm $it || exit; done; touch complete; chown -hR --reference=.. ."])
             .current_dir(&root))
     }
 }

@@ -86,6 +86,12 @@ impl Format {
     fn parse(text: &str, grammar: &Regex) -> Option<Self> {
         let groups = grammar.captures(text).ok()?.filter(|groups| groups[0].len() == text.len())?;
         let group = |number| groups.get(number).map(|found| found.as_str());
+        // Java's expressions give these another meaning.
+        let differs =
+            |expression: &str| ["[:", r"\h", r"\H", r"\v", r"\<", r"\>"].iter().any(|it| expression.contains(it));
+        if group(3).into_iter().chain(group(4)).any(differs) {
+            return None;
+        }
         let filter = group(3).map(|filter| Regex::new(&format!(r"\A(?:{filter})\z")).map_err(drop));
         let substitution = match group(4).zip(group(5)) {
             Some((from, to)) => {
@@ -234,7 +240,15 @@ mod tests {
 
     #[test]
     fn malformed_rules_are_refused() {
-        for rules in ["default", "DEFAULT/L", "RULE:[:$1]", "RULE:[1:$1]/LU", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b"] {
+        for rules in [
+            "default",
+            "DEFAULT/L",
+            "RULE:[:$1]",
+            "RULE:[1:$1]/LU",
+            "RULE:[1:$1]([)",
+            "RULE:[1:$1]s/a/b",
+            "RULE:[1:$1]([[:alpha:]]+)",
+        ] {
             assert!(Rules::parse(rules, None).is_err(), "{rules}");
         }
     }
