@@ -12,7 +12,7 @@ use std::{
 use crate::{Outcome, cluster::Tools, print_line};
 
 /// Names the bug; read by the test build only.
-const VARIABLE: &str = "MILENA_PLANTED_BUG";
+pub(crate) const VARIABLE: &str = "MILENA_PLANTED_BUG";
 
 /// Where the test build lies.
 pub(crate) fn binary(tools: &Tools) -> PathBuf {

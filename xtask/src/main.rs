@@ -148,6 +148,9 @@ enum Task {
         /// Only the cases with this in their names.
         #[arg(long)]
         only: Option<String>,
+        /// Checks that the cases notice the planted bugs of a move.
+        #[arg(long)]
+        planted: bool,
     },
     /// Three nodes with round trips and syncs of 300 ms keep their controller, and survive a kill.
     Distant {
@@ -196,7 +199,7 @@ fn main() -> ExitCode {
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
         Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
         Task::Upgrade { from } => test::upgrade(&from),
-        Task::Moving { only } => test::moving(only.as_deref()),
+        Task::Moving { only, planted } => test::moving(only.as_deref(), planted),
         Task::Soak { minutes } => test::soak(minutes),
         Task::Distant { seconds } => test::distant(seconds),
         Task::Crash { groups, rounds, seed } => test::crash(groups, rounds, seed),

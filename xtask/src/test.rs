@@ -230,9 +230,12 @@ pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
 }
 
 /// All moves from real Apache Kafkas and back, or some of them.
-pub(crate) fn moving(only: Option<&str>) -> Outcome<bool> {
+pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
     Tools::install()?.install_older_kafkas()?;
-    let mut arguments = vec!["moving", "--all"];
+    if is_planted {
+        run(&mut cargo(BUILD_BROKER_WITH_BUGS))?;
+    }
+    let mut arguments = vec!["moving", if is_planted { "--planted" } else { "--all" }];
     arguments.extend(option("--only", only));
     compat_alone(&arguments)
 }

@@ -330,10 +330,11 @@ fn write(site: &Site, numbers: Range<usize>) -> Outcome {
 
 /// All running brokers must come into sync, and serve so many records.
 fn require_records(site: &mut Site, count: usize) -> Outcome {
-    site.until_whole(&["orders", "later"])?;
+    site.until_whole(&["orders"])?;
     let found = values(&site.bootstrap(), "orders")?;
     let is_exact = found.iter().cloned().eq((0..count).map(|number| number.to_string()));
-    require(is_exact, &format!("the numbers below {count}, not {found:?}"))
+    require(is_exact, &format!("the numbers below {count}, not {found:?}"))?;
+    site.until_whole(&["later"])
 }
 
 fn segment(site: &Site, id: usize) -> PathBuf {

@@ -17,7 +17,8 @@ use crate::{
         Release::{V2_8_2, V3_3_2, V3_9_1, V4_3_1},
         Tools,
     },
-    side_by_side,
+    planted, side_by_side,
+    zookeeper::setup::require,
 };
 use site::{
     Layout,
@@ -34,8 +35,11 @@ pub(crate) struct Options {
     /// Only the cases with this in their names.
     #[arg(long)]
     only: Option<String>,
+    /// Each planted bug of a move must make a case fail.
+    #[arg(long, conflicts_with = "all")]
+    planted: bool,
     /// Prints how long the adoption of 3,000 partitions takes, with 0.1 GB and with so many GB on all disks together.
-    #[arg(long, value_name = "GB", conflicts_with_all = ["all", "only"])]
+    #[arg(long, value_name = "GB", conflicts_with_all = ["all", "only", "planted"])]
     figure: Option<f64>,
 }
 
@@ -83,26 +87,51 @@ const CASES: &[(&str, Case)] = &[
 ];
 const WITH_ZOOKEEPER: Layout = Layout { release: V3_9_1, quorum: ZooKeeper, roles: BROKERS, settings: "" };
 
-/// True if all chosen cases pass.
+/// Each bug, the case that must notice it, and words of its failure.
+const PLANTED: &[(&str, (&str, &str))] = &[
+    ("AdoptOldestLog", ("stale-in-every-order", "the numbers below 9")),
+    ("RestartProducerIds", ("round-trip-3.3", "producer ids above")),
+    ("RaiseAdoptedFeatures", ("round-trip-3.3", "\"feature ")),
+    ("WriteNewestValues", ("round-trip-3.3", "switch 2 from Milena to Kafka")),
+];
+
+/// True if all chosen cases pass. They run one at a time: three Kafkas need a whole machine to start.
 pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
+    let (only, stale) = (options.only.as_deref(), Mutex::new(None));
     if let Some(gigabytes) = options.figure {
         return figure::measure(&mut Site::create(tools, USUAL)?, gigabytes).map(|()| true);
     }
+    if !options.planted {
+        let cases = if options.all || only.is_some() { CASES } else { &CASES[..1] };
+        let run = |name: &str, case: &Case| run_case(tools, &stale, name, case, "");
+        return Ok(side_by_side::run_with(1, "moving", cases, only, run));
+    }
 
-    let cases = if options.all || options.only.is_some() { CASES } else { &CASES[..1] };
-    let stale = Mutex::new(None);
-    // One at a time: three Kafkas need a whole machine to start.
-    Ok(side_by_side::run_with(1, "moving", cases, options.only.as_deref(), |name, (start, case)| match start {
-        Start::New(layout) => Site::create(tools, *layout)?.attempt(name, case),
-        Start::Stale => {
-            let mut stale = stale.lock().map_err(|_| "a case has panicked")?;
-            if stale.is_none() {
-                let mut site = Site::create(tools, USUAL)?;
-                site.attempt(name, agreement::leave_a_stale_voter)?;
-                *stale = Some(site);
-            }
-            let site = stale.as_mut().ok_or("no site")?;
-            site.attempt(name, |site| site.restore().and_then(|()| case(site)))
-        }
+    let tools = Tools { milena: planted::binary(tools), ..tools.clone() };
+    Ok(side_by_side::run_with(1, "moving", PLANTED, only, |bug, (name, words)| {
+        let (_, case) = CASES.iter().find(|(other, _)| other == name).ok_or("no such case")?;
+        let failure = run_case(&tools, &stale, bug, case, bug).err().ok_or("the case passes")?.to_string();
+        require(failure.contains(words), &format!("a failure with \"{words}\", not: {failure}"))
     }))
+}
+
+/// `stale` keeps the site of [`Start::Stale`] for the next case.
+fn run_case(tools: &Tools, stale: &Mutex<Option<Site>>, name: &str, (start, case): &Case, bug: &str) -> Outcome {
+    let attempt = |site: &mut Site| {
+        bug.clone_into(&mut site.bug);
+        site.attempt(name, case)
+    };
+    if let Start::New(layout) = start {
+        return attempt(&mut Site::create(tools, *layout)?);
+    }
+
+    let mut stale = stale.lock().map_err(|_| "a case has panicked")?;
+    if stale.is_none() {
+        let mut site = Site::create(tools, USUAL)?;
+        site.attempt(name, agreement::leave_a_stale_voter)?;
+        *stale = Some(site);
+    }
+    let site = stale.as_mut().ok_or("no site")?;
+    site.restore()?;
+    attempt(site)
 }

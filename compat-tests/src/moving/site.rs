@@ -18,6 +18,7 @@ use crate::{
     cluster::{CLUSTER_ID, Node, Program, Release, SOURCES, Tools, free_port, write_log4j_file},
     context::kafka_text,
     logged_errors::LoggedErrors,
+    planted,
     raw::Connection,
     zookeeper::setup::{ZooKeeper, require, until},
 };
@@ -80,6 +81,8 @@ pub(super) enum Side {
 pub(super) struct Site {
     pub(super) tools: Tools,
     pub(super) layout: Layout,
+    /// The planted bug of each Milena, or nothing.
+    pub(super) bug: String,
     members: Vec<Member>,
     _zookeeper: Option<ZooKeeper>,
 }
@@ -104,7 +107,7 @@ impl Site {
         let port = free_port()?;
         let zookeeper = (layout.quorum == Quorum::ZooKeeper).then(|| ZooKeeper::start(tools, port)).transpose()?;
 
-        let site = Self { tools: tools.clone(), layout, members, _zookeeper: zookeeper };
+        let site = Self { tools: tools.clone(), layout, bug: String::new(), members, _zookeeper: zookeeper };
         for id in site.all() {
             let file = site.file(id, port)?.replace("(dir)", &site.node(id).path().to_string_lossy());
             fs::write(site.node(id).properties(), file)?;
@@ -238,7 +241,7 @@ impl Site {
         let member = &mut self.members[id - 1];
         require(member.running.is_none(), "one process at a time on a node")?;
         (member.running, member.log_start) = (Some(side), member.node.log().len());
-        member.node.launch(&mut command)
+        member.node.launch(command.env(planted::VARIABLE, &self.bug))
     }
 
     /// Starts brokers, and waits until the cluster is [whole](Self::until_whole).

@@ -196,7 +196,10 @@ impl<'a> Trip<'a> {
         }
 
         if self.site.layout.quorum == Quorum::ZooKeeper {
-            lines.retain(|line| !line.starts_with("feature"));
+            // Kafka describes the users in ZooKeeper by their encoded names, although they log in with the plain ones.
+            let decoded =
+                |line: &String| if line.starts_with("user") { line.replace("%40", "@") } else { line.clone() };
+            lines = lines.iter().filter(|line| !line.starts_with("feature")).map(decoded).collect();
         }
         let own = lines.extract_if(.., |line| OWN_FEATURES.iter().any(|name| line.starts_with(name))).collect();
         if self.side == Kafka {
