@@ -161,7 +161,8 @@ pub(super) fn kafka_still_runs(site: &mut Site) -> Outcome {
         site.stop(ids)?;
         site.without_change(ids, |site| {
             site.launch(Milena, ids)?;
-            ids.iter().try_for_each(|id| until(|| require(has_waited(site, *id, "Waiting for node 3"), "a wait")))
+            let words = "node 3 (Apache Kafka runs there)";
+            ids.iter().try_for_each(|id| until(|| require(has_waited(site, *id, words), words)))
         })
     };
     waits_for_3(site, &[1])?;

@@ -89,7 +89,7 @@ const WITH_ZOOKEEPER: Layout = Layout { release: V3_9_1, quorum: ZooKeeper, role
 
 /// Each bug, the case that must notice it, and words of its failure.
 const PLANTED: &[(&str, (&str, &str))] = &[
-    ("AdoptOldestLog", ("stale-in-every-order", "the numbers below 9")),
+    ("AdoptOldestLog", ("stale-in-every-order", "The metadata is older than these logs")),
     ("RestartProducerIds", ("round-trip-3.3", "producer ids above")),
     ("RaiseAdoptedFeatures", ("round-trip-3.3", "\"feature ")),
     ("WriteNewestValues", ("round-trip-3.3", "switch 2 from Milena to Kafka")),

@@ -40,6 +40,7 @@ const SETTINGS: &str = "log.dirs=(dir)/data\n\
     initial.broker.registration.timeout.ms=600000\n\
     broker.heartbeat.interval.ms=500\n\
     log.cleaner.dedupe.buffer.size=4000000\n\
+    log.flush.start.offset.checkpoint.interval.ms=1000\n\
     log.index.size.max.bytes=100000\n\
     super.users=User:ANONYMOUS\n\
     allow.everyone.if.no.acl.found=true\n\

@@ -3,7 +3,7 @@
 //! Each stage adds, changes and deletes metadata and records, and leaves transactions open. The next program must describe and
 //! serve exactly the same.
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use kafka_protocol::messages::InitProducerIdRequest;
 
@@ -42,7 +42,20 @@ pub(super) fn with_streams(site: &mut Site) -> Outcome {
 pub(super) fn killed(site: &mut Site) -> Outcome {
     let mut trip = Trip::begin(site, Kafka)?;
     trip.clients.add_streams(trip.site)?;
-    trip.there_and_back(Site::kill)
+    trip.there_and_back(|site, all| {
+        all.iter().try_for_each(|id| until_log_starts_are_stored(&site.node(*id).data_dir()))?;
+        site.kill(all)
+    })
+}
+
+/// In both programs, deleted records return after a kill unless a checkpoint has the new log start. Each stage deletes a record in
+/// the topic of the stage before.
+fn until_log_starts_are_stored(dir: &Path) -> Outcome {
+    let mut stages = (0..).take_while(|stage| dir.join(format!("kept-{}-0", stage + 1)).exists());
+    stages.try_for_each(|stage| {
+        let (file, line) = (dir.join("log-start-offset-checkpoint"), format!("kept-{stage} 0 1"));
+        until(|| require(fs::read_to_string(&file)?.contains(&line), &format!("\"{line}\" in {}", file.display())))
+    })
 }
 
 /// The metadata log begins with a snapshot. Kafka looks for old segments once a minute.
