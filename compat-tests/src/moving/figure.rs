@@ -27,11 +27,9 @@ const PARTITIONS_A_TOPIC: usize = 100;
 const REPLICAS: f64 = 3.0;
 const RECORD_BYTES: usize = 10_000;
 
-/// Kafka writes all records, and stops cleanly.
+/// Milena writes the records, because Kafka needs much longer. Before each adoption, Kafka runs on them and stops cleanly.
 pub(super) fn measure(site: &mut Site, gigabytes: f64) -> Outcome {
-    let all = site.all();
-    site.format()?;
-    site.start(Kafka, &all)?;
+    site.start(Milena, &site.all())?;
     create_topic(site, "probe", "--partitions 1")?;
     for topic in 0..TOPICS {
         create_topic(site, &format!("topic-{topic}"), &format!("--partitions {PARTITIONS_A_TOPIC}"))?;
@@ -39,10 +37,9 @@ pub(super) fn measure(site: &mut Site, gigabytes: f64) -> Outcome {
 
     fill(site, 0.1)?;
     adopt(site, 0.1)?;
-    site.release(&all, "release")?;
-    site.start(Kafka, &all)?;
     fill(site, gigabytes - 0.1)?;
-    adopt(site, gigabytes)
+    adopt(site, gigabytes)?;
+    site.stop(&site.all())
 }
 
 fn fill(site: &mut Site, gigabytes: f64) -> Outcome {
@@ -64,6 +61,9 @@ fn fill(site: &mut Site, gigabytes: f64) -> Outcome {
 fn adopt(site: &mut Site, gigabytes: f64) -> Outcome {
     let all = site.all();
     site.stop(&all)?;
+    site.release(&all, "release")?;
+    site.start(Kafka, &all)?;
+    site.stop(&all)?;
     let clean = all.iter().filter(|id| site.node(**id).data_dir().join(".kafka_cleanshutdown").exists()).count();
 
     let begun = Instant::now();
@@ -83,5 +83,5 @@ fn adopt(site: &mut Site, gigabytes: f64) -> Outcome {
         "{gigabytes} GB, {clean} of 3 Kafkas stopped cleanly: first acknowledgement after {first:.1?}, all replicas in sync after {:.1?}",
         begun.elapsed()
     ));
-    site.stop(&all)
+    Ok(())
 }
