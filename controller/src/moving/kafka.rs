@@ -25,7 +25,11 @@ pub(super) async fn look(connector: &Connector, host: &str, port: u16) -> Option
     let versions = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("milena"))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-    let features = call(&mut stream, &versions, 3).await?.supported_features;
+    // Only version 4 lists features whose lowest level is 0, as Milena's own. Kafka before 3.9 refuses that version.
+    let features = match call(&mut stream, &versions, 4).await.filter(|answer| answer.error_code == 0) {
+        Some(answer) => answer.supported_features,
+        None => call(&mut stream, &versions, 3).await?.supported_features,
+    };
     if features.iter().any(|feature| &*feature.name == MILENA_VERSION) {
         return None;
     }
@@ -48,4 +52,45 @@ async fn call<R: Request>(stream: &mut PeerStream, request: &R, version: i16) ->
     parse_response_header(&mut answer, R::Response::header_version(version)).ok()?;
     guard::check_response(R::KEY, version, &answer).ok()?;
     R::Response::decode(&mut answer, version).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::SupportedFeatureKey};
+    use milena_net::listener::{Listener, SocketOptions};
+
+    use super::*;
+
+    /// Looks at a server with this feature. It serves ApiVersions up to `highest`, and no other request.
+    async fn look_at(feature: &'static str, highest: i16) -> Option<Heard> {
+        let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 1 };
+        let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
+        let port = listener.address().port();
+        tokio::spawn(async move {
+            let mut stream = PeerStream::from(listener.accept().await.unwrap());
+            while let Ok(Some(request)) = stream.receive(1024).await
+                && let [0, 18, 0, version, ..] = request[..]
+            {
+                let key = SupportedFeatureKey::default().with_name(StrBytes::from_static_str(feature));
+                let (answer, version) = match i16::from(version) {
+                    version if version > highest => (ApiVersionsResponse::default().with_error_code(35), 0),
+                    4 => (ApiVersionsResponse::default().with_supported_features(vec![key]), 4),
+                    version => (ApiVersionsResponse::default(), version),
+                };
+                let mut frame = BytesMut::zeroed(4);
+                answer.encode(&mut frame, version).unwrap();
+                stream.send(&frame).await.unwrap();
+            }
+        });
+        Box::pin(look(&Connector::default(), "127.0.0.1", port)).await
+    }
+
+    /// Version 3 hides Milena's feature. A broker took its controller for a Kafka, and waited for ever.
+    #[tokio::test]
+    async fn a_milena_is_told_from_old_and_new_kafkas() {
+        assert_eq!(look_at(MILENA_VERSION, 4).await, None);
+        for highest in [3, 4] {
+            assert_eq!(look_at("group.version", highest).await, Some(Heard::Kafka { leader_epoch: None }));
+        }
+    }
 }
