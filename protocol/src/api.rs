@@ -121,6 +121,22 @@ pub fn find(key: i16) -> Option<&'static Api> {
     of_brokers.or_else(|| ON_CONTROLLERS.iter().find(|api| api.key == key))
 }
 
+/// The key of the API with this name.
+///
+/// # Panics
+/// If there is none. In a constant, that is an error of the build.
+pub const fn key_of(name: &str) -> i16 {
+    let mut index = 0;
+    while index < APIS.len() {
+        if APIS[index].name.eq_ignore_ascii_case(name) {
+            return APIS[index].key;
+        }
+        index += 1;
+    }
+    assert!(ON_CONTROLLERS[0].name.eq_ignore_ascii_case(name), "no API has this name");
+    ON_CONTROLLERS[0].key
+}
+
 /// The versions of an API that Kafka 4.3.1 serves; `None` for a key that no client may use.
 pub fn valid_versions(key: i16) -> Option<RangeInclusive<i16>> {
     find(key).map(|api| api.min..=api.max)

@@ -16,6 +16,7 @@ pub mod fetch_response;
 pub mod file_range;
 pub mod frame;
 pub mod guard;
+pub mod iso_duration;
 pub mod kafka_uuid;
 pub mod legacy;
 pub mod messages;

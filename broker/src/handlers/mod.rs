@@ -153,7 +153,7 @@ macro_rules! apis {
         /// Everything this broker serves, by API key.
         pub const APIS: &[Api] = &[
             $(Api {
-                key: ApiKey::$name as i16,
+                key: api::key_of(stringify!($name)),
                 name: stringify!($name),
                 min: $min,
                 max: $max,
@@ -163,7 +163,7 @@ macro_rules! apis {
 
         async fn route(context: &Context<'_>, key: i16, body: BytesMut) -> Reply {
             $(
-                if key == ApiKey::$name as i16 {
+                if key == const { api::key_of(stringify!($name)) } {
                     return apis!(@ $($road)+, $module, context, body $(, permission::$on::listed(AclOperation::$operation))*);
                 }
             )*

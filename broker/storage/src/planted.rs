@@ -79,6 +79,12 @@ pub enum Bug {
     RaiseAdoptedFeatures,
     /// The coordinators write their newest record versions at every feature level.
     WriteNewestValues,
+    /// A new leader takes the holes between the stored ranges of a share group for finished records.
+    SkipUnstoredRecords,
+    /// A share consumer that ends its session releases the records of all members.
+    ReleaseOthersRecords,
+    /// An acknowledgement is confirmed before the share coordinator has stored it.
+    ConfirmAcceptBeforeWrite,
 }
 
 /// Whether this process has this bug.
@@ -119,7 +125,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 33] = [
+const BUGS: [Bug; 36] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -153,4 +159,7 @@ const BUGS: [Bug; 33] = [
     Bug::RestartProducerIds,
     Bug::RaiseAdoptedFeatures,
     Bug::WriteNewestValues,
+    Bug::SkipUnstoredRecords,
+    Bug::ReleaseOthersRecords,
+    Bug::ConfirmAcceptBeforeWrite,
 ];

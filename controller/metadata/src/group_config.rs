@@ -1,8 +1,10 @@
 //! The configuration of groups: definitions, checks, and what is in force.
 //!
 //! A group's own value goes before the broker's, which holds for all groups and has the same name behind `group.`. It must lie
-//! within the broker's bounds when it is set; coordinators cut it to them, for they may have changed since. Keys of share and
-//! streams groups are kept and shown, and nothing reads them. Source: `GroupConfig`, `ConfigHelper.createGroupConfigEntry`.
+//! within the broker's bounds when it is set; coordinators cut it to them, for they may have changed since.
+//! Source: `GroupConfig`, `ConfigHelper.createGroupConfigEntry`.
+
+use milena_protocol::iso_duration;
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
 use crate::image::ConfigMap;
@@ -19,7 +21,7 @@ struct Key {
     max: Option<(&'static str, i64)>,
 }
 
-/// What the keys mean, as DescribeConfigs tells it. Share and streams groups are not served yet, which [`documentation`] adds.
+/// What the keys mean, as DescribeConfigs tells it.
 const DOCUMENTATION: [(&str, &str); 17] = [
     (
         "consumer.assignment.interval.ms",
@@ -144,12 +146,37 @@ impl Key {
     }
 }
 
+/// `share.auto.offset.reset`: where a share group begins to read a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OffsetReset {
+    /// At the log start offset.
+    Earliest,
+    /// At the end.
+    #[default]
+    Latest,
+    /// At the first record that is at most this many milliseconds old.
+    ByDuration(i64),
+}
+
+impl OffsetReset {
+    /// `None` if the text is no valid value.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.trim() {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            text => {
+                iso_duration::parse_ms(text.strip_prefix("by_duration:")?).filter(|ms| *ms >= 0).map(Self::ByDuration)
+            }
+        }
+    }
+}
+
 fn offset_reset(_name: &str, value: &Value) -> Result<(), String> {
-    let text = value.as_str().unwrap_or_default();
-    match text.strip_prefix("by_duration:").unwrap_or(text) {
-        "earliest" | "latest" => Ok(()),
-        duration if text != duration && duration.starts_with('P') => Ok(()),
-        _ => Err("The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.".into()),
+    match OffsetReset::parse(value.as_str().unwrap_or_default()) {
+        Some(_) => Ok(()),
+        None => {
+            Err("The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.".into())
+        }
     }
 }
 
@@ -201,15 +228,9 @@ pub fn describe(group: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> 
         .collect()
 }
 
-/// What a key of groups means, and whether it has no effect; `None` for any other key.
+/// What a key of groups means; `None` for any other key.
 pub fn documentation(name: &str) -> Option<String> {
-    let (_, text) = DOCUMENTATION.iter().find(|(key, _)| *key == name)?;
-    Some(match name.split_once('.') {
-        Some((kind @ ("share" | "streams"), _)) => {
-            format!("{text} This broker keeps it without effect, since {kind} groups are not served yet.")
-        }
-        _ => (*text).to_owned(),
-    })
+    DOCUMENTATION.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).to_owned())
 }
 
 fn effective_value(key: &Key, group: &ConfigMap, layers: &Layers<'_>) -> String {

@@ -3,12 +3,18 @@
 //!
 //! One file per API. Each offers the same functions for every version, so that a handler need not know which ones the
 //! crate reaches. Bodies must have passed the guard: what is left to the crate here trusts the counts in them.
+//! The messages of share and streams groups are declared with [`flexible`], and have the traits of the crate.
 
 pub mod add_raft_voter;
 pub mod describe_log_dirs;
+pub mod flexible;
 pub mod list_offsets;
 pub mod offset_commit;
 pub mod offset_fetch;
+pub mod share_fetch;
+pub mod share_offsets;
+pub mod share_state;
+pub mod streams_group;
 pub mod write_txn_markers;
 
 use kafka_protocol::protocol::StrBytes;

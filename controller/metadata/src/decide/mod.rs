@@ -69,7 +69,9 @@ pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, formatted_records};
 pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
-pub use topic_name::{InvalidTopicName, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name};
+pub use topic_name::{
+    InvalidTopicName, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name,
+};
 pub use update_features::{ControllerVersions, raises_kraft_version};
 
 /// The most records that one operation may make (`QuorumController.MAX_RECORDS_PER_USER_OP`).

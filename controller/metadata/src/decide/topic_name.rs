@@ -7,7 +7,7 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic of the transaction coordinators.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic of the share coordinators.
-pub(super) const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
+pub const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
 
 /// A name that no topic may have; displays as Kafka words it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -15,6 +15,10 @@ pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.ver
 
 /// The feature of consumer groups with KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
+/// The feature of share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+/// The feature of streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 /// The feature that says how transactions end (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
@@ -38,6 +42,8 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (GROUP_VERSION, 0, 1),
     (TRANSACTION_VERSION, 0, 2),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
+    (SHARE_VERSION, 0, 1),
+    (STREAMS_VERSION, 0, 1),
     (MILENA_VERSION, 0, MILENA_VERSION_MAX),
 ];
 
@@ -100,6 +106,16 @@ impl FeaturesImage {
     /// Whether groups of the consumer protocol (KIP-848) are served.
     pub fn consumer_protocol_enabled(&self) -> bool {
         self.level(GROUP_VERSION) >= 1
+    }
+
+    /// Whether share groups are served.
+    pub fn share_groups_enabled(&self) -> bool {
+        self.level(SHARE_VERSION) >= 1
+    }
+
+    /// Whether streams groups are served.
+    pub fn streams_groups_enabled(&self) -> bool {
+        self.level(STREAMS_VERSION) >= 1
     }
 
     /// A range of levels as Kafka's messages show it.

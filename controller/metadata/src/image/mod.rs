@@ -29,8 +29,8 @@ pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub(crate) use features::GUARD_LEVEL;
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FETCH_PROOF, FeaturesImage, GROUP_VERSION, KRAFT_VERSION, LOG_REPORTS,
-    METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SUPPORTED_FEATURES, TRANSACTION_VERSION,
-    registered_features,
+    METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SHARE_VERSION, STREAMS_VERSION,
+    SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 
