@@ -131,6 +131,8 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
         ("group.version", 1),
         ("metadata.version", 30),
         ("milena.version", 2),
+        ("share.version", 1),
+        ("streams.version", 1),
         ("transaction.version", 2),
     ];
     assert_eq!(features, expected.map(|(name, level)| (name.to_owned(), level)));

@@ -14,9 +14,9 @@ use std::{
 use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record,
-    decide::{ControllerVersions, LogReports, MutationQuotas, formatted_records, raises_kraft_version},
-    image::{BrokerRegistration, MILENA_VERSION, MILENA_VERSION_MAX},
-    record::{ClusterRecord, FeatureLevelRecord, encode_all},
+    decide::{ControllerVersions, LogReports, MutationQuotas, common_levels, formatted_records, raises_kraft_version},
+    image::BrokerRegistration,
+    record::{ClusterRecord, encode_all},
 };
 use milena_protocol::kafka_uuid;
 use milena_storage::{
@@ -165,11 +165,7 @@ impl Writer {
         let image = self.published.image();
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
-            // Voters of an earlier release may found the cluster with this one.
-            let supported = self.controller_versions().into_iter().filter_map(|it| it.supported).map(|(_, max)| max);
-            let lower = supported.min().filter(|max| *max < MILENA_VERSION_MAX);
-            let level = lower.map(|feature_level| FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level });
-            let formatted = [self.bootstrap_records.clone(), Vec::from_iter(level.map(Record::FeatureLevel))].concat();
+            let formatted = [self.bootstrap_records.clone(), common_levels(&self.controller_versions())].concat();
             records = formatted_records(&self.static_config, &formatted);
         }
         if image.cluster.is_none() {
@@ -291,8 +287,12 @@ impl Writer {
     fn controller_versions(&self) -> Vec<ControllerVersions> {
         let members = self.node.members().0.voters.into_iter().chain(self.node.living_others());
         let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
-        let supported = |id| self.peers.profiles.of(id).map(|profile| profile.levels);
-        others.map(|node_id| ControllerVersions { node_id, supported: supported(node_id) }).collect()
+        let versions = |node_id| {
+            let profile = self.peers.profiles.of(node_id);
+            let lacks_share_groups = profile.as_ref().is_some_and(|profile| !profile.serves_share_groups);
+            ControllerVersions { node_id, supported: profile.map(|profile| profile.levels), lacks_share_groups }
+        };
+        others.map(versions).collect()
     }
 
     /// The cluster that begins here. Its id was given to this node, or is chosen now.

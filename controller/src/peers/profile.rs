@@ -32,6 +32,8 @@ pub(crate) struct Profile {
     pub(crate) endpoints: Endpoints,
     /// Whether it takes an empty frame before an answer for a report that its request is still arriving.
     pub(crate) reads_progress: bool,
+    /// Whether its release supports `share.version` and `streams.version`. This flag is at the end of a greeting.
+    pub(crate) serves_share_groups: bool,
 }
 
 impl Profile {
@@ -42,6 +44,7 @@ impl Profile {
         voters: BTreeSet::new(),
         endpoints: Endpoints(Vec::new()),
         reads_progress: false,
+        serves_share_groups: false,
     };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
@@ -53,6 +56,7 @@ impl Profile {
             voters,
             endpoints,
             reads_progress: true,
+            serves_share_groups: true,
         }
     }
 
@@ -83,7 +87,8 @@ impl Profile {
             let (levels, is_controller) = ((body.try_get_i16().ok()?, body.try_get_i16().ok()?), get_flag(body)?);
             let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
             let endpoints = if is_controller { get_endpoints(body)? } else { Endpoints::default() };
-            Some(Self { levels, is_controller, voters, endpoints, reads_progress: get_flag(rest(body))? })
+            let reads_progress = get_flag(rest(body))?;
+            Some(Self { levels, is_controller, voters, endpoints, reads_progress, ..Self::UNSAID })
         });
         Some(said?.unwrap_or(Self::UNSAID))
     }

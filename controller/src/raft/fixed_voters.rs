@@ -64,6 +64,7 @@ mod tests {
                 voters: list.iter().copied().collect(),
                 endpoints: crate::Endpoints::default(),
                 reads_progress: true,
+                serves_share_groups: true,
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)

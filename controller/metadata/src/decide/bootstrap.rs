@@ -5,7 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::image::{ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, SUPPORTED_FEATURES};
+use super::ControllerVersions;
+use crate::image::{
+    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, MILENA_VERSION, MILENA_VERSION_MAX,
+    SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
+};
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
 /// The records that a cluster begins with if it was not formatted.
@@ -40,4 +44,16 @@ pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[
 
     records.extend(formatted.iter().filter(|record| !matches!(record, Record::FeatureLevel(_))).cloned());
     records
+}
+
+/// The lower levels that a new cluster needs if some of its founders run an earlier release.
+pub fn common_levels(founders: &[ControllerVersions]) -> Vec<Record> {
+    let highest = founders.iter().filter_map(|founder| founder.supported).map(|(_, max)| max).min();
+    let mut levels = Vec::from_iter(highest.filter(|max| *max < MILENA_VERSION_MAX).map(|max| (MILENA_VERSION, max)));
+    if founders.iter().any(|founder| founder.lacks_share_groups) {
+        levels.extend([(SHARE_VERSION, 0), (STREAMS_VERSION, 0)]);
+    }
+
+    let record = |(name, feature_level): (&str, i16)| FeatureLevelRecord { name: name.into(), feature_level };
+    levels.into_iter().map(record).map(Record::FeatureLevel).collect()
 }

@@ -66,7 +66,7 @@ use mutation_quota::Allowance;
 
 pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
-pub use bootstrap::{bootstrap_records, formatted_records};
+pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
 pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
 pub use topic_name::{

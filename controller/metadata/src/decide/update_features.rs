@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
     ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KRAFT_VERSION,
-    METADATA_VERSION, MILENA_VERSION, SUPPORTED_FEATURES,
+    METADATA_VERSION, MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
@@ -33,14 +33,16 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The lowest `metadata.version` with eligible leader replicas: 4.0-IV1.
 const ELR_METADATA_VERSION: i16 = 23;
 
-/// The levels of `milena.version` that a member of the quorum supports. Controllers do not register: they name their
+/// The levels that a member of the quorum supports. Controllers do not register: they name their
 /// levels whenever they connect to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControllerVersions {
     /// Its `node.id`.
     pub node_id: i32,
-    /// The lowest and the highest level; `None` if the active controller has not heard from it.
+    /// The lowest and the highest level of `milena.version`; `None` if the active controller has not heard from it.
     pub supported: Option<(i16, i16)>,
+    /// Whether it is known to run a release without `share.version` and `streams.version`.
+    pub lacks_share_groups: bool,
 }
 
 /// Whether the request wants the quorum to be at another level.
@@ -131,6 +133,12 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         && let Some(reason) = context.controller_versions.iter().find_map(|controller| controller.refusal(level))
     {
         return refuse(reason);
+    }
+    if [SHARE_VERSION, STREAMS_VERSION].contains(&name)
+        && level > present
+        && let Some(older) = context.controller_versions.iter().find(|controller| controller.lacks_share_groups)
+    {
+        return refuse(format!("Controller {} does not support this feature.", older.node_id));
     }
     if name == METADATA_VERSION && level < present {
         // Records of the higher version may be in the log, and a lower one could not hold all they say.

@@ -79,6 +79,9 @@ impl MetadataImage {
                 self.replay_registration_change(&change)?;
             }
             Record::FeatureLevel(record) => {
+                if let Some(adopted) = &mut self.adopted {
+                    adopted.kept_features.retain(|kept| kept.name != record.name);
+                }
                 if record.feature_level == 0 {
                     self.features.finalized.remove(&record.name);
                 } else {

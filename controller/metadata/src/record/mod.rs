@@ -85,7 +85,8 @@ pub struct AdoptedRecord {
     pub end_offset: i64,
     /// The last epoch of that log.
     pub epoch: i32,
-    /// Levels of features that Milena does not serve. A release gives them back to Kafka.
+    /// Kafka's levels of the features that the adopting release did not serve. A release of the cluster gives them back to
+    /// Kafka. A later [`FeatureLevelRecord`] of the same name replaces one.
     pub kept_features: Vec<FeatureLevelRecord>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_metadata::image::{GROUP_VERSION, METADATA_VERSION};
+use milena_metadata::image::{GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use milena_metadata::record::{AdoptedRecord, ConfigRecord, FeatureLevelRecord};
 use milena_metadata::topic_config::{self, Layers};
 use milena_metadata::{Operation, Record};
@@ -48,6 +48,18 @@ fn only_an_adopted_registration_lets_security_records_and_upgrades_pass() {
         assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [records; 4]);
         assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, 30, 1), (GROUP_VERSION, 1, 1)]).0, error_code);
     }
+}
+
+#[test]
+fn the_level_of_an_operator_replaces_the_level_that_was_kept_for_kafka() {
+    let mut cluster = with_a_kafka();
+    let kept = [SHARE_VERSION, STREAMS_VERSION].map(|name| FeatureLevelRecord { name: name.into(), feature_level: 1 });
+    cluster.apply(&[Record::Adopted(AdoptedRecord { end_offset: 0, epoch: 0, kept_features: kept.to_vec() })]);
+    assert!(!cluster.image.features.share_groups_enabled());
+
+    assert_eq!(update(&mut cluster, 1, &[(SHARE_VERSION, 1, 1)]).0, 0);
+    assert!(cluster.image.features.share_groups_enabled());
+    assert_eq!(cluster.image.adopted.unwrap().kept_features, kept[1..]);
 }
 
 #[test]

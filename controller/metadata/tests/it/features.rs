@@ -3,8 +3,8 @@
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
-use milena_metadata::decide::{ControllerVersions, formatted_records};
-use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_metadata::decide::{ControllerVersions, common_levels, formatted_records};
+use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
 use milena_metadata::record::FeatureLevelRecord;
 use milena_metadata::{MetadataImage, Operation, Record, Response};
 
@@ -120,9 +120,12 @@ fn formatted(levels: &[(&str, i16)]) -> Cluster {
 fn a_cluster_begins_with_the_levels_of_its_format_and_else_with_the_highest() {
     assert_eq!(formatted(&[]).image.features.milena_version(), MILENA_VERSION_MAX);
 
-    let image = formatted(&[("metadata.version", 21), (ELR, 0), (MILENA_VERSION, 0), ("share.version", 1)]).image;
+    let image = formatted(&[("metadata.version", 21), (ELR, 0), (MILENA_VERSION, 0), (SHARE_VERSION, 0)]).image;
     let levels: Vec<(&str, i16)> = image.features.iter().map(|(name, level)| (&**name, level)).collect();
-    assert_eq!(levels, [("group.version", 1), ("metadata.version", 21), ("transaction.version", 2)]);
+    assert_eq!(
+        levels,
+        [("group.version", 1), ("metadata.version", 21), (STREAMS_VERSION, 1), ("transaction.version", 2)]
+    );
     assert!(image.configs.default_broker().is_empty(), "only eligible leader replicas need a cluster-wide minimum");
 }
 
@@ -141,7 +144,7 @@ fn milenas_level_rises_only_when_every_controller_supports_it_and_never_falls() 
     for (supported, reason) in
         [(Some((0, 0)), "Controller 3 only supports versions 0"), (None, "Controller 3 has not been heard from")]
     {
-        cluster.controller_versions = vec![ControllerVersions { node_id: 3, supported }];
+        cluster.controller_versions = vec![ControllerVersions { node_id: 3, supported, lacks_share_groups: false }];
         let (code, message, _) = update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
         assert!(code == 95 && message.as_deref().unwrap().contains(reason), "{message:?}");
     }
@@ -162,4 +165,47 @@ fn only_a_request_for_level_2_brings_the_guard() {
         assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 2, 1)]).0, 0);
         assert!(cluster.image.is_guarded);
     }
+}
+
+#[test]
+fn share_and_streams_groups_begin_only_when_every_node_serves_them() {
+    for name in [SHARE_VERSION, STREAMS_VERSION] {
+        let mut cluster = formatted(&[(SHARE_VERSION, 0), (STREAMS_VERSION, 0)]);
+        let refusal = |cluster: &mut Cluster| update(cluster, 1, &[(name, 1, 1)]).1.unwrap_or_default();
+        let register_older = |cluster: &mut Cluster, id: i32| {
+            let mut request = Cluster::registration(id, 1, -1);
+            request.features.retain(|feature| feature.name.as_str() != name);
+            !cluster.run(Operation::RegisterBroker { version: 4, request }).records.is_empty()
+        };
+
+        assert!(register_older(&mut cluster, 1));
+        assert!(refusal(&mut cluster).ends_with("Broker 1 does not support this feature."));
+
+        cluster.start_broker(1, 2, -1);
+        cluster.controller_versions =
+            vec![ControllerVersions { node_id: 3, supported: Some((0, 2)), lacks_share_groups: true }];
+        assert!(refusal(&mut cluster).ends_with("Controller 3 does not support this feature."));
+
+        cluster.controller_versions[0].lacks_share_groups = false;
+        assert_eq!(refusal(&mut cluster), "");
+        assert!(!register_older(&mut cluster, 2));
+
+        assert_eq!(update(&mut cluster, 1, &[(name, 0, 2)]).0, 0);
+        assert!(register_older(&mut cluster, 2), "the way back");
+    }
+}
+
+#[test]
+fn a_new_cluster_has_the_levels_of_its_oldest_founder() {
+    let levels = |supported, lacks_share_groups| {
+        let founders = [ControllerVersions { node_id: 2, supported, lacks_share_groups }];
+        let records = formatted_records(&[].into(), &common_levels(&founders));
+        let features = MetadataImage::from_records(&records, 9, 1).features;
+        [MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION].map(|name| features.level(name))
+    };
+
+    assert_eq!(levels(Some((0, 1)), true), [1, 0, 0]);
+    assert_eq!(levels(Some((0, 2)), true), [2, 0, 0]);
+    assert_eq!(levels(Some((0, 2)), false), [2, 1, 1]);
+    assert_eq!(levels(None, false), [MILENA_VERSION_MAX, 1, 1]);
 }

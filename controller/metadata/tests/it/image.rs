@@ -15,10 +15,11 @@ fn a_fresh_cluster_begins_as_kafkas_does() {
     let image = Cluster::empty().image;
     assert_eq!(image.features.metadata_version(), 30);
     assert!(image.features.elr_enabled());
+    assert!(image.features.share_groups_enabled() && image.features.streams_groups_enabled());
     assert_eq!((image.features.level("group.version"), image.features.transaction_version()), (1, 2));
     assert_eq!(&*image.configs.default_broker()["min.insync.replicas"], "1");
     let names: Vec<_> = bootstrap_records(&Default::default()).iter().map(Record::api_key).collect();
-    assert_eq!(names, [12, 12, 12, 12, 12, 4]);
+    assert_eq!(names, [12, 12, 12, 12, 12, 12, 12, 4]);
 }
 
 #[test]
