@@ -250,7 +250,15 @@ impl Opened {
         let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
         let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
         let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
-        let coordinators = Coordinators::new(&replicas, &live, &env, producer_ids, Arc::clone(&brokers));
+        let coordinators = Coordinators::new(
+            &replicas,
+            &live,
+            &env,
+            producer_ids,
+            Arc::clone(&brokers),
+            &controller,
+            &config.static_config,
+        );
         Ok(Arc::new(Node {
             id: config.node_id,
             broker_epoch,

@@ -1,6 +1,6 @@
-//! Coordinators: groups with their committed offsets, and transactions, as state machines over Kafka's own records.
+//! Coordinators: groups with their committed offsets, transactions and the state of share groups, as state machines over Kafka's own records.
 //!
-//! A coordinator owns one partition of an internal topic, `__consumer_offsets` or `__transaction_state`, and everything that
+//! A coordinator owns one partition of an internal topic, such as `__consumer_offsets`, and everything that
 //! hashes to it. It is a [`Shard`]: it decides upon its state without changing it, and changes only by records that stand in
 //! that partition, so that replaying the partition gives the same state again. The broker's runtime appends, waits for the
 //! high watermark, and lets answers go.
@@ -10,6 +10,7 @@
 pub mod group;
 pub mod record;
 pub mod shard;
+pub mod share_state;
 mod small_map;
 #[cfg(test)]
 #[allow(dead_code, reason = "each coordinator's tests take what they need")]

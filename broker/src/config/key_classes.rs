@@ -53,6 +53,9 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
             "group.coordinator.background.threads",
             "group.coordinator.append.linger.ms",
             "group.coordinator.cached.buffer.max.bytes",
+            "share.coordinator.threads",
+            "share.coordinator.append.linger.ms",
+            "share.coordinator.cached.buffer.max.bytes",
             "queued.max.requests",
             "fetch.purgatory.purge.interval.requests",
             "producer.purgatory.purge.interval.requests",
@@ -65,10 +68,10 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
     ("all listeners open at the same time", &["early.start.listeners"]),
     (
         "a coordinator reads its log in pieces of its own size",
-        &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size"],
+        &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size", "share.coordinator.load.buffer.size"],
     ),
     ("two-phase commit is not served", &["transaction.two.phase.commit.enable"]),
-    ("share groups are not served yet", &["share.coordinator.", "group.share."]),
+    ("share groups are not served yet", &["group.share."]),
     ("streams groups are not served yet", &["group.streams."]),
     (
         "brokers find their own way to each other",

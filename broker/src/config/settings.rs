@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use milena_coordinator::group::settings::{GroupSettings, MigrationPolicy};
+use milena_coordinator::share_state::ShareStateSettings;
 use milena_coordinator::transaction::settings::TransactionSettings;
 use milena_protocol::Codec;
 use milena_storage::LogConfig;
@@ -117,10 +118,16 @@ settings! {
     offsets_topic_replication_factor: i16 = values.short("offsets.topic.replication.factor"),
     transaction_state_log_replication_factor: i16 = values.short("transaction.state.log.replication.factor"),
     offsets_commit_timeout_ms: i32 = values.int("offsets.commit.timeout.ms"),
-    offsets_topic_compression_codec: Codec = u8::try_from(values.int("offsets.topic.compression.codec"))
-        .ok()
-        .and_then(Codec::from_id)
-        .unwrap_or(Codec::None),
+    offsets_topic_compression_codec: Codec = codec(values.int("offsets.topic.compression.codec")),
+    share_coordinator_state_topic_compression_codec: Codec =
+        codec(values.int("share.coordinator.state.topic.compression.codec")),
+    share_coordinator_state_topic_prune_interval_ms: i32 = values.int("share.coordinator.state.topic.prune.interval.ms"),
+    share_coordinator_write_timeout_ms: i32 = values.int("share.coordinator.write.timeout.ms"),
+    /// The keys that the share coordinator's decisions read.
+    share_states: ShareStateSettings = ShareStateSettings {
+        updates_per_snapshot: values.int("share.coordinator.snapshot.update.records.per.snapshot"),
+        cold_snapshot_interval_ms: values.int("share.coordinator.cold.partition.snapshot.interval.ms"),
+    },
     /// Whether `group.coordinator.rebalance.protocols` names `consumer` (KIP-848).
     is_consumer_protocol_enabled: bool = values
         .list("group.coordinator.rebalance.protocols")
@@ -182,6 +189,10 @@ fn groups(values: &Values) -> GroupSettings {
         offsets_retention_minutes: values.int("offsets.retention.minutes"),
         offsets_retention_check_interval_ms: values.long("offsets.retention.check.interval.ms"),
     }
+}
+
+fn codec(id: i32) -> Codec {
+    u8::try_from(id).ok().and_then(Codec::from_id).unwrap_or(Codec::None)
 }
 
 fn listener_limits(set: &BTreeMap<String, String>) -> Result<BTreeMap<String, ListenerLimits>, ConfigError> {

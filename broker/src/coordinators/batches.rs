@@ -1,4 +1,4 @@
-//! Batches questions to other brokers: markers, or partitions to add to a transaction.
+//! Batches questions to other brokers: markers, partitions to add to a transaction, or the state of share-partitions.
 //!
 //! Each broker has a few requests in flight at most. Questions that arrive meanwhile share the next request.
 

@@ -88,6 +88,8 @@ struct Active<S: Shard> {
     /// What it has loaded lies below. An earlier leader may have acknowledged any of it.
     loaded_end: Offset,
     memory: Share,
+    /// The first needed offset and `end`, as they were at the last [`Led::prune`].
+    next_cut: (Offset, Offset),
 }
 
 impl<S: Shard> Led<S> {
@@ -121,6 +123,25 @@ impl<S: Shard> Led<S> {
         match &*self.status.lock().await {
             Status::Active(active) if !self.has_ended() => Some(read(&active.shard)),
             _ => None,
+        }
+    }
+
+    /// Deletes the records that the shard did not need at the last call, if those that replace them are committed.
+    /// The delay lets these reach the disks: a power cut must not take a snapshot whose predecessor is deleted.
+    pub(super) async fn prune(&self, first_needed_offset: fn(&S) -> Offset) {
+        let (cut, end) = match &mut *self.status.lock().await {
+            Status::Active(active) => {
+                std::mem::replace(&mut active.next_cut, (first_needed_offset(&active.shard), active.end))
+            }
+            Status::Loading | Status::Ended => return,
+        };
+
+        if cut > self.partition.reader().log_start_offset()
+            && self.partition.until_committed(self.leader_epoch, end).is_none()
+            && let Err(error) = self.partition.delete_records(cut).await
+        {
+            let name = &self.partition.topic_partition;
+            tracing::debug!(target: "kafka.coordinator", "{name} keeps its records below {cut} for now: {error}");
         }
     }
 
@@ -220,7 +241,7 @@ impl<S: Shard> Led<S> {
         let seeds = StdRng::seed_from_u64(self.around.seed(&self.partition.topic_partition, self.leader_epoch));
         let mut memory = Share::new(&self.around.memory);
         memory.set(shard.weight());
-        Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory })
+        Ok(Active { shard, parked: HashMap::new(), tickets: 0, seeds, end, loaded_end: end, memory, next_cut: (0, 0) })
     }
 
     /// Until the deadline, or until somebody wakes us. A late timer lets the input that is there go first.

@@ -1,4 +1,5 @@
-//! Where groups and transactions run: each led partition of `__consumer_offsets` and `__transaction_state` has a shard.
+//! Where groups and transactions run: each led partition of `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state` has a shard.
 //!
 //! ```text
 //!  handlers -> Runtime::ask -> the shard of the key's partition: decide, append, apply
@@ -22,13 +23,17 @@ mod membership;
 mod memory;
 mod producer_ids;
 mod runtime;
+mod share_states;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_controller::Controller;
 use milena_coordinator::group::GroupShard;
+use milena_coordinator::share_state::ShareStateShard;
 use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::TransactionEffect;
+use milena_metadata::decide::AutoCreateTopics;
 use milena_protocol::Codec;
 use milena_storage::env::Env;
 use parking_lot::Mutex;
@@ -41,20 +46,26 @@ use effects::Effects;
 use elsewhere::Elsewhere;
 
 pub use answer::Answer;
-pub use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use milena_coordinator::share_state::StateError;
+pub use milena_metadata::decide::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
 pub use markers::{Marker, Markers};
 pub use membership::TransactionSupport;
 pub use memory::Memory;
 pub use producer_ids::ProducerIds;
 pub use runtime::{Runtime, Surroundings};
+pub use share_states::ShareStates;
 
-/// Both coordinators of this broker, and who writes markers for them.
+/// The coordinators of this broker, and their ways to other brokers.
 pub struct Coordinators {
     /// Groups and their offsets.
     pub groups: Arc<Runtime<GroupShard>>,
     /// Transactions.
     pub transactions: Arc<Runtime<TransactionShard>>,
+    /// The stored state of share-partitions.
+    pub share_coordinator: Arc<Runtime<ShareStateShard>>,
+    /// The client of the share coordinators of all brokers.
+    pub share_states: Arc<ShareStates>,
     /// Markers of transactions.
     pub markers: Arc<Markers>,
     /// Ids for producers.
@@ -73,6 +84,8 @@ impl Coordinators {
         env: &Env,
         producer_ids: ProducerIds,
         brokers: Arc<Brokers>,
+        controller: &Controller,
+        static_config: &BTreeMap<String, String>,
     ) -> Self {
         let memory = Memory::of_this_process();
         let groups = Runtime::new(
@@ -82,6 +95,7 @@ impl Coordinators {
                 live: Arc::clone(live),
                 settings: |settings| &settings.groups,
                 compression: |settings| settings.offsets_topic_compression_codec,
+                write_timeout_ms: |settings| settings.offsets_commit_timeout_ms,
                 clock: Arc::clone(&env.clock),
                 seed: env.seed,
                 memory: Arc::clone(&memory),
@@ -97,21 +111,54 @@ impl Coordinators {
                 live: Arc::clone(live),
                 settings: |settings| &settings.transactions,
                 compression: |_| Codec::None,
+                write_timeout_ms: |settings| settings.offsets_commit_timeout_ms,
                 clock: Arc::clone(&env.clock),
                 seed: env.seed,
-                memory,
+                memory: Arc::clone(&memory),
                 effects,
             },
         );
+        let share_coordinator = Runtime::new(
+            SHARE_GROUPS_TOPIC,
+            Surroundings {
+                replicas: Arc::clone(replicas),
+                live: Arc::clone(live),
+                settings: |settings| &settings.share_states,
+                compression: |settings| settings.share_coordinator_state_topic_compression_codec,
+                write_timeout_ms: |settings| settings.share_coordinator_write_timeout_ms,
+                clock: Arc::clone(&env.clock),
+                seed: env.seed,
+                memory,
+                effects: mpsc::unbounded_channel().0,
+            },
+        );
+        let share_states = ShareStates::new(
+            Arc::clone(&share_coordinator),
+            Arc::clone(&brokers),
+            Arc::clone(replicas),
+            controller.clone(),
+            AutoCreateTopics::new(vec![SHARE_GROUPS_TOPIC.into()], static_config),
+        );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
         let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers, Arc::clone(replicas)));
-        Self { groups, transactions, markers, producer_ids, brokers, wanted: Mutex::new(Some(wanted)) }
+        Self {
+            groups,
+            transactions,
+            share_coordinator,
+            share_states,
+            markers,
+            producer_ids,
+            brokers,
+            wanted: Mutex::new(Some(wanted)),
+        }
     }
 
     /// Follows the metadata and writes markers until `stop` turns true. Once in the life of the broker.
     pub fn run(&self, controller: &Controller, stop: &watch::Receiver<bool>) {
         tokio::spawn(Arc::clone(&self.groups).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.transactions).follow(controller.changes(), stop.clone()));
+        tokio::spawn(Arc::clone(&self.share_coordinator).follow(controller.changes(), stop.clone()));
+        tokio::spawn(Arc::clone(&self.share_coordinator).prune(stop.clone()));
         if let Some(wanted) = self.wanted.lock().take() {
             let effects = Effects {
                 transactions: Arc::clone(&self.transactions),

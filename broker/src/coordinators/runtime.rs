@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_controller::Changes;
+use milena_coordinator::share_state::ShareStateShard;
 use milena_coordinator::{Millis, Moment, ProducerIdAndEpoch, Shard};
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::record::NO_LEADER;
@@ -38,6 +39,8 @@ pub struct Surroundings<S: Shard> {
     pub settings: fn(&BrokerSettings) -> &S::Settings,
     /// How its records are compressed.
     pub compression: fn(&BrokerSettings) -> Codec,
+    /// How long an answer waits for the replicas.
+    pub write_timeout_ms: fn(&BrokerSettings) -> i32,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Where its randomness comes from.
@@ -69,7 +72,7 @@ impl<S: Shard> Surroundings<S> {
     }
 
     pub(super) fn commit_timeout(&self) -> Duration {
-        Duration::from_millis(self.live.settings().offsets_commit_timeout_ms.max(0).unsigned_abs().into())
+        Duration::from_millis((self.write_timeout_ms)(&self.live.settings()).max(0).unsigned_abs().into())
     }
 
     /// Decides on what is true now.
@@ -129,6 +132,11 @@ impl<S: Shard> Runtime<S> {
         let image = self.around.replicas.image();
         let partition = image.topics.partition(self.topic, self.partition_of(&image, key)?)?;
         (partition.leader != NO_LEADER).then_some(partition.leader)
+    }
+
+    /// How long an answer waits for the replicas.
+    pub(super) fn commit_timeout(&self) -> Duration {
+        self.around.commit_timeout()
     }
 
     /// The leader epoch in which this broker keeps a key; `None` if it does not.
@@ -255,5 +263,17 @@ impl<S: Shard> Runtime<S> {
         tokio::spawn(Arc::clone(&begun).live());
         led.insert(index, Arc::clone(&begun));
         Some(begun)
+    }
+}
+
+impl Runtime<ShareStateShard> {
+    /// Deletes the records that no replay needs, at intervals, until `stop` turns true. Owned by `Broker`.
+    pub(super) async fn prune(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+        let interval_ms = self.around.live.settings().share_coordinator_state_topic_prune_interval_ms;
+        let interval = Duration::from_millis(interval_ms.unsigned_abs().into());
+        while tokio::time::timeout(interval, stop.wait_for(|stop| *stop)).await.is_err() {
+            let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
+            join_all(led.iter().map(|led| led.prune(ShareStateShard::first_needed_offset))).await;
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! FindCoordinator (key 10): which broker keeps a group or a transaction.
+//! FindCoordinator (key 10): which broker keeps a group, a transaction or the state of a share-partition.
 //!
 //! Versions 0-6: v1 key type, v3 flexible, v4 many keys (KIP-699), v6 share groups (KIP-932). The first question creates the topic;
 //! the answer is the leader of the key's partition.
@@ -8,13 +8,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
 use super::endpoints::{Endpoint, endpoint};
 use super::errors::{INVALID_REQUEST, denial_message};
 use super::permission::{OnCluster, OnGroup, OnTransactionalId};
-use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::coordinators::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -34,7 +35,11 @@ pub(super) async fn handle(
     let authorize = |key: &StrBytes| match request.key_type {
         GROUP => describe_group.check(context, key),
         TRANSACTION => describe_transaction.check(context, key),
-        SHARE if context.version >= SHARE_GROUPS => cluster_action.check(context),
+        SHARE if context.version >= SHARE_GROUPS => {
+            cluster_action.check(context)?;
+            SharePartitionKey::parse(key).map(drop).ok_or(ResponseError::InvalidRequest)
+        }
+        SHARE => Err(ResponseError::InvalidRequest),
         _ => Ok(()),
     };
     let keys = if context.version >= MANY_KEYS { request.coordinator_keys } else { vec![request.key] };
@@ -42,6 +47,7 @@ pub(super) async fn handle(
     let topic = match request.key_type {
         GROUP => Some(OFFSETS_TOPIC),
         TRANSACTION => Some(TRANSACTIONS_TOPIC),
+        SHARE => Some(SHARE_GROUPS_TOPIC),
         _ => None,
     };
     if let Some(topic) = topic.filter(|topic| context.node.image().topics.by_name(topic).is_none())
@@ -77,6 +83,10 @@ fn find(context: &Context<'_>, image: &MetadataImage, key_type: i8, key: &str) -
     let (topic, partition) = match key_type {
         GROUP => (OFFSETS_TOPIC, coordinators.groups.partition_of(image, key)),
         TRANSACTION => (TRANSACTIONS_TOPIC, coordinators.transactions.partition_of(image, key)),
+        SHARE => {
+            let key = SharePartitionKey::parse(key).ok_or(ResponseError::InvalidRequest)?;
+            (SHARE_GROUPS_TOPIC, coordinators.share_coordinator.partition_of(image, &key.to_string()))
+        }
         _ => return Err(ResponseError::InvalidRequest),
     };
     let registration = image.topics.by_name(topic).and_then(|topic| topic.partitions.get(&partition?));

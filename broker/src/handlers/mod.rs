@@ -28,6 +28,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_state;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -52,6 +53,7 @@ mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
+mod initialize_share_group_state;
 mod join_group;
 mod leave_group;
 mod librdkafka;
@@ -71,6 +73,8 @@ mod partitions;
 mod permission;
 mod produce;
 mod push_telemetry;
+mod read_share_group_state;
+mod read_share_group_state_summary;
 mod refusals;
 mod remove_raft_voter;
 mod renew_delegation_token;
@@ -78,6 +82,7 @@ mod repeated_names;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod served_on;
+mod share_coordinator;
 mod sync_group;
 mod throttle_time;
 mod throttling;
@@ -89,6 +94,7 @@ mod update_features;
 mod update_raft_voter;
 mod voters;
 mod wire;
+mod write_share_group_state;
 mod write_txn_markers;
 
 use std::fmt::Write as _;
@@ -261,6 +267,11 @@ apis! {
     AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
     RemoveRaftVoter 0..=0 => remove_raft_voter (message async) [Alter OnCluster];
     UpdateRaftVoter 0..=0 => update_raft_voter (message async) [ClusterAction OnCluster];
+    InitializeShareGroupState 0..=0 => initialize_share_group_state (message async) [ClusterAction OnCluster];
+    ReadShareGroupState 0..=0 => read_share_group_state (message async) [ClusterAction OnCluster];
+    WriteShareGroupState 0..=1 => write_share_group_state (message async) [ClusterAction OnCluster];
+    DeleteShareGroupState 0..=0 => delete_share_group_state (message async) [ClusterAction OnCluster];
+    ReadShareGroupStateSummary 0..=1 => read_share_group_state_summary (message async) [ClusterAction OnCluster];
 }
 
 /// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].

@@ -2,8 +2,15 @@
 //!
 //! A reply carries them to the connection, which counts them once, when it sends the answer.
 
-use kafka_protocol::messages;
 use milena_protocol::fetch_response::FetchResponse;
+
+/// The messages of the `kafka-protocol` crate, and our own where it lacks a version.
+mod messages {
+    pub(super) use kafka_protocol::messages::*;
+    pub(super) use milena_protocol::messages::share_state::{
+        ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
+    };
+}
 
 /// How a request ended. It allocates only if there is an error.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -89,6 +96,7 @@ error_codes! {
     DeleteAclsResponse: filter_results.error_code, filter_results.matching_acls.error_code;
     DeleteGroupsResponse: results.error_code;
     DeleteRecordsResponse: topics.partitions.error_code;
+    DeleteShareGroupStateResponse: results.partitions.error_code;
     DeleteTopicsResponse: responses.error_code;
     DescribeAclsResponse: error_code;
     DescribeClientQuotasResponse: error_code;
@@ -110,6 +118,7 @@ error_codes! {
     HeartbeatResponse: error_code;
     IncrementalAlterConfigsResponse: responses.error_code;
     InitProducerIdResponse: error_code;
+    InitializeShareGroupStateResponse: results.partitions.error_code;
     JoinGroupResponse: error_code;
     LeaveGroupResponse: error_code, members.error_code;
     ListConfigResourcesResponse: error_code;
@@ -127,6 +136,8 @@ error_codes! {
     OffsetForLeaderEpochResponse: topics.partitions.error_code;
     ProduceResponse: responses.partition_responses.error_code;
     PushTelemetryResponse: error_code;
+    ReadShareGroupStateResponse: results.partitions.error_code;
+    ReadShareGroupStateSummaryResponse: results.partitions.error_code;
     RemoveRaftVoterResponse: error_code;
     RenewDelegationTokenResponse: error_code;
     SaslAuthenticateResponse: error_code;
@@ -136,6 +147,7 @@ error_codes! {
     UnregisterBrokerResponse: error_code;
     UpdateFeaturesResponse: error_code, results.error_code;
     UpdateRaftVoterResponse: error_code;
+    WriteShareGroupStateResponse: results.partitions.error_code;
     WriteTxnMarkersResponse: markers.topics.partitions.error_code;
 }
 

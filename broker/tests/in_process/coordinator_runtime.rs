@@ -227,6 +227,7 @@ fn runtime(node: &Node) -> Arc<Runtime<Sums>> {
             live: Arc::clone(&node.live),
             settings: |_| &(),
             compression: |_| Codec::Lz4,
+            write_timeout_ms: |settings| settings.offsets_commit_timeout_ms,
             clock: Arc::clone(&node.clock),
             seed: 7,
             memory: Memory::new(usize::MAX),

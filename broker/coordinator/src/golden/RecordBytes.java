@@ -8,6 +8,7 @@ import org.apache.kafka.coordinator.common.runtime.CoordinatorRecord;
 import org.apache.kafka.coordinator.group.*;
 import org.apache.kafka.coordinator.group.generated.*;
 import org.apache.kafka.coordinator.group.modern.consumer.ConsumerGroupMember;
+import org.apache.kafka.coordinator.share.generated.*;
 import org.apache.kafka.coordinator.transaction.generated.*;
 import org.apache.kafka.server.common.ApiMessageAndVersion;
 
@@ -104,5 +105,16 @@ public class RecordBytes {
     p("transaction_empty", transactionKey, new TransactionLogValue().setProducerId(1000).setProducerEpoch((short) 0).setTransactionTimeoutMs(60_000).setTransactionStatus((byte) 0)
       .setTransactionPartitions(null).setTransactionLastUpdateTimestampMs(time).setTransactionStartTimestampMs(-1), 1);
     p("transaction_tombstone", transactionKey, null, 0);
+
+    var snapshotKey = new ShareSnapshotKey().setGroupId("g").setTopicId(a).setPartition(3);
+    p("share_snapshot", snapshotKey, new ShareSnapshotValue().setSnapshotEpoch(1).setStateEpoch(2).setLeaderEpoch(4).setStartOffset(9).setDeliveryCompleteCount(10)
+      .setCreateTimestamp(time).setWriteTimestamp(time + 1).setStateBatches(List.of(
+        new ShareSnapshotValue.StateBatch().setFirstOffset(10).setLastOffset(19).setDeliveryState((byte) 2).setDeliveryCount((short) 1),
+        new ShareSnapshotValue.StateBatch().setFirstOffset(25).setLastOffset(25).setDeliveryState((byte) 0).setDeliveryCount((short) 3))), 0);
+    p("share_update", new ShareUpdateKey().setGroupId("g").setTopicId(a).setPartition(3),
+      new ShareUpdateValue().setSnapshotEpoch(1).setLeaderEpoch(4).setStartOffset(-1).setStateBatches(List.of(
+        new ShareUpdateValue.StateBatch().setFirstOffset(10).setLastOffset(19).setDeliveryState((byte) 2).setDeliveryCount((short) 1),
+        new ShareUpdateValue.StateBatch().setFirstOffset(25).setLastOffset(25).setDeliveryState((byte) 0).setDeliveryCount((short) 3))), 0);
+    p("share_state_tombstone", snapshotKey, null, 0);
   }
 }

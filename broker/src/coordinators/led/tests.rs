@@ -34,6 +34,7 @@ async fn lead(broker: &Broker) -> Arc<Led<GroupShard>> {
         live: Arc::clone(&node.live),
         settings: |settings| &settings.groups,
         compression: |_| Codec::None,
+        write_timeout_ms: |settings| settings.offsets_commit_timeout_ms,
         clock: Arc::clone(&node.clock),
         seed: 7,
         memory: Memory::new(usize::MAX),

@@ -1,0 +1,183 @@
+//! Decides the five requests of the share coordinator, with Kafka's checks in Kafka's order.
+//!
+//! Each success but a summary writes a record, also if nothing changes. A former coordinator cannot commit it, and so cannot
+//! answer. Unlike in Kafka, an epoch of -1 does not pass the fences (KAFKA-20743), and a write never lowers the start offset.
+
+use kafka_protocol::ResponseError;
+use milena_protocol::Offset;
+use milena_protocol::messages::share_state::WritePartition;
+
+use super::batches::combine;
+use super::record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
+use super::{
+    At, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary, updated, weight,
+};
+use crate::weight::fits;
+
+/// Maximum batches of a state. Its snapshot then fits the default `message.max.bytes`.
+pub(super) const BATCHES_MAX: usize = 40_000;
+
+impl ShareStateShard {
+    pub(super) fn answer(
+        &self,
+        at: At<'_>,
+        key: SharePartitionKey,
+        request: StateRequest,
+    ) -> Result<(StateReply, Option<ShareStateRecord>), StateError> {
+        if key.partition < 0 {
+            return Err(StateError::invalid("The partition id cannot be a negative number."));
+        }
+
+        let state = self.states.get(&key);
+        let initialized = |operation: &str| {
+            let message = || format!("{operation} operation on uninitialized share partition not allowed.");
+            state.ok_or_else(|| StateError::invalid(&message()))
+        };
+        let record = match request {
+            StateRequest::Initialize { state_epoch, start_offset } => {
+                initialize(at, key, state, state_epoch, start_offset)?
+            }
+            StateRequest::Write(request) => write(at, key, initialized("Write")?, &request)?,
+            StateRequest::Read { leader_epoch } => {
+                let state = initialized("Read")?;
+                let record = read(at, key, state, leader_epoch)?;
+                let batches = state.value.state_batches.clone();
+                return Ok((StateReply { summary: summary(&state.value), batches }, Some(record)));
+            }
+            StateRequest::Summary => {
+                check_topic(at, &key)?;
+                let unknown = StateSummary { start_offset: -1, ..StateSummary::default() };
+                let summary = state.map_or(unknown, |state| summary(&state.value));
+                return Ok((StateReply { summary, batches: Vec::new() }, None));
+            }
+            StateRequest::Delete => {
+                check_topic(at, &key)?;
+                ShareStateRecord::Tombstone(key)
+            }
+        };
+        Ok((StateReply::default(), Some(record)))
+    }
+}
+
+fn initialize(
+    at: At<'_>,
+    key: SharePartitionKey,
+    state: Option<&State>,
+    state_epoch: i32,
+    start_offset: Offset,
+) -> Result<ShareStateRecord, StateError> {
+    if state.is_some_and(|state| state_epoch < state.value.state_epoch) {
+        return Err(ResponseError::FencedStateEpoch.into());
+    }
+    check_topic(at, &key)?;
+    if i16::try_from(key.group.len()).is_err() {
+        return Err(StateError::invalid("The group id is too long."));
+    }
+
+    // A late copy of the first initialization must not undo what consumers have done since then.
+    if let Some(state) = state.filter(|state| start_offset == -1 && state_epoch == state.value.state_epoch) {
+        return Ok(next_snapshot(at, key, state.value.clone()));
+    }
+
+    let value = ShareSnapshotValue {
+        snapshot_epoch: state.map_or(-1, |state| state.value.snapshot_epoch),
+        state_epoch,
+        start_offset,
+        delivery_complete_count: if start_offset == -1 { -1 } else { 0 },
+        ..ShareSnapshotValue::default()
+    };
+    check_room(at, &key, state, &value)?;
+    Ok(next_snapshot(at, key, value))
+}
+
+fn read(at: At<'_>, key: SharePartitionKey, state: &State, leader_epoch: i32) -> Result<ShareStateRecord, StateError> {
+    if leader_epoch < state.leader_fence {
+        return Err(ResponseError::FencedLeaderEpoch.into());
+    }
+    check_topic(at, &key)?;
+
+    let ShareSnapshotValue { snapshot_epoch, start_offset, delivery_complete_count, .. } = state.value;
+    let state_batches = Vec::new();
+    let update =
+        ShareUpdateValue { snapshot_epoch, leader_epoch, start_offset, state_batches, delivery_complete_count };
+    change(at, key, state, update)
+}
+
+fn write(
+    at: At<'_>,
+    key: SharePartitionKey,
+    state: &State,
+    request: &WritePartition,
+) -> Result<ShareStateRecord, StateError> {
+    let value = &state.value;
+    if request.leader_epoch < state.leader_fence {
+        return Err(ResponseError::FencedLeaderEpoch.into());
+    }
+    if request.state_epoch < value.state_epoch {
+        return Err(ResponseError::FencedStateEpoch.into());
+    }
+    check_topic(at, &key)?;
+    check_count(request.state_batches.len())?;
+
+    // The count of a late write refers to an earlier start offset.
+    let is_late = (0..value.start_offset).contains(&request.start_offset);
+    let start_offset = request.start_offset.max(value.start_offset);
+    let update = ShareUpdateValue {
+        snapshot_epoch: value.snapshot_epoch,
+        leader_epoch: value.leader_epoch,
+        start_offset,
+        state_batches: combine(&request.state_batches, start_offset),
+        delivery_complete_count: if is_late { value.delivery_complete_count } else { request.delivery_complete_count },
+    };
+    change(at, key, state, update)
+}
+
+/// The update as a record, or a snapshot with it if one is due.
+fn change(
+    at: At<'_>,
+    key: SharePartitionKey,
+    state: &State,
+    update: ShareUpdateValue,
+) -> Result<ShareStateRecord, StateError> {
+    let value = updated(&state.value, &update);
+    check_count(value.state_batches.len())?;
+    check_room(at, &key, Some(state), &value)?;
+
+    let is_snapshot_due = state.updates >= at.settings.updates_per_snapshot;
+    Ok(if is_snapshot_due { next_snapshot(at, key, value) } else { ShareStateRecord::Update(key, update) })
+}
+
+fn next_snapshot(at: At<'_>, key: SharePartitionKey, mut value: ShareSnapshotValue) -> ShareStateRecord {
+    value.snapshot_epoch = value.snapshot_epoch.wrapping_add(1);
+    (value.create_timestamp, value.write_timestamp) = (at.wall, at.wall);
+    ShareStateRecord::Snapshot(key, value)
+}
+
+fn summary(value: &ShareSnapshotValue) -> StateSummary {
+    let ShareSnapshotValue { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = *value;
+    StateSummary { state_epoch, leader_epoch, start_offset, delivery_complete_count }
+}
+
+fn check_topic(at: At<'_>, key: &SharePartitionKey) -> Result<(), StateError> {
+    let partition = at.image.topics.partition_by_id(key.topic_id, key.partition);
+    partition.map(drop).ok_or_else(|| ResponseError::UnknownTopicOrPartition.into())
+}
+
+fn check_count(batches: usize) -> Result<(), StateError> {
+    if batches > BATCHES_MAX {
+        return Err(StateError::invalid(&format!(
+            "A share partition cannot have more than {BATCHES_MAX} state batches."
+        )));
+    }
+    Ok(())
+}
+
+fn check_room(
+    at: At<'_>,
+    key: &SharePartitionKey,
+    before: Option<&State>,
+    after: &ShareSnapshotValue,
+) -> Result<(), StateError> {
+    let before = before.map_or(0, |state| weight(key, &state.value));
+    if fits(before, weight(key, after), at.room) { Ok(()) } else { Err(ResponseError::CoordinatorNotAvailable.into()) }
+}

@@ -1,0 +1,253 @@
+//! The share coordinator's fences, late writes, limits, and random histories with replays of the cut log.
+
+use kafka_protocol::ResponseError::{self, FencedLeaderEpoch, FencedStateEpoch, InvalidRequest};
+use milena_metadata::image::MetadataImage;
+use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
+use milena_protocol::messages::share_state::WritePartition;
+use proptest::prelude::*;
+use uuid::Uuid;
+
+use super::batches::tests::{any_batches, batch, by_offset};
+use super::decide::BATCHES_MAX;
+use super::*;
+use crate::test_support::{Driver, LogEntry, Recount};
+
+type States = Driver<ShareStateShard>;
+
+const TOPIC: Uuid = Uuid::from_u128(7);
+const PARTITIONS: i32 = 120;
+const SWEEP_MS: Millis = 1_000;
+
+impl Recount for ShareStateShard {
+    fn recount(&self) -> usize {
+        assert_eq!(self.snapshots.len(), self.states.len());
+        self.states.iter().map(|(key, state)| weight(key, &state.value)).sum()
+    }
+}
+
+fn partition(partition_id: i32) -> PartitionRecord {
+    PartitionRecord {
+        partition_id,
+        topic_id: TOPIC,
+        replicas: vec![1],
+        isr: vec![1],
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        leader: 1,
+        leader_recovery_state: 0,
+        leader_epoch: 0,
+        partition_epoch: 0,
+        directories: Vec::new(),
+        eligible_leader_replicas: None,
+        last_known_elr: None,
+    }
+}
+
+fn states() -> States {
+    let mut states = States::new(ShareStateSettings { updates_per_snapshot: 3, cold_snapshot_interval_ms: 1_000 });
+    let mut records = vec![Record::Topic(TopicRecord { name: "t".into(), topic_id: TOPIC })];
+    records.extend((0..PARTITIONS).map(|index| Record::Partition(partition(index))));
+    states.image = MetadataImage::from_records(&records, 1, 1);
+    states
+}
+
+fn initialize(state_epoch: i32, start_offset: Offset) -> StateRequest {
+    StateRequest::Initialize { state_epoch, start_offset }
+}
+
+fn read(leader_epoch: i32) -> StateRequest {
+    StateRequest::Read { leader_epoch }
+}
+
+fn write((state_epoch, leader_epoch): (i32, i32), start_offset: Offset, batches: &[StateBatch]) -> StateRequest {
+    let state_batches = batches.to_vec();
+    StateRequest::Write(WritePartition { state_epoch, leader_epoch, start_offset, state_batches, ..Default::default() })
+}
+
+fn ask(states: &mut States, partition: i32, request: StateRequest) -> Result<StateReply, ResponseError> {
+    let key = SharePartitionKey { group: "g".into(), topic_id: TOPIC, partition };
+    states.call((key, request)).map_err(|refusal| refusal.error)
+}
+
+/// Replays the log from `offset` on into a new shard.
+fn reload_from(states: &mut States, offset: Offset) {
+    let cut = states.log.drain(..offset as usize).collect::<Vec<_>>();
+    states.reload();
+    states.log.splice(..0, cut);
+}
+
+#[test]
+fn checks_come_in_kafkas_order() {
+    let mut states = states();
+    let unknown = ResponseError::UnknownTopicOrPartition;
+    for (partition, request, error) in [
+        (-1, StateRequest::Summary, InvalidRequest),
+        (PARTITIONS, read(0), InvalidRequest),
+        (PARTITIONS, write((0, 0), 0, &[]), InvalidRequest),
+        (PARTITIONS, initialize(0, 0), unknown),
+        (PARTITIONS, StateRequest::Summary, unknown),
+        (PARTITIONS, StateRequest::Delete, unknown),
+    ] {
+        assert_eq!(ask(&mut states, partition, request), Err(error));
+    }
+    assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.start_offset, -1);
+    assert!(states.log.is_empty());
+}
+
+/// KAFKA-20743: a request with epoch -1 overwrote the state of a newer leader.
+#[test]
+fn older_epochs_are_fenced_and_so_is_minus_one() {
+    let mut states = states();
+    ask(&mut states, 0, initialize(5, -1)).unwrap();
+    ask(&mut states, 0, read(3)).unwrap();
+    for (request, error) in [
+        (initialize(4, 0), FencedStateEpoch),
+        (initialize(-1, 0), FencedStateEpoch),
+        (read(2), FencedLeaderEpoch),
+        (read(-1), FencedLeaderEpoch),
+        (write((4, 2), 0, &[]), FencedLeaderEpoch),
+        (write((5, -1), 0, &[]), FencedLeaderEpoch),
+        (write((4, 3), 0, &[]), FencedStateEpoch),
+        (write((-1, 3), 0, &[]), FencedStateEpoch),
+    ] {
+        assert_eq!(ask(&mut states, 0, request), Err(error));
+    }
+
+    ask(&mut states, 0, initialize(5, 10)).unwrap();
+    assert_eq!(ask(&mut states, 0, read(2)), Err(FencedLeaderEpoch));
+}
+
+#[test]
+fn late_requests_undo_nothing() {
+    let mut states = states();
+    let accepted = [batch(12, 15, 2, 1)];
+    for request in
+        [initialize(1, -1), write((1, 0), 10, &accepted), write((1, 0), 5, &[batch(5, 13, 0, 2)]), initialize(1, -1)]
+    {
+        ask(&mut states, 0, request).unwrap();
+    }
+    let reply = ask(&mut states, 0, read(0)).unwrap();
+    assert_eq!((reply.summary.start_offset, reply.batches), (10, vec![batch(10, 11, 0, 2), batch(12, 15, 2, 1)]));
+}
+
+#[test]
+fn every_read_writes_a_record_and_a_snapshot_follows_the_updates() {
+    let mut states = states();
+    ask(&mut states, 0, initialize(1, 0)).unwrap();
+    for _ in 0..8 {
+        ask(&mut states, 0, read(0)).unwrap();
+    }
+    let letter = |record: &_| if matches!(record, ShareStateRecord::Update(..)) { 'u' } else { 'S' };
+    assert_eq!(states.records().iter().map(letter).collect::<String>(), "SuuuSuuuS");
+}
+
+#[test]
+fn an_idle_shard_needs_one_record_for_each_state_and_writes_no_more() {
+    let mut states = states();
+    for partition in 0..PARTITIONS {
+        ask(&mut states, partition, initialize(1, 0)).unwrap();
+        ask(&mut states, partition, if partition < 110 { read(0) } else { StateRequest::Delete }).unwrap();
+    }
+    states.advance(2 * SWEEP_MS);
+    assert_eq!((states.shard.first_needed_offset(), states.log.len()), (240, 350));
+
+    reload_from(&mut states, 240);
+    states.advance(10 * SWEEP_MS);
+    assert_eq!(states.log.len(), 350);
+}
+
+#[test]
+fn states_end_with_their_topic_also_if_the_shard_misses_the_deletion() {
+    for hears_of_it in [true, false] {
+        let mut states = states();
+        ask(&mut states, 0, initialize(1, 0)).unwrap();
+        let without = MetadataImage::default();
+        if hears_of_it {
+            let delta = MetadataDelta::between(&states.image, &without);
+            states.publish(without, &delta);
+        } else {
+            states.image = without;
+            states.advance(SWEEP_MS);
+        }
+        assert!(matches!(states.log[..], [_, LogEntry::Record(_, ShareStateRecord::Tombstone(_))]));
+        assert_eq!((states.shard.weight(), states.shard.first_needed_offset()), (0, 2));
+    }
+}
+
+#[test]
+fn batches_and_memory_are_limited() {
+    let mut states = states();
+    ask(&mut states, 0, initialize(1, 0)).unwrap();
+    let most: Vec<_> = (0..BATCHES_MAX as i64).map(|index| batch(2 * index + 2, 2 * index + 2, 2, 1)).collect();
+    states.memory = 1_000_000;
+    assert_eq!(ask(&mut states, 0, write((1, 0), 0, &most)), Err(ResponseError::CoordinatorNotAvailable));
+
+    states.memory = usize::MAX;
+    ask(&mut states, 0, write((1, 0), 0, &most)).unwrap();
+    assert_eq!(ask(&mut states, 0, write((1, 0), 0, &[batch(0, 0, 0, 1)])), Err(InvalidRequest));
+
+    states.memory = 0;
+    assert_eq!(ask(&mut states, 1, initialize(1, 0)), Err(ResponseError::CoordinatorNotAvailable));
+    ask(&mut states, 0, write((1, 0), 100, &[batch(101, 101, 0, 1)])).unwrap();
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Reset(Offset),
+    Write(Offset, Vec<StateBatch>),
+    Delete,
+    Wait,
+    /// Replays the log from this percentage of the unneeded records on.
+    Reload(i64),
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        2 => (0..10i64).prop_map(Step::Reset),
+        8 => (-1..25i64, any_batches()).prop_map(|(start_offset, batches)| Step::Write(start_offset, batches)),
+        1 => Just(Step::Delete),
+        2 => Just(Step::Wait),
+        2 => prop_oneof![Just(100), 0..100i64].prop_map(Step::Reload),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn a_replay_of_the_cut_log_has_all_writes(steps in prop::collection::vec((0..3i32, any_step()), 0..60)) {
+        let mut states = states();
+        let mut model: BTreeMap<i32, (Offset, Vec<StateBatch>)> = BTreeMap::new();
+        for (partition, step) in steps {
+            match step {
+                Step::Reset(start_offset) => {
+                    ask(&mut states, partition, initialize(1, start_offset)).unwrap();
+                    model.insert(partition, (start_offset, Vec::new()));
+                }
+                Step::Write(start_offset, batches) => {
+                    let written = ask(&mut states, partition, write((1, 0), start_offset, &batches));
+                    prop_assert_eq!(written.is_ok(), model.contains_key(&partition));
+                    if let Some((start, all)) = model.get_mut(&partition) {
+                        *start = start_offset.max(*start);
+                        all.extend(batches);
+                    }
+                }
+                Step::Delete => {
+                    ask(&mut states, partition, StateRequest::Delete).unwrap();
+                    model.remove(&partition);
+                }
+                Step::Wait => states.advance(SWEEP_MS),
+                Step::Reload(percent) => {
+                    let offset = states.shard.first_needed_offset() * percent / 100;
+                    reload_from(&mut states, offset);
+                }
+            }
+
+            let view = |start: Offset, batches: &[StateBatch]| (start, by_offset(batches, start));
+            let stored = states.shard.states.iter();
+            let stored = stored.map(|(key, State { value, .. })| (key.partition, view(value.start_offset, &value.state_batches)));
+            let expected = model.iter().map(|(partition, (start, batches))| (*partition, view(*start, batches)));
+            prop_assert_eq!(stored.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The client of the share coordinator, for group coordinators and the leaders of partitions.
+//!
+//! A call creates `__share_group_state` if it is missing, asks the key's coordinator, and tries again while that moves or loads.
+//! Source: `PersisterStateManager`.
+
+mod remote;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use milena_controller::Controller;
+use milena_coordinator::share_state::{
+    SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StoredState,
+};
+use milena_metadata::decide::{AutoCreateTopics, Operation, Response, SHARE_GROUPS_TOPIC};
+use milena_protocol::Offset;
+use milena_protocol::messages::share_state::WritePartition;
+use tokio::time::{Instant, timeout};
+
+use super::batches::Batches;
+use super::runtime::Runtime;
+use crate::brokers::Brokers;
+use crate::replica::Replicas;
+use remote::StateSender;
+
+/// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// The pause between two attempts is doubled up to the second value.
+const RETRY: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// Another broker may take this much longer than `share.coordinator.write.timeout.ms`.
+const NETWORK_TIME: Duration = Duration::from_secs(2);
+/// Minimum time between two attempts to create the topic.
+const CREATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// Reads and changes the stored state of share-partitions, wherever their coordinators are.
+///
+/// After an error the request may have taken effect, or may still do so.
+pub struct ShareStates {
+    broker_id: i32,
+    local: Arc<Runtime<ShareStateShard>>,
+    remote: Arc<Batches<StateSender>>,
+    replicas: Arc<Replicas>,
+    controller: Controller,
+    topic: AutoCreateTopics,
+    creation: tokio::sync::Mutex<Creation>,
+}
+
+#[derive(Default)]
+struct Creation {
+    last_attempt: Option<Instant>,
+    has_warned: bool,
+}
+
+impl ShareStates {
+    pub(super) fn new(
+        local: Arc<Runtime<ShareStateShard>>,
+        brokers: Arc<Brokers>,
+        replicas: Arc<Replicas>,
+        controller: Controller,
+        topic: AutoCreateTopics,
+    ) -> Arc<Self> {
+        let (broker_id, remote) = (brokers.id, Batches::new(StateSender(brokers)));
+        Arc::new(Self { broker_id, local, remote, replicas, controller, topic, creation: Default::default() })
+    }
+
+    /// Begins a new state. With a start offset of -1, a state of the same epoch stays as it is.
+    pub async fn initialize(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: Offset,
+    ) -> Result<(), StateError> {
+        self.ask(key, StateRequest::Initialize { state_epoch, start_offset }).await.map(drop)
+    }
+
+    /// Reads the state, and fences the earlier leaders of the partition.
+    pub async fn read(self: &Arc<Self>, key: &SharePartitionKey, leader_epoch: i32) -> Result<StoredState, StateError> {
+        let StateReply { summary, batches } = self.ask(key, StateRequest::Read { leader_epoch }).await?;
+        Ok(StoredState { state_epoch: summary.state_epoch, start_offset: summary.start_offset, batches })
+    }
+
+    /// Adds to the state. A finished record stays finished, and the start offset does not fall.
+    pub async fn write(self: &Arc<Self>, key: &SharePartitionKey, write: WritePartition) -> Result<(), StateError> {
+        self.ask(key, StateRequest::Write(WritePartition { partition: key.partition, ..write })).await.map(drop)
+    }
+
+    /// Reads the state without its batches. A former coordinator may answer this.
+    pub async fn summary(self: &Arc<Self>, key: &SharePartitionKey) -> Result<StateSummary, StateError> {
+        Ok(self.ask(key, StateRequest::Summary).await?.summary)
+    }
+
+    /// Deletes the state, if there is one.
+    pub async fn delete(self: &Arc<Self>, key: &SharePartitionKey) -> Result<(), StateError> {
+        self.ask(key, StateRequest::Delete).await.map(drop)
+    }
+
+    async fn ask(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
+        let (deadline, mut pause) = (Instant::now() + PATIENCE, RETRY.0);
+        loop {
+            match Box::pin(self.ask_once(key, request.clone())).await {
+                Err(failure) if self.may_pass(key, failure.error) && Instant::now() + pause < deadline => {}
+                answer => return answer,
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY.1);
+        }
+    }
+
+    async fn ask_once(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
+        if !self.has_topic() {
+            let _ = timeout(PATIENCE, self.create_topic()).await;
+        }
+
+        let name = key.to_string();
+        let broker = self.local.coordinator_of(&name).ok_or(ResponseError::CoordinatorNotAvailable)?;
+        if broker == self.broker_id {
+            return self.local.ask(&name, (key.clone(), request)).await.settled().await?;
+        }
+        let asked = self.remote.ask(broker, (key.clone(), request));
+        let answer = timeout(self.local.commit_timeout() + NETWORK_TIME, asked).await;
+        answer.ok().flatten().ok_or(ResponseError::CoordinatorNotAvailable)?
+    }
+
+    /// Whether another attempt may succeed.
+    fn may_pass(&self, key: &SharePartitionKey, error: ResponseError) -> bool {
+        match error {
+            ResponseError::CoordinatorNotAvailable
+            | ResponseError::CoordinatorLoadInProgress
+            | ResponseError::NotCoordinator => true,
+            // The coordinator may not know a new partition yet.
+            ResponseError::UnknownTopicOrPartition => {
+                self.replicas.image().topics.partition_by_id(key.topic_id, key.partition).is_some()
+            }
+            _ => false,
+        }
+    }
+
+    fn has_topic(&self) -> bool {
+        self.replicas.image().topics.by_name(SHARE_GROUPS_TOPIC).is_some()
+    }
+
+    /// All callers share one request to the controller.
+    async fn create_topic(&self) {
+        let mut creation = self.creation.lock().await;
+        if self.has_topic() || creation.last_attempt.is_some_and(|at| at.elapsed() < CREATION_PAUSE) {
+            return;
+        }
+
+        let operation = Operation::AutoCreateTopics(self.topic.clone());
+        let submitted = self.controller.submit(operation, Instant::now() + PATIENCE).await;
+        creation.last_attempt = Some(Instant::now());
+        let Ok(submitted) = submitted else { return };
+        self.replicas.applied(submitted.offset).await;
+
+        if let Response::AutoCreateTopics(topics) = submitted.response
+            && let Some(refused) = topics.iter().find(|topic| topic.error_code != 0)
+            && !std::mem::replace(&mut creation.has_warned, true)
+        {
+            tracing::warn!(
+                target: "kafka.coordinator.share",
+                "share groups wait until {SHARE_GROUPS_TOPIC} can be created. With fewer than three brokers, lower \
+                 share.coordinator.state.topic.replication.factor and share.coordinator.state.topic.min.isr: {}",
+                refused.error_message.as_deref().unwrap_or_default()
+            );
+        }
+    }
+}

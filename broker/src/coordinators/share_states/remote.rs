@@ -1,0 +1,171 @@
+//! Requests to the share coordinators of other brokers. Questions of one group and one API share a request.
+
+use std::collections::BTreeMap;
+use std::hash::{Hash as _, Hasher as _};
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures_util::{StreamExt as _, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_response,
+};
+use kafka_protocol::protocol::{Decodable as _, Request, StrBytes};
+use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply, StateRequest, StateSummary};
+use milena_protocol::messages::share_state::{
+    ReadShareGroupStateSummaryRequest, StateBatch, SummarizedPartition, SummaryPartition, SummaryTopic,
+    WriteShareGroupStateRequest, WriteTopic,
+};
+use uuid::Uuid;
+
+use crate::brokers::Brokers;
+use crate::coordinators::batches::Sender;
+
+/// Maximum groups whose requests are in flight for one batch of questions. Each takes a connection.
+const GROUPS_AT_ONCE: usize = 8;
+
+type Answer = Result<StateReply, StateError>;
+type Answers = BTreeMap<SharePartitionKey, Answer>;
+
+pub(super) struct StateSender(pub(super) Arc<Brokers>);
+
+impl Sender for StateSender {
+    type Question = (SharePartitionKey, StateRequest);
+    type Answer = Answer;
+
+    fn key((key, _): &Self::Question) -> i64 {
+        let mut hasher = std::hash::DefaultHasher::new();
+        key.hash(&mut hasher);
+        hasher.finish() as i64
+    }
+
+    async fn send(&self, broker: i32, questions: Vec<Self::Question>) -> Vec<Answer> {
+        let (mut keys, mut groups) = (Vec::new(), BTreeMap::<Arc<str>, Requests>::new());
+        for (key, request) in questions {
+            groups.entry(Arc::clone(&key.group)).or_default().add(&key, request);
+            keys.push(key);
+        }
+
+        let mut asked = Vec::new();
+        for (group, requests) in groups {
+            asked.push(Box::pin(self.ask_group(broker, group, requests)));
+        }
+        let answers: Vec<Answers> = stream::iter(asked).buffer_unordered(GROUPS_AT_ONCE).collect().await;
+
+        let mut answers: Answers = answers.into_iter().flatten().collect();
+        let unanswered = || Err(ResponseError::CoordinatorNotAvailable.into());
+        keys.iter().map(|key| answers.remove(key).unwrap_or_else(unanswered)).collect()
+    }
+}
+
+/// The rows of one group, for each API.
+#[derive(Default)]
+struct Requests {
+    initialize: Vec<initialize::InitializeStateData>,
+    read: Vec<read::ReadStateData>,
+    write: Vec<WriteTopic>,
+    summary: Vec<SummaryTopic>,
+    delete: Vec<delete::DeleteStateData>,
+}
+
+impl Requests {
+    fn add(&mut self, key: &SharePartitionKey, request: StateRequest) {
+        let SharePartitionKey { topic_id, partition, .. } = *key;
+        match request {
+            StateRequest::Initialize { state_epoch, start_offset } => {
+                let row = initialize::PartitionData::default().with_partition(partition);
+                let rows = vec![row.with_state_epoch(state_epoch).with_start_offset(start_offset)];
+                let topic = initialize::InitializeStateData::default().with_topic_id(topic_id);
+                self.initialize.push(topic.with_partitions(rows));
+            }
+            StateRequest::Read { leader_epoch } => {
+                let row = read::PartitionData::default().with_partition(partition).with_leader_epoch(leader_epoch);
+                self.read.push(read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![row]));
+            }
+            StateRequest::Write(row) => self.write.push(WriteTopic { topic_id, partitions: vec![row] }),
+            StateRequest::Summary => {
+                let partitions = vec![SummaryPartition { partition, leader_epoch: 0 }];
+                self.summary.push(SummaryTopic { topic_id, partitions });
+            }
+            StateRequest::Delete => {
+                let rows = vec![delete::PartitionData::default().with_partition(partition)];
+                self.delete.push(delete::DeleteStateData::default().with_topic_id(topic_id).with_partitions(rows));
+            }
+        }
+    }
+}
+
+impl StateSender {
+    /// A share-partition whose request failed has no answer.
+    async fn ask_group(&self, broker: i32, group: Arc<str>, requests: Requests) -> Answers {
+        let group_id = || StrBytes::from_string(group.to_string());
+        let mut answers = Answers::new();
+        let mut note = |topic_id: Uuid, partition: i32, error_code: i16, message: Option<&str>, reply: StateReply| {
+            let error = ResponseError::try_from_code(error_code);
+            let answer = error.map_or(Ok(reply), |error| Err(StateError { error, message: message.map(Arc::from) }));
+            answers.insert(SharePartitionKey { group: Arc::clone(&group), topic_id, partition }, answer);
+        };
+        // The five responses have the same shape, but no common type.
+        macro_rules! exchange {
+            ($request:expr, $reply:expr) => {
+                let request = $request;
+                let response = if request.topics.is_empty() { None } else { self.ask(broker, request).await };
+                for topic in response.into_iter().flat_map(|response| response.results) {
+                    for row in &topic.partitions {
+                        note(topic.topic_id, row.partition, row.error_code, row.error_message.as_deref(), $reply(row));
+                    }
+                }
+            };
+        }
+
+        exchange!(WriteShareGroupStateRequest { group_id: Arc::clone(&group), topics: requests.write }, done);
+        exchange!(ReadShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.read), stored);
+        exchange!(
+            InitializeShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.initialize),
+            done
+        );
+        exchange!(DeleteShareGroupStateRequest::default().with_group_id(group_id()).with_topics(requests.delete), done);
+        exchange!(
+            ReadShareGroupStateSummaryRequest { group_id: Arc::clone(&group), topics: requests.summary },
+            summarized
+        );
+        answers
+    }
+
+    async fn ask<R: Request + Send + Sync>(&self, broker: i32, request: R) -> Option<R::Response> {
+        let asked = async {
+            let (version, mut body) = (R::VERSIONS.max, BytesMut::new());
+            request.encode(&mut body, version).map_err(io::Error::other)?;
+            let mut answer = self.0.ask(broker, R::KEY, version, &body).await?;
+            R::Response::decode(&mut answer, version).map_err(io::Error::other)
+        };
+        let note = |error: &io::Error| {
+            tracing::debug!(target: "kafka.coordinator.share", "the coordinator, broker {broker}, did not answer: {error}");
+        };
+        asked.await.inspect_err(note).ok()
+    }
+}
+
+fn done<T>(_: &T) -> StateReply {
+    StateReply::default()
+}
+
+fn stored(row: &read_share_group_state_response::PartitionResult) -> StateReply {
+    let batches = row.state_batches.iter().map(|batch| StateBatch {
+        first_offset: batch.first_offset,
+        last_offset: batch.last_offset,
+        delivery_state: batch.delivery_state,
+        delivery_count: batch.delivery_count,
+    });
+    let summary = StateSummary { state_epoch: row.state_epoch, start_offset: row.start_offset, ..Default::default() };
+    StateReply { summary, batches: batches.collect() }
+}
+
+fn summarized(row: &SummarizedPartition) -> StateReply {
+    let SummarizedPartition { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = *row;
+    let summary = StateSummary { state_epoch, leader_epoch, start_offset, delivery_complete_count };
+    StateReply { summary, batches: Vec::new() }
+}

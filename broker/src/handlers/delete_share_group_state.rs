@@ -1,0 +1,34 @@
+//! DeleteShareGroupState (key 86): a group coordinator deletes the state of share-partitions.
+//!
+//! Version 0 (KIP-932). Source: `KafkaApis.handleDeleteShareGroupStateRequest`.
+
+use kafka_protocol::messages::delete_share_group_state_request::DeleteStateData;
+use kafka_protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
+use kafka_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
+use milena_coordinator::share_state::StateRequest;
+
+use super::context::Context;
+use super::permission::OnCluster;
+use super::share_coordinator::{Row, ask_share_coordinator};
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: DeleteShareGroupStateRequest,
+    cluster_action: OnCluster,
+) -> DeleteShareGroupStateResponse {
+    let asked = |topic: DeleteStateData| {
+        (topic.topic_id, topic.partitions.iter().map(|row| (row.partition, StateRequest::Delete)).collect())
+    };
+    let topics = request.topics.into_iter().map(asked).collect();
+    let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
+
+    let results = answers.into_iter().map(|(topic_id, rows)| {
+        DeleteStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    });
+    DeleteShareGroupStateResponse::default().with_results(results.collect())
+}
+
+fn result(row: &Row) -> PartitionResult {
+    let result = PartitionResult::default().with_partition(row.partition);
+    result.with_error_code(row.error_code).with_error_message(row.message())
+}

@@ -1,0 +1,38 @@
+//! InitializeShareGroupState (key 83): a group coordinator begins the state of share-partitions.
+//!
+//! Version 0 (KIP-932). Source: `KafkaApis.handleInitializeShareGroupStateRequest`.
+
+use kafka_protocol::messages::initialize_share_group_state_request::PartitionData;
+use kafka_protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
+use kafka_protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
+use milena_coordinator::share_state::StateRequest;
+
+use super::context::Context;
+use super::permission::OnCluster;
+use super::share_coordinator::{Row, Topics, ask_share_coordinator};
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: InitializeShareGroupStateRequest,
+    cluster_action: OnCluster,
+) -> InitializeShareGroupStateResponse {
+    let allowed = cluster_action.check(context);
+    let asked = |PartitionData { partition, state_epoch, start_offset, .. }| {
+        (partition, StateRequest::Initialize { state_epoch, start_offset })
+    };
+    // Only in this API does Kafka skip a topic without partitions.
+    let topics = request.topics.into_iter().filter(|topic| allowed.is_err() || !topic.partitions.is_empty());
+    let topics: Topics =
+        topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().map(asked).collect())).collect();
+    let answers = ask_share_coordinator(context, allowed, &request.group_id, topics).await;
+
+    let results = answers.into_iter().map(|(topic_id, rows)| {
+        InitializeStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    });
+    InitializeShareGroupStateResponse::default().with_results(results.collect())
+}
+
+fn result(row: &Row) -> PartitionResult {
+    let result = PartitionResult::default().with_partition(row.partition);
+    result.with_error_code(row.error_code).with_error_message(row.message())
+}

@@ -1,0 +1,50 @@
+//! ReadShareGroupState (key 84): the leader of a partition reads the state of a share group, and fences earlier leaders.
+//!
+//! Version 0 (KIP-932). Source: `KafkaApis.handleReadShareGroupStateRequest`.
+
+use kafka_protocol::messages::read_share_group_state_request::ReadStateData;
+use kafka_protocol::messages::read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch};
+use kafka_protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
+use milena_coordinator::share_state::StateRequest;
+
+use super::context::Context;
+use super::permission::OnCluster;
+use super::share_coordinator::{Row, ask_share_coordinator};
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: ReadShareGroupStateRequest,
+    cluster_action: OnCluster,
+) -> ReadShareGroupStateResponse {
+    let asked = |topic: ReadStateData| {
+        let rows = topic.partitions.iter();
+        (
+            topic.topic_id,
+            rows.map(|row| (row.partition, StateRequest::Read { leader_epoch: row.leader_epoch })).collect(),
+        )
+    };
+    let topics = request.topics.into_iter().map(asked).collect();
+    let answers = ask_share_coordinator(context, cluster_action.check(context), &request.group_id, topics).await;
+
+    let results = answers.into_iter().map(|(topic_id, rows)| {
+        ReadStateResult::default().with_topic_id(topic_id).with_partitions(rows.iter().map(result).collect())
+    });
+    ReadShareGroupStateResponse::default().with_results(results.collect())
+}
+
+fn result(row: &Row) -> PartitionResult {
+    let batches = row.reply.batches.iter().map(|batch| {
+        StateBatch::default()
+            .with_first_offset(batch.first_offset)
+            .with_last_offset(batch.last_offset)
+            .with_delivery_state(batch.delivery_state)
+            .with_delivery_count(batch.delivery_count)
+    });
+    PartitionResult::default()
+        .with_partition(row.partition)
+        .with_error_code(row.error_code)
+        .with_error_message(row.message())
+        .with_state_epoch(row.reply.summary.state_epoch)
+        .with_start_offset(row.reply.summary.start_offset)
+        .with_state_batches(batches.collect())
+}

@@ -1,0 +1,91 @@
+//! Asks this broker's share coordinator about the partitions of a request (keys 83 to 87).
+//!
+//! Source: `ShareCoordinatorService`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply, StateRequest};
+use uuid::Uuid;
+
+use super::ask_coordinator::side_by_side;
+use super::context::Context;
+
+/// The answer for one partition.
+pub(super) struct Row {
+    pub(super) partition: i32,
+    pub(super) error_code: i16,
+    pub(super) error_message: Option<Arc<str>>,
+    pub(super) reply: StateReply,
+}
+
+impl Row {
+    fn new(partition: i32, answer: Result<StateReply, StateError>) -> Self {
+        let (error_code, error_message, reply) = match answer {
+            Ok(reply) => (0, None, reply),
+            Err(StateError { error, message }) => (error.code(), message, StateReply::default()),
+        };
+        Self { partition, error_code, error_message, reply }
+    }
+
+    /// The error message for the messages of the `kafka-protocol` crate.
+    pub(super) fn message(&self) -> Option<StrBytes> {
+        self.error_message.as_deref().map(|message| StrBytes::from_string(message.to_owned()))
+    }
+}
+
+/// The partitions of a request, by topic.
+pub(super) type Topics = Vec<(Uuid, Vec<(i32, StateRequest)>)>;
+
+/// Answers each partition once; its last row counts. As in Kafka, the answer is empty if the group's id is, or if a topic has no
+/// partitions.
+pub(super) async fn ask_share_coordinator(
+    context: &Context<'_>,
+    allowed: Result<(), ResponseError>,
+    group: &str,
+    topics: Topics,
+) -> Vec<(Uuid, Vec<Row>)> {
+    if let Err(denial) = allowed {
+        let denial = StateError::from(denial);
+        let denied = |(partition, _)| Row::new(partition, Err(denial.clone()));
+        return topics.into_iter().map(|(topic_id, rows)| (topic_id, rows.into_iter().map(denied).collect())).collect();
+    }
+    if group.is_empty() || topics.iter().any(|(_, rows)| rows.is_empty()) {
+        return Vec::new();
+    }
+
+    let (group, mut requests) = (Arc::<str>::from(group), BTreeMap::new());
+    for (topic_id, rows) in topics {
+        for (partition, request) in rows {
+            requests.insert(SharePartitionKey { group: Arc::clone(&group), topic_id, partition }, request);
+        }
+    }
+    let answers = side_by_side(requests.into_iter().collect(), |(key, request)| ask(context, key, request)).await;
+
+    let mut topics = BTreeMap::<Uuid, Vec<Row>>::new();
+    for (topic_id, row) in answers {
+        topics.entry(topic_id).or_default().push(row);
+    }
+    topics.into_iter().collect()
+}
+
+async fn ask(context: &Context<'_>, key: SharePartitionKey, request: StateRequest) -> (Uuid, Row) {
+    let operation = match request {
+        StateRequest::Initialize { .. } => "initialize share group state",
+        StateRequest::Read { .. } => "read share group state",
+        StateRequest::Write(_) => "write share group state",
+        StateRequest::Summary => "read share group state summary",
+        StateRequest::Delete => "delete share group state",
+    };
+    let (topic_id, partition, name) = (key.topic_id, key.partition, key.to_string());
+    let answer = context.node.coordinators.share_coordinator.ask(&name, (key, request)).await;
+    drop(name);
+
+    let answer = answer.settled().await.unwrap_or_else(|error| {
+        let reason = StateError::from(error).message.unwrap_or_else(|| error.to_string().into());
+        Err(StateError { error, message: Some(format!("Unable to {operation}: {reason}").into()) })
+    });
+    (topic_id, Row::new(partition, answer))
+}
