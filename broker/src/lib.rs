@@ -34,6 +34,7 @@ pub mod replica;
 mod replication;
 pub mod sasl;
 pub mod server;
+pub mod share;
 mod startup;
 mod topic_settings;
 

@@ -34,6 +34,7 @@ use crate::metrics::{Counters, LogCleanerMetrics};
 use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
 use crate::sasl::Sasl;
+use crate::share::Shares;
 
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,6 +63,8 @@ pub struct Node {
     pub coordinators: Coordinators,
     /// Fetch sessions of all connections.
     pub fetch_sessions: Mutex<FetchSessions>,
+    /// The sessions and windows of share groups.
+    pub shares: Arc<Shares>,
     /// What followers wait for.
     pub followers: FollowerSessions,
     /// Leaders that have just gone.

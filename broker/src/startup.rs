@@ -58,6 +58,7 @@ use crate::replica::hanging;
 use crate::replica::host::Host;
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
+use crate::share::Shares;
 use crate::topic_settings::LiveTopicSettings;
 use crate::{Broker, descriptors, kept_security, metadata_updates, replication};
 
@@ -259,6 +260,7 @@ impl Opened {
             &controller,
             &config.static_config,
         );
+        let shares = Shares::new(&replicas, &live, &coordinators.share_states, &env.clock);
         Ok(Arc::new(Node {
             id: config.node_id,
             broker_epoch,
@@ -270,6 +272,7 @@ impl Opened {
             replicas,
             coordinators,
             fetch_sessions: Mutex::new(fetch_sessions),
+            shares,
             followers: FollowerSessions::default(),
             departed: Departed::default(),
             has_current_acls: is_broker.into(),
@@ -297,6 +300,7 @@ async fn begin_duties(
 ) -> Result<(), StartError> {
     if node.config.process_roles.broker {
         node.coordinators.run(&node.controller, stopped);
+        duties.spawn(Arc::clone(&node.shares).run(stopped.clone()));
         duties.spawn(replication::run(Arc::clone(node), Arc::clone(&node.brokers), stopped.clone()));
         unfence(node).await?;
         duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));

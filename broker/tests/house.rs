@@ -56,6 +56,8 @@ fn the_layers_below_do_not_know_those_above() {
         ("src/handlers", "crate::server"),
         ("src/fetch", "crate::handlers"),
         ("src/fetch", "crate::server"),
+        ("src/share", "crate::handlers"),
+        ("src/share", "crate::node"),
         ("src/replica", "crate::fetch"),
         ("src/replica", "crate::handlers"),
         ("src/replica", "crate::coordinators"),

@@ -9,6 +9,7 @@ use milena_coordinator::group::settings::{GroupSettings, MigrationPolicy};
 use milena_coordinator::share_state::ShareStateSettings;
 use milena_coordinator::transaction::settings::TransactionSettings;
 use milena_protocol::Codec;
+use milena_share::{Bounded, ShareSettings};
 use milena_storage::LogConfig;
 
 use super::{
@@ -54,6 +55,8 @@ settings! {
     transaction_partition_verification_enable: bool = values.boolean("transaction.partition.verification.enable"),
     add_partitions_to_txn_retry_backoff_ms: i32 = values.int("add.partitions.to.txn.retry.backoff.ms"),
     add_partitions_to_txn_retry_backoff_max_ms: i32 = values.int("add.partitions.to.txn.retry.backoff.max.ms"),
+    /// The keys of the delivery to share groups.
+    share: ShareSettings = share(values),
 
     // connections
     /// -1 leaves the system's.
@@ -193,6 +196,29 @@ fn groups(values: &Values) -> GroupSettings {
 
 fn codec(id: i32) -> Codec {
     u8::try_from(id).ok().and_then(Codec::from_id).unwrap_or(Codec::None)
+}
+
+fn share(values: &Values) -> ShareSettings {
+    let bounded =
+        |min, default, max| Bounded { min: values.int(min), default: values.int(default), max: values.int(max) };
+    ShareSettings {
+        record_lock_duration_ms: bounded(
+            "group.share.min.record.lock.duration.ms",
+            "group.share.record.lock.duration.ms",
+            "group.share.max.record.lock.duration.ms",
+        ),
+        delivery_count_limit: bounded(
+            "group.share.min.delivery.count.limit",
+            "group.share.delivery.count.limit",
+            "group.share.max.delivery.count.limit",
+        ),
+        partition_max_record_locks: bounded(
+            "group.share.min.partition.max.record.locks",
+            "group.share.partition.max.record.locks",
+            "group.share.max.partition.max.record.locks",
+        ),
+        max_share_sessions: values.int("group.share.max.share.sessions"),
+    }
 }
 
 fn listener_limits(set: &BTreeMap<String, String>) -> Result<BTreeMap<String, ListenerLimits>, ConfigError> {

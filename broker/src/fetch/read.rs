@@ -51,7 +51,8 @@ pub enum Source<'a> {
 /// How long a read may wait.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    max_ms: i32,
+    /// What the reader has asked for.
+    pub max_ms: i32,
     /// When the wait ends; `None` for at once.
     pub deadline: Option<Instant>,
 }
@@ -148,6 +149,12 @@ impl Read<'_> {
                 return self.plan_again(&rows);
             }
         }
+    }
+
+    /// How many more bytes the read would wait for; 0 if it would return at once.
+    pub fn missing_bytes(&self) -> i64 {
+        let (rows, min_bytes) = (self.plan_all(), i64::from(self.min_bytes.min(self.max_bytes)));
+        if self.is_ready(&rows, min_bytes) { 0 } else { min_bytes - self.bytes_to_be_had(&rows) }
     }
 
     /// Waits for records behind those of `rows`, or whatever else the reader must hear of.

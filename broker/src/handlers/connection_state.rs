@@ -1,13 +1,14 @@
 //! What requests leave behind on their connection.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::refusals::Refusals;
 use crate::metrics::clients::Connected;
+use crate::share::SessionOwner;
 
 /// The part of a connection that handlers change. One handler at a time runs on a connection.
 #[derive(Debug, Default)]
@@ -16,6 +17,7 @@ pub struct ConnectionState {
     pub(super) has_produced: AtomicBool,
     pub(super) refusals: Mutex<Refusals>,
     pub(crate) connected: Arc<Connected>,
+    pub(super) share_sessions: OnceLock<SessionOwner>,
 }
 
 impl ConnectionState {
@@ -25,6 +27,7 @@ impl ConnectionState {
             mute: Mute::default(),
             has_produced: false.into(),
             refusals: Mutex::default(),
+            share_sessions: OnceLock::new(),
         }
     }
 

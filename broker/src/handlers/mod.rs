@@ -5,6 +5,7 @@
 
 #![deny(unused_variables, unused_must_use, reason = "a handler must check the permissions that it is given")]
 
+mod acknowledgements;
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -82,7 +83,9 @@ mod repeated_names;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod served_on;
+mod share_acknowledge;
 mod share_coordinator;
+mod share_fetch;
 mod sync_group;
 mod throttle_time;
 mod throttling;
@@ -264,6 +267,8 @@ apis! {
     PushTelemetry 0..=0 => push_telemetry (message) [];
     ListConfigResources 0..=1 => list_config_resources (message) [DescribeConfigs OnCluster];
     DescribeTopicPartitions 0..=0 => describe_topic_partitions (message) [Describe OnTopic];
+    ShareFetch 1..=2 => share_fetch (raw async) [Read OnGroup, Read OnTopic];
+    ShareAcknowledge 1..=2 => share_acknowledge (message async) [Read OnGroup, Read OnTopic];
     AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
     RemoveRaftVoter 0..=0 => remove_raft_voter (message async) [Alter OnCluster];
     UpdateRaftVoter 0..=0 => update_raft_voter (message async) [ClusterAction OnCluster];

@@ -7,6 +7,7 @@ use milena_protocol::fetch_response::FetchResponse;
 /// The messages of the `kafka-protocol` crate, and our own where it lacks a version.
 mod messages {
     pub(super) use kafka_protocol::messages::*;
+    pub(super) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
     pub(super) use milena_protocol::messages::share_state::{
         ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
     };
@@ -142,6 +143,8 @@ error_codes! {
     RenewDelegationTokenResponse: error_code;
     SaslAuthenticateResponse: error_code;
     SaslHandshakeResponse: error_code;
+    ShareAcknowledgeResponse: error_code, responses.partitions.error_code;
+    ShareFetchResponse: error_code, responses.partitions.error_code, responses.partitions.acknowledge_error_code;
     SyncGroupResponse: error_code;
     TxnOffsetCommitResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;

@@ -1,7 +1,7 @@
 //! Charges requests to the quotas of their clients (KIP-13, KIP-124, KIP-599).
 //!
 //! A request that exceeds a quota is served and answered at once. The answer carries the longest throttle time of all its
-//! quotas, and the connection reads no request for that long (KIP-219). Only Fetch differs: its answer is empty.
+//! quotas, and the connection reads no request for that long (KIP-219). Only Fetch and ShareFetch differ: their answers are empty.
 //! Fetches of followers and transaction markers are exempt.
 
 use std::future::{Future, poll_fn};
@@ -48,8 +48,8 @@ pub(super) async fn charge(context: &Context<'_>, request_bytes: usize, handler:
 fn is_exempt(context: &Context<'_>) -> bool {
     let connection = context.connection;
     match ApiKey::try_from(context.key) {
-        // The handler of Fetch charges consumers itself.
-        Ok(ApiKey::Fetch) => true,
+        // These handlers charge consumers themselves.
+        Ok(ApiKey::Fetch | ApiKey::ShareFetch) => true,
         Ok(ApiKey::WriteTxnMarkers) => OnCluster::listed(AclOperation::ClusterAction).allows(context),
         // It comes before the login, when the user is not known yet.
         Ok(ApiKey::ApiVersions) => {
@@ -59,7 +59,7 @@ fn is_exempt(context: &Context<'_>) -> bool {
     }
 }
 
-/// The quotas of the consumer that sent a Fetch.
+/// The quotas of the consumer that sent a Fetch or a ShareFetch.
 pub(super) struct ConsumerQuotas {
     bytes: Option<Quota>,
     time: Option<Quota>,

@@ -9,6 +9,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use milena_net::memory::{Answering, Held};
 use milena_net::{Accepted, Ended, Frame, FrameError, FrameReader, Seat, Sender};
 use milena_protocol::file_range::Chunk;
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use super::authentication::{Authentication, Lease};
 use super::counting::{Counting, Received};
 use super::log;
-use super::weight::{Weight, reads_offsets, weight};
+use super::weight::{Weight, ends_with_peer, reads_offsets, weight};
 use crate::handlers::context::ConnectionInfo;
 use crate::handlers::{self, Outcome, Reply};
 use crate::node::Node;
@@ -111,6 +112,7 @@ pub(super) async fn run(
         info,
         lease: None,
         frames,
+        ahead: None,
         answers: Answers { sender, counting, seat, waiting: VecDeque::new(), ready_bytes: 0 },
         stop,
     };
@@ -129,6 +131,8 @@ struct Connection {
     info: ConnectionInfo,
     lease: Option<Lease>,
     frames: FrameReader,
+    /// The next frame, if it came while we watched for the end of the stream.
+    ahead: Option<Box<Frame>>,
     answers: Answers,
     stop: watch::Receiver<bool>,
     max_frame: i32,
@@ -231,6 +235,9 @@ impl Connection {
 
     async fn next_event(&mut self) -> Event {
         let room = self.answers.waiting.len() < MAX_WAITING && self.answers.ready_bytes < READY_BYTES_MAX;
+        if let Some(frame) = self.ahead.take_if(|_| room) {
+            return Event::Received(Ok(Some(*frame)));
+        }
         tokio::select! {
             biased;
             _ = self.stop.wait_for(|stop| *stop) => Event::Stopping,
@@ -244,6 +251,7 @@ impl Connection {
     async fn dispatch(&mut self, Frame { bytes, held }: Frame) -> Result<Waiting, End> {
         let (node, info, stop) = (&self.node, &self.info, self.stop.clone());
         let (seat, request) = (Arc::clone(&self.answers.seat), self.answers.counting.received(&bytes));
+        let gone = ends_with_peer(&bytes).then(|| Box::pin(gone(&mut self.frames, self.max_frame, &mut self.ahead)));
         let dispatched = pin!(async {
             let answered = async {
                 match weight(&bytes) {
@@ -259,6 +267,7 @@ impl Connection {
                 // Counted from now on: an answer before it may wait for a peer that does not read.
                 reply = answered => Ok(Waiting::new(&seat, request, reply)),
                 () = overdue(stop) => Err(End::Quiet),
+                Some(()) = OptionFuture::from(gone) => Err(End::Quiet),
             };
             drop(held);
             reply
@@ -347,6 +356,17 @@ impl Answers {
 /// Waits for `time`, or until the broker stops.
 pub(super) async fn pause(time: Duration, mut stop: watch::Receiver<bool>) {
     let _ = tokio::time::timeout(time, stop.wait_for(|stop| *stop)).await;
+}
+
+/// Ends when the peer closes the connection without another request. Such a request is kept in `ahead`.
+async fn gone(frames: &mut FrameReader, max_frame: i32, ahead: &mut Option<Box<Frame>>) {
+    match frames.next(max_frame).await {
+        Ok(None) | Err(FrameError::Io(_)) => return,
+        Ok(Some(frame)) => *ahead = Some(Box::new(frame)),
+        // The next read reports it again.
+        Err(FrameError::Size { .. }) => {}
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Ends some time after the broker began to stop: a long poll must not hold it up.

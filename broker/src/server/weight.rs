@@ -37,6 +37,7 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
             Weight::Light
         }
         Ok(ApiKey::Fetch) if version >= FETCH_AS_STORED => Weight::Light,
+        Ok(ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => Weight::Light,
         _ => Weight::Answer,
     }
 }
@@ -44,6 +45,14 @@ pub(super) fn weight(frame: &[u8]) -> Weight {
 /// Whether the request is answered at once with what is replicated. It must see what its connection has written before, as in Kafka,
 /// so it waits for the earlier answers.
 pub(super) fn reads_offsets(frame: &[u8]) -> bool {
-    let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
-    key == Some(ApiKey::OffsetFetch)
+    key(frame) == Some(ApiKey::OffsetFetch)
+}
+
+/// Whether the request must end as soon as its peer has gone. A ShareFetch would otherwise lock records for nobody.
+pub(super) fn ends_with_peer(frame: &[u8]) -> bool {
+    key(frame) == Some(ApiKey::ShareFetch)
+}
+
+fn key(frame: &[u8]) -> Option<ApiKey> {
+    frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok())
 }

@@ -1,0 +1,61 @@
+//! What holds for one share group: its own configs within the broker's bounds, or else the broker's values.
+//!
+//! Source: `ShareGroupConfig`, `ShareGroupConfigProvider`.
+
+use std::sync::Arc;
+
+use milena_metadata::group_config::OffsetReset;
+use milena_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+
+/// The broker's value of a key, and the bounds for a group's own value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Bounded {
+    pub min: i32,
+    pub default: i32,
+    pub max: i32,
+}
+
+/// The broker's keys `group.share.*` that concern the delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each field is named as its key")]
+pub struct ShareSettings {
+    pub record_lock_duration_ms: Bounded,
+    pub delivery_count_limit: Bounded,
+    pub partition_max_record_locks: Bounded,
+    pub max_share_sessions: i32,
+}
+
+/// The keys `share.*` of a group that concern the delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each field is named as its key")]
+pub struct ShareConfig {
+    pub record_lock_duration_ms: i32,
+    pub delivery_count_limit: i16,
+    pub partition_max_record_locks: i32,
+    pub auto_offset_reset: OffsetReset,
+    pub renew_acknowledge_enable: bool,
+    /// Whether `share.isolation.level` is `read_committed`.
+    pub is_read_committed: bool,
+}
+
+impl ShareConfig {
+    /// What holds for this group now.
+    pub fn of(group: &Arc<str>, image: &MetadataImage, settings: &ShareSettings) -> Self {
+        let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };
+        let configs = image.configs.get(&resource);
+        let own = |key: &str| configs.get(key).map(|value| value.trim());
+        let number = |key: &str, Bounded { min, default, max }| {
+            own(key).and_then(|value| value.parse::<i32>().ok()).map_or(default, |value| value.min(max).max(min))
+        };
+        Self {
+            record_lock_duration_ms: number("share.record.lock.duration.ms", settings.record_lock_duration_ms),
+            delivery_count_limit: number("share.delivery.count.limit", settings.delivery_count_limit) as i16,
+            partition_max_record_locks: number("share.partition.max.record.locks", settings.partition_max_record_locks),
+            auto_offset_reset: own("share.auto.offset.reset").and_then(OffsetReset::parse).unwrap_or_default(),
+            renew_acknowledge_enable: !own("share.renew.acknowledge.enable")
+                .is_some_and(|value| value.eq_ignore_ascii_case("false")),
+            is_read_committed: own("share.isolation.level") == Some("read_committed"),
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! What the leader of a partition decides for share groups (KIP-932): which member gets which record, and what must be stored.
+//!
+//! A [`Window`] belongs to one group and one partition. [`Sessions`] knows which member fetches from which partitions. The
+//! broker reads the log, waits, and calls the share coordinator.
+//!
+//! Absent on purpose: IO, clocks, randomness, hash order. The time is an argument.
+
+mod config;
+mod session;
+mod window;
+
+pub use config::{Bounded, ShareConfig, ShareSettings};
+pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
+pub use window::{Ask, Batch, Change, Counted, Refusal, Window, are_well_formed};
+
+/// Milliseconds on a clock that never jumps.
+pub type Millis = i64;

@@ -1,0 +1,215 @@
+//! ShareFetch (key 78): a member of a share group acknowledges records, and acquires the next ones (KIP-932).
+//!
+//! Versions 1-2: v2 an exact limit of records (KIP-1206), and renewals (KIP-1222). `share::Fetch` reads and waits; this handler
+//! checks permissions, keeps the session and encodes. Source: `KafkaApis.handleShareFetchRequest`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use kafka_protocol::ResponseError;
+use milena_protocol::Chunk;
+use milena_protocol::messages::flexible::{Field as _, Records, Sink};
+use milena_protocol::messages::share_fetch::{FetchedPartition, FetchedTopic, ShareFetchRequest, ShareFetchResponse};
+use milena_share::{Ask, FINAL_EPOCH, Member, PartitionId, ShareConfig};
+
+use super::acknowledgements::{Acknowledged, Leaders, check_partition, member};
+use super::context::Context;
+use super::errors::code_of;
+use super::outcome::HasOutcome as _;
+use super::permission::{OnGroup, OnTopic};
+use super::throttling::ConsumerQuotas;
+use super::{Reply, decode};
+use crate::fetch::read::Wait;
+use crate::share::{Delivered, Failure, Fetch};
+
+/// The `ShareAcquireMode` in which `MaxRecords` holds exactly.
+const RECORD_LIMIT: i8 = 1;
+
+/// The rows of an answer, in the order of the fetch.
+type Rows = Vec<(PartitionId, FetchedPartition)>;
+
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
+    let request: ShareFetchRequest = match decode(context, body) {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
+    let response = match Box::pin(serve(context, &request, read_group, read_topic)).await {
+        Ok(response) => response,
+        Err(error) => {
+            // The member would otherwise ask again at once.
+            if error == ResponseError::ShareSessionLimitReached {
+                tokio::time::sleep(Duration::from_millis(request.max_wait_ms.max(0) as u64)).await;
+            }
+            ShareFetchResponse { error_code: error.code(), ..Default::default() }
+        }
+    };
+
+    let mut frame = BytesMut::with_capacity(256);
+    context.head().put(&mut frame);
+    let mut sink = Sink::new(&mut frame, context.version);
+    response.write(&mut sink);
+    Reply::Chunks(sink.into_frame(), response.outcome())
+}
+
+async fn serve(
+    context: &Context<'_>,
+    request: &ShareFetchRequest,
+    read_group: OnGroup,
+    read_topic: OnTopic,
+) -> Result<ShareFetchResponse, ResponseError> {
+    let member = member(context, read_group, request.group_id.clone(), request.member_id.clone())?;
+    if request.is_renew_ack
+        && [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms] != [0; 4]
+    {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let mut rows = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let has_acknowledgements = rows.any(|row| !row.acknowledgement_batches.is_empty());
+    if has_acknowledgements && request.share_session_epoch == 0 {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let partitions = session(context, &member, request)?;
+
+    let shares = &context.node.shares;
+    let config = shares.config(&member.group);
+    let topics = if has_acknowledgements { &request.topics[..] } else { &[] };
+    let acknowledged = Acknowledged::begin(context, read_topic, &member, &config, topics, request.is_renew_ack);
+    if request.share_session_epoch == FINAL_EPOCH {
+        shares.end_session(&member);
+    }
+    let partitions = if request.is_renew_ack { Vec::new() } else { partitions };
+    let (rows, throttle_time_ms) = match fetch(context, read_topic, &member, &config, request, partitions).await {
+        Ok(rows) => (rows, 0),
+        Err(throttle_time_ms) => (Vec::new(), throttle_time_ms),
+    };
+
+    let mut rows: BTreeMap<PartitionId, FetchedPartition> = {
+        let mut sessions = shares.sessions();
+        let must_answer = |(partition, row): &(PartitionId, FetchedPartition)| {
+            sessions.must_answer(&member, *partition, !row.acquired_records.is_empty(), row.error_code != 0)
+        };
+        rows.into_iter().filter(must_answer).collect()
+    };
+    for (partition, verdict) in acknowledged.verdicts().await {
+        let row = rows.entry(partition).or_default();
+        (row.acknowledge_error_code, row.acknowledge_error_message) = verdict;
+    }
+
+    let (mut responses, mut leaders) = (Vec::<FetchedTopic>::new(), Leaders::default());
+    for (partition @ (topic_id, partition_index), row) in rows {
+        let row = FetchedPartition {
+            partition_index,
+            current_leader: leaders.name(context, partition, row.error_code),
+            ..row
+        };
+        match responses.last_mut().filter(|topic| topic.topic_id == topic_id) {
+            Some(topic) => topic.partitions.push(row),
+            None => responses.push(FetchedTopic { topic_id, partitions: vec![row] }),
+        }
+    }
+    Ok(ShareFetchResponse {
+        throttle_time_ms,
+        acquisition_lock_timeout_ms: config.record_lock_duration_ms,
+        responses,
+        node_endpoints: leaders.endpoints(context),
+        ..Default::default()
+    })
+}
+
+/// Opens or continues the session, and returns the partitions to fetch.
+fn session(
+    context: &Context<'_>,
+    member: &Member,
+    request: &ShareFetchRequest,
+) -> Result<Vec<PartitionId>, ResponseError> {
+    let (shares, epoch) = (&context.node.shares, request.share_session_epoch);
+    if epoch == 0 {
+        let owner = context.connection.state.share_sessions.get_or_init(|| shares.session_owner());
+        let sessions_max = context.node.settings().share.max_share_sessions as usize;
+        shares.sessions().open(member, owner.id, sessions_max)?;
+    } else {
+        shares.sessions().proceed(member, epoch)?;
+    }
+    if epoch == FINAL_EPOCH {
+        return Ok(Vec::new());
+    }
+
+    let added = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row.partition_index)));
+    let forgotten = request.forgotten_topics_data.iter().filter(|_| epoch != 0);
+    let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+    let partitions = shares.sessions().update(member, added, forgotten);
+    partitions.inspect_err(|_| shares.end_session(member))
+}
+
+/// Acquires records. Returns the throttle time in milliseconds instead, if the member has used up its quota.
+async fn fetch(
+    context: &Context<'_>,
+    read: OnTopic,
+    member: &Member,
+    config: &ShareConfig,
+    request: &ShareFetchRequest,
+    mut partitions: Vec<PartitionId>,
+) -> Result<Rows, i32> {
+    let (image, mut rows) = (context.node.image(), Rows::new());
+    partitions.retain(|&partition| {
+        let refused = check_partition(context, &image, read, partition).err();
+        rows.extend(refused.map(|error| (partition, failed(error, None))));
+        refused.is_none()
+    });
+    drop(image);
+    if request.max_records <= 0 || request.max_bytes <= 0 {
+        partitions.clear();
+    }
+
+    let quotas = ConsumerQuotas::of(context);
+    let quota_bytes = quotas.as_ref().map_or(i32::MAX, |quotas| quotas.bytes_max(context));
+    let max_bytes = request.max_bytes.min(context.node.settings().fetch_max_bytes).min(quota_bytes).max(1);
+    let ask = Ask {
+        member: Arc::clone(&member.id),
+        max_records: request.max_records.into(),
+        batch_size: request.batch_size.into(),
+        is_exact: request.share_acquire_mode == RECORD_LIMIT,
+    };
+    let (shares, group, wait) = (&context.node.shares, &member.group, Wait::from_now(request.max_wait_ms));
+    let fetch = Fetch { shares, group, config, ask, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
+
+    let mut outcomes = Vec::new();
+    let reading = async {
+        outcomes = fetch.records(&partitions).await;
+        outcomes.iter().flatten().flatten().filter_map(|delivered| delivered.records.as_ref()).map(Chunk::len).sum()
+    };
+    let charged = match quotas {
+        Some(quotas) => quotas.charge(context, reading, |bytes| *bytes).await,
+        None => Ok(reading.await),
+    };
+    for (partition, outcome) in partitions.into_iter().zip(outcomes) {
+        match outcome {
+            // Kafka keeps these records locked, although it does not send them.
+            Some(Ok(delivered)) if charged.is_err() => fetch.take_back(partition, &delivered),
+            Some(outcome) => rows.push((partition, row(outcome))),
+            None => {}
+        }
+    }
+    charged.map(|_| rows)
+}
+
+fn row(outcome: Result<Delivered, Failure>) -> FetchedPartition {
+    match outcome {
+        Ok(Delivered { records, acquired }) => FetchedPartition {
+            records: Records(records.into_iter().collect()),
+            acquired_records: acquired,
+            ..Default::default()
+        },
+        Err(Failure::Partition(error)) => failed(code_of(&error), None),
+        Err(Failure::State(failure)) => failed(failure.error, failure.message),
+    }
+}
+
+fn failed(error: ResponseError, error_message: Option<Arc<str>>) -> FetchedPartition {
+    FetchedPartition { error_code: error.code(), error_message, ..Default::default() }
+}

@@ -1,0 +1,293 @@
+//! Reads and acquires records for one ShareFetch, and waits for some without polling.
+//!
+//! Appends wake the fetch, and so do changes of a window. It plans and checks its reads as Fetch does (`fetch::read`).
+//! Source: `DelayedShareFetch`, `ShareFetchUtils`.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use milena_coordinator::share_state::SharePartitionKey;
+use milena_protocol::messages::share_fetch::AcquiredRecords;
+use milena_protocol::{Chunk, FileRange, Offset};
+use milena_share::{Ask, PartitionId, ShareConfig};
+use milena_storage::ReadError;
+use milena_storage::error::CorruptFile;
+use tokio::time::{Instant, timeout_at};
+
+use super::Shares;
+use super::batches::Batches;
+use super::partition::{SharePartition, Stored};
+use crate::coordinators::StateError;
+use crate::fetch::read::{Read, Source, Wait, checked};
+use crate::fetch::session::{TopicKey, Wanted};
+use crate::metrics::traffic::Counted;
+use crate::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
+use crate::replica::waiters::FetchWaiter;
+
+/// What a member fetches.
+pub struct Fetch<'a> {
+    /// The sessions and windows.
+    pub shares: &'a Arc<Shares>,
+    /// The group's id.
+    pub group: &'a Arc<str>,
+    /// What holds for the group.
+    pub config: &'a ShareConfig,
+    /// The member, and its limits of records.
+    pub ask: Ask,
+    /// The fetch waits for this many bytes.
+    pub min_bytes: i32,
+    /// The limit of all partitions together. The first batch may exceed it.
+    pub max_bytes: i32,
+    /// How long it may wait.
+    pub wait: Wait,
+}
+
+/// What one partition has for the member.
+#[derive(Debug, Default)]
+pub struct Delivered {
+    /// Whole batches.
+    pub records: Option<Chunk>,
+    /// The offsets among them that the member holds now.
+    pub acquired: Vec<AcquiredRecords>,
+}
+
+/// Why a partition delivers nothing.
+#[derive(Debug)]
+pub enum Failure {
+    /// This broker does not lead it, or its storage failed.
+    Partition(PartitionError),
+    /// The share coordinator did not give or take its state.
+    State(StateError),
+}
+
+/// One partition of a fetch.
+struct Row {
+    key: SharePartitionKey,
+    /// Its window at the last look.
+    window: Option<Arc<SharePartition>>,
+    /// `None` while the window loads or is full.
+    outcome: Option<Result<Delivered, Failure>>,
+    stored: Stored,
+}
+
+/// A partition whose window would deliver these offsets.
+struct Open<'r> {
+    row: &'r mut Row,
+    partition: Arc<Partition>,
+    window: Arc<SharePartition>,
+    from: Offset,
+}
+
+impl Fetch<'_> {
+    /// Returns a result for each of `partitions`, or `None` where no record could be acquired.
+    pub async fn records(&self, partitions: &[PartitionId]) -> Vec<Option<Result<Delivered, Failure>>> {
+        let row = |&(topic_id, partition): &PartitionId| {
+            let key = SharePartitionKey { group: Arc::clone(self.group), topic_id, partition };
+            Row { key, window: None, outcome: None, stored: Stored::default() }
+        };
+        let mut rows: Vec<Row> = partitions.iter().map(row).collect();
+        let waiter = FetchWaiter::new();
+        loop {
+            let (count, deadline) = (waiter.count(), self.wait.deadline.filter(|deadline| Instant::now() < *deadline));
+            let missing_bytes = self.attempt(&mut rows, &waiter, deadline.is_none()).await;
+            let (Some(missing_bytes), Some(deadline)) = (missing_bytes, deadline) else { break };
+            waiter.expect(count, missing_bytes);
+            // Whether woken or late: the next attempt decides.
+            let _ = timeout_at(deadline, waiter.woken()).await;
+            tokio::task::consume_budget().await;
+        }
+
+        let mut outcomes = Vec::with_capacity(rows.len());
+        for Row { window, outcome, stored, .. } in rows {
+            let Err(error) = stored.confirmed().await else {
+                outcomes.push(outcome);
+                continue;
+            };
+            if let (Some(window), Some(Ok(delivered))) = (window, outcome) {
+                self.take_back_from(&window, &delivered);
+            }
+            outcomes.push(Some(Err(Failure::State(error))));
+        }
+        outcomes
+    }
+
+    /// Makes records available again that are not sent after all.
+    pub fn take_back(&self, partition: PartitionId, delivered: &Delivered) {
+        if let Some(window) = self.shares.window(self.group, partition) {
+            self.take_back_from(&window, delivered);
+        }
+    }
+
+    fn take_back_from(&self, window: &SharePartition, delivered: &Delivered) {
+        window.with_window(|window| window.take_back(&self.ask.member, &delivered.acquired));
+        window.waiters.wake_all();
+    }
+
+    /// Looks at all partitions once. Returns how many bytes to wait for, or `None` if the fetch is to be answered.
+    async fn attempt(&self, rows: &mut [Row], waiter: &Arc<FetchWaiter>, is_last: bool) -> Option<i64> {
+        let (mut open, mut has_news, mut is_any_led) = (Vec::new(), false, false);
+        for row in rows.iter_mut() {
+            if let Some(Err(failure)) = &row.outcome {
+                is_any_led |= matches!(failure, Failure::State(_));
+                continue;
+            }
+            match self.look(row, waiter) {
+                Ok(found) => {
+                    (is_any_led, row.outcome) = (true, None);
+                    open.extend(found.map(|(partition, window, from)| Open { row, partition, window, from }));
+                }
+                Err(failure) => {
+                    // Only a leadership that ends during the wait ends the wait. After other errors a client would spin.
+                    has_news |= row.window.is_some() && matches!(failure, Failure::Partition(_));
+                    is_any_led |= matches!(failure, Failure::State(_));
+                    row.outcome = Some(Err(failure));
+                }
+            }
+        }
+        if open.is_empty() {
+            return (is_any_led && !has_news).then_some(i64::from(self.min_bytes.max(1)));
+        }
+        if self.min_bytes > 1
+            && !is_last
+            && !has_news
+            && let missing_bytes @ 1.. = self.missing_bytes(&open)
+        {
+            return Some(missing_bytes);
+        }
+
+        let (mut ask, mut has_moved) = (self.ask.clone(), false);
+        let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
+        for Open { row, partition, window, from } in open {
+            let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
+            let outcome = self.deliver(&partition, &window, &ask, spec).await;
+            match &outcome {
+                Ok((Delivered { records: Some(records), acquired }, _)) => {
+                    ask.max_records -=
+                        acquired.iter().map(|range| range.last_offset - range.first_offset + 1).sum::<i64>();
+                    bytes_left = bytes_left.saturating_sub(records.len() as i32).max(0);
+                    has_news = true;
+                }
+                Ok(_) => has_moved |= self.wanted(&window, &ask).is_some_and(|wanted| wanted.start != from),
+                Err(_) => has_news = true,
+            }
+            row.outcome = Some(outcome.map_err(Failure::Partition).map(|(delivered, stored)| {
+                row.stored = stored;
+                delivered
+            }));
+        }
+        // A window has moved if its records were aborted, or another member was faster. More records may follow.
+        (!has_news && (has_moved || self.min_bytes > 0)).then_some(i64::from(!has_moved))
+    }
+
+    /// Registers the waiter. Returns the partition, its window and the offset to read from, if records may be acquired.
+    #[expect(clippy::type_complexity, reason = "the parts of an `Open`")]
+    fn look(
+        &self,
+        row: &mut Row,
+        waiter: &Arc<FetchWaiter>,
+    ) -> Result<Option<(Arc<Partition>, Arc<SharePartition>, Offset)>, Failure> {
+        if let Some(error) = row.window.as_ref().and_then(|window| window.failure()) {
+            return Err(Failure::State(error));
+        }
+        let (partition, _) = self.shares.led(&row.key).map_err(Failure::Partition)?;
+        partition.fetch_waiters.add(waiter);
+        // Checked again: a change from here on wakes the waiter.
+        let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
+        let window = self.shares.open(&row.key, leader_epoch, waiter);
+        if row.window.replace(Arc::clone(&window)).is_none() {
+            partition.on_reader_waits(self.wait.max_ms);
+        }
+
+        window.with_window(|window| window.on_log_start(partition.reader().log_start_offset()));
+        Ok(self.wanted(&window, &self.ask).map(|wanted| (partition, window, wanted.start)))
+    }
+
+    fn wanted(&self, window: &SharePartition, ask: &Ask) -> Option<Range<Offset>> {
+        window.with_window(|window| window.wanted(ask.max_records, self.config))?
+    }
+
+    fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
+        let wanted = |one: &Open<'_>| Wanted {
+            topic: TopicKey::Id(one.row.key.topic_id),
+            partition: one.row.key.partition,
+            current_leader_epoch: -1,
+            fetch_offset: one.from,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
+            max_bytes: self.max_bytes,
+        };
+        let read = Read {
+            wanted: &open.iter().map(wanted).collect::<Vec<_>>(),
+            find: &|| open.iter().map(|one| Ok(Arc::clone(&one.partition))).collect(),
+            isolation: self.isolation(),
+            source: Source::Leader,
+            min_bytes: self.min_bytes,
+            max_bytes: self.max_bytes,
+            each_bytes_max: None,
+            wait: self.wait,
+            clock: &*self.shares.clock,
+        };
+        read.missing_bytes()
+    }
+
+    /// Reads what the window wants, and acquires records of it.
+    async fn deliver(
+        &self,
+        partition: &Partition,
+        window: &SharePartition,
+        ask: &Ask,
+        spec: FetchSpec,
+    ) -> Result<(Delivered, Stored), PartitionError> {
+        let Some(wanted) = self.wanted(window, ask) else { return Ok(Default::default()) };
+        let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }) {
+            // The start offset may lie beyond the log end. A log start that has just moved wakes the fetch.
+            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => return Ok(Default::default()),
+            fetched => fetched?,
+        };
+        let Some(mut local) = fetched.found.take_local() else { return Ok(Default::default()) };
+
+        let found = Batches::find(&local.range, wanted.clone(), fetched.aborted.unwrap_or_default()).await;
+        if found.batches.is_empty() {
+            let (path, position, cuts) = (local.check.path(), local.range.position, local.cuts);
+            checked(partition, local).await?;
+            let damage = CorruptFile { path, position, reason: "the header of a batch cannot be read".to_owned() };
+            return Err(partition.on_read_error(ReadError::Undecodable(damage), cuts));
+        }
+        local.range.len = found.bytes();
+        let chunk = checked(partition, local).await?;
+
+        let (acquired, stored) = window.acquire(ask, wanted.start, &found.batches, self.shares.now(), self.config);
+        let bytes = acquired
+            .first()
+            .zip(acquired.last())
+            .map(|(first, last)| found.bytes_of(first.first_offset, last.last_offset));
+        partition.count(Counted::BytesOut, bytes.as_ref().map_or(0, Range::len) as u64);
+        Ok((Delivered { records: bytes.map(|bytes| slice(chunk, bytes)), acquired }, stored))
+    }
+
+    fn spec(&self, max_bytes: i32, min_one_batch: bool) -> FetchSpec {
+        let (isolation, now) = (self.isolation(), self.shares.clock.now());
+        FetchSpec {
+            current_leader_epoch: -1,
+            fetch_offset: 0,
+            last_fetched_epoch: -1,
+            max_bytes,
+            isolation,
+            min_one_batch,
+            now,
+        }
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.config.is_read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+    }
+}
+
+fn slice(chunk: Chunk, bytes: Range<usize>) -> Chunk {
+    match chunk {
+        Chunk::Bytes(all) => Chunk::Bytes(all.slice(bytes)),
+        Chunk::File(all) => {
+            Chunk::File(FileRange { position: all.position + bytes.start as u64, len: bytes.len(), ..all })
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The delivery of records to share groups (KIP-932), at the leader of a partition.
+//!
+//! ```text
+//!  ShareFetch -> session -> for each partition: window -> read the log -> acquire -> file ranges
+//!  acknowledgements, ended locks -> window -> one write at a time to the share coordinator -> answer
+//! ```
+//!
+//! `milena-share` decides; this module reads, waits and stores. A window exists while its group has a session on this broker.
+//! Source: `SharePartitionManager`.
+
+mod batches;
+mod fetch;
+mod partition;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use milena_coordinator::share_state::SharePartitionKey;
+use milena_metrics::Meter;
+use milena_protocol::LeaderEpoch;
+use milena_share::{Member, Millis, PartitionId, Sessions, ShareConfig};
+use milena_storage::env::Clock;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use crate::config::LiveConfig;
+use crate::coordinators::ShareStates;
+use crate::replica::Replicas;
+use crate::replica::partition::{Partition, PartitionError};
+use crate::replica::waiters::FetchWaiter;
+pub use fetch::{Delivered, Failure, Fetch};
+pub use partition::{SharePartition, Stored};
+
+/// The share sessions and windows of this broker.
+pub struct Shares {
+    /// What members have done with their records.
+    pub counts: Counts,
+    replicas: Arc<Replicas>,
+    live: Arc<LiveConfig>,
+    states: Arc<ShareStates>,
+    clock: Arc<dyn Clock>,
+    /// Taken before the lock of a window.
+    tables: Mutex<Tables>,
+    last_connection: AtomicU64,
+    has_stopped: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct Tables {
+    sessions: Sessions,
+    partitions: BTreeMap<SharePartitionKey, Arc<SharePartition>>,
+}
+
+/// Numbers of records.
+#[derive(Debug, Default)]
+#[expect(missing_docs, reason = "named as the types of acknowledgements")]
+pub struct Counts {
+    pub accepted: Meter,
+    pub released: Meter,
+    pub rejected: Meter,
+    pub renewed: Meter,
+    /// Records whose locks have ended.
+    pub lock_timeouts: Meter,
+}
+
+/// What the metrics show.
+#[derive(Debug)]
+pub struct Summary {
+    /// The number of sessions.
+    pub sessions: usize,
+    /// The number of partitions in all sessions.
+    pub session_partitions: usize,
+    /// The loaded windows.
+    pub windows: Vec<WindowSummary>,
+}
+
+/// One window.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the first three name it")]
+pub struct WindowSummary {
+    pub group: Arc<str>,
+    pub topic: Arc<str>,
+    pub partition: i32,
+    /// Its width in offsets.
+    pub in_flight: usize,
+    /// The number of its runs.
+    pub ranges: usize,
+}
+
+/// Belongs to a connection. When it is dropped, the sessions that the connection has opened end.
+pub struct SessionOwner {
+    shares: Arc<Shares>,
+    /// Names the connection in [`Sessions`].
+    pub id: u64,
+}
+
+impl Drop for SessionOwner {
+    fn drop(&mut self) {
+        let mut tables = self.shares.tables.lock();
+        for member in tables.sessions.of_connection(self.id) {
+            self.shares.end_in(&mut tables, &member);
+        }
+    }
+}
+
+impl std::fmt::Debug for SessionOwner {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("SessionOwner").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Shares {
+    /// No sessions yet.
+    pub fn new(
+        replicas: &Arc<Replicas>,
+        live: &Arc<LiveConfig>,
+        states: &Arc<ShareStates>,
+        clock: &Arc<dyn Clock>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            counts: Counts::default(),
+            replicas: Arc::clone(replicas),
+            live: Arc::clone(live),
+            states: Arc::clone(states),
+            clock: Arc::clone(clock),
+            tables: Mutex::default(),
+            last_connection: AtomicU64::new(0),
+            has_stopped: watch::Sender::new(false),
+        })
+    }
+
+    /// Ends the tasks of all windows when `stop` turns true. Owned by `Broker`.
+    pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+        // An error means that the broker is gone already.
+        let _ = stop.wait_for(|stop| *stop).await;
+        self.has_stopped.send_replace(true);
+    }
+
+    /// What holds for a group now.
+    pub fn config(&self, group: &Arc<str>) -> ShareConfig {
+        ShareConfig::of(group, &self.replicas.image(), &self.live.settings().share)
+    }
+
+    /// The sessions. End one with [`Shares::end_session`].
+    pub fn sessions(&self) -> MappedMutexGuard<'_, Sessions> {
+        MutexGuard::map(self.tables.lock(), |tables| &mut tables.sessions)
+    }
+
+    /// The owner for the sessions of a connection.
+    pub fn session_owner(self: &Arc<Self>) -> SessionOwner {
+        SessionOwner { shares: Arc::clone(self), id: self.last_connection.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// Ends a member's session and releases its records.
+    pub fn end_session(&self, member: &Member) {
+        self.end_in(&mut self.tables.lock(), member);
+    }
+
+    /// The window of a group and a partition, if this broker has one and still leads the partition.
+    pub fn window(&self, group: &Arc<str>, (topic_id, partition): PartitionId) -> Option<Arc<SharePartition>> {
+        let key = SharePartitionKey { group: Arc::clone(group), topic_id, partition };
+        let leader_epoch = self.led(&key).ok()?.1;
+        self.tables.lock().partitions.get(&key).filter(|window| window.continues_in(leader_epoch)).cloned()
+    }
+
+    /// The sessions and windows as they are now.
+    pub fn summary(&self) -> Summary {
+        let (image, tables) = (self.replicas.image(), self.tables.lock());
+        let (sessions, session_partitions) = tables.sessions.counts();
+        let windows = tables.partitions.iter().filter_map(|(key, window)| {
+            let (in_flight, ranges) = window.with_window(|window| (window.width() as usize, window.run_count()))?;
+            let topic = Arc::clone(&image.topics.by_id(key.topic_id)?.name);
+            Some(WindowSummary { group: Arc::clone(&key.group), topic, partition: key.partition, in_flight, ranges })
+        });
+        Summary { sessions, session_partitions, windows: windows.collect() }
+    }
+
+    fn end_in(&self, tables: &mut Tables, member: &Member) {
+        tables.sessions.end(member);
+        let (limit, is_last) =
+            (self.config(&member.group).delivery_count_limit, !tables.sessions.has_group(&member.group));
+        let first = SharePartitionKey { group: Arc::clone(&member.group), topic_id: Uuid::nil(), partition: i32::MIN };
+        for (_, window) in tables.partitions.range(first..).take_while(|(key, _)| key.group == member.group) {
+            window.release(&member.id, limit);
+            // An administrator may now reset or delete the offsets, so the next session must read them again.
+            if is_last {
+                window.abandon();
+            }
+        }
+    }
+
+    /// The window for this leadership; one that is missing begins to load. Its next change wakes `waiter`, and so does its end.
+    fn open(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+        waiter: &Arc<FetchWaiter>,
+    ) -> Arc<SharePartition> {
+        let mut tables = self.tables.lock();
+        let known = tables.partitions.get(key).filter(|window| window.continues_in(leader_epoch)).cloned();
+        let window = known.unwrap_or_else(|| {
+            let window = SharePartition::begin(self, key.clone(), leader_epoch);
+            tables.partitions.insert(key.clone(), Arc::clone(&window));
+            window
+        });
+        window.waiters.add(waiter);
+        window
+    }
+
+    /// Removes a window, unless another one has taken its place.
+    fn forget(&self, key: &SharePartitionKey, window: &Arc<SharePartition>) {
+        let mut tables = self.tables.lock();
+        if tables.partitions.get(key).is_some_and(|known| Arc::ptr_eq(known, window)) {
+            tables.partitions.remove(key);
+        }
+    }
+
+    /// The partition and its leader epoch, if this broker leads it.
+    fn led(&self, key: &SharePartitionKey) -> Result<(Arc<Partition>, LeaderEpoch), PartitionError> {
+        let partition = self.replicas.get(key.topic_id, key.partition)?;
+        let leader_epoch = partition.check_leader(-1)?;
+        Ok((partition, leader_epoch))
+    }
+
+    fn now(&self) -> Millis {
+        self.clock.monotonic().as_millis() as Millis
+    }
+}

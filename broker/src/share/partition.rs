@@ -1,0 +1,327 @@
+//! The window of one group and one partition, and the task that loads it, stores its changes and ends its locks.
+//!
+//! One write to the share coordinator is under way at a time; all changes of that time go into the next one. While the coordinator
+//! is out of reach, members keep their locks, and the write is repeated. If it refuses, the window is forgotten.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use milena_coordinator::share_state::SharePartitionKey;
+use milena_metadata::group_config::OffsetReset;
+use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
+use milena_protocol::messages::share_state::{StateBatch, WritePartition};
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_share::{Ask, Batch, Change, Counted, Millis, Refusal, ShareConfig, Window};
+use milena_storage::planted::{self, Bug};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use super::Shares;
+use crate::coordinators::StateError;
+use crate::replica::partition::PartitionError;
+use crate::replica::waiters::FetchWaiters;
+
+/// Pause before a failed write is repeated.
+const RETRY: Duration = Duration::from_millis(100);
+/// A window without locks checks this often whether the broker still leads its partition.
+const IDLE_MS: Millis = 30_000;
+/// Members are sent to look for the leader, and find a new window.
+const GONE: StateError = StateError { error: ResponseError::NotLeaderOrFollower, message: None };
+
+type Confirmation = oneshot::Sender<Result<(), StateError>>;
+
+/// A window, and the requests that wait for it.
+#[derive(Debug)]
+pub struct SharePartition {
+    /// The fetches that wait for this window. A load, a stored change and the end wake them.
+    pub(super) waiters: FetchWaiters,
+    key: SharePartitionKey,
+    /// The newest epoch of this broker's uninterrupted leadership.
+    leader_epoch: AtomicI32,
+    state: Mutex<State>,
+    /// Wakes the task.
+    work: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` before it is loaded, and after its end.
+    window: Option<Window>,
+    /// Why it could not be loaded.
+    failure: Option<StateError>,
+    /// The group has had no session on this broker. The window stores what is left, and ends.
+    is_abandoned: bool,
+    /// Whether a later leader could choose a later start offset.
+    must_store_start: bool,
+    /// The requests that wait for the next change.
+    confirmations: Vec<Confirmation>,
+    /// When the task wakes by itself.
+    wakes_at: Millis,
+}
+
+/// A wait for the share coordinator.
+#[derive(Debug, Default)]
+pub struct Stored(Option<oneshot::Receiver<Result<(), StateError>>>);
+
+impl Stored {
+    /// Waits until the change is stored. After an error it may still be stored later.
+    pub async fn confirmed(self) -> Result<(), StateError> {
+        let Some(confirmation) = self.0 else { return Ok(()) };
+        confirmation.await.unwrap_or(Err(GONE))
+    }
+}
+
+impl State {
+    /// The window, if members may use it.
+    fn usable(&mut self) -> Option<&mut Window> {
+        self.window.as_mut().filter(|_| !self.is_abandoned)
+    }
+}
+
+impl SharePartition {
+    /// Starts the task. It ends with the window, or when the broker stops.
+    pub(super) fn begin(shares: &Arc<Shares>, key: SharePartitionKey, leader_epoch: LeaderEpoch) -> Arc<Self> {
+        let (waiters, state, work) = Default::default();
+        let this = Arc::new(Self { waiters, key, leader_epoch: leader_epoch.into(), state, work });
+        let (shares, task) = (Arc::clone(shares), Arc::clone(&this));
+        tokio::spawn(async move {
+            let mut has_stopped = shares.has_stopped.subscribe();
+            let failure = tokio::select! {
+                biased;
+                _ = has_stopped.wait_for(|has_stopped| *has_stopped) => Some(GONE),
+                ended = task.live(&shares, leader_epoch) => ended.err(),
+            };
+            shares.forget(&task.key, &task);
+            *task.state.lock() = State { failure, ..State::default() };
+            task.waiters.wake_all();
+        });
+        this
+    }
+
+    /// Whether the window is still valid while this broker leads in this epoch. After a skipped epoch, another broker may have led.
+    pub(super) fn continues_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        let next = |known: LeaderEpoch| (leader_epoch <= known.saturating_add(1)).then_some(known.max(leader_epoch));
+        self.leader_epoch.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+    }
+
+    /// Why the window could not be loaded.
+    pub(super) fn failure(&self) -> Option<StateError> {
+        self.state.lock().failure.clone()
+    }
+
+    /// Uses the window for something that need not be stored. `None` if it cannot be used now.
+    pub(super) fn with_window<T>(&self, work: impl FnOnce(&mut Window) -> T) -> Option<T> {
+        self.state.lock().usable().map(work)
+    }
+
+    /// As [`Window::acquire`]. The records must not be sent before the wait has ended.
+    pub(super) fn acquire(
+        &self,
+        ask: &Ask,
+        from: Offset,
+        batches: &[Batch],
+        now: Millis,
+        config: &ShareConfig,
+    ) -> (Vec<AcquiredRecords>, Stored) {
+        let mut state = self.state.lock();
+        let ranges = state.usable().map(|window| window.acquire(ask, from, batches, now, config)).unwrap_or_default();
+        self.note_lock(&mut state, now, config);
+        // Kafka stores nothing yet. After a failover it begins at the end again, and these records are lost.
+        let must_store = state.must_store_start && !ranges.is_empty();
+        (ranges, if must_store { self.store(&mut state) } else { Stored::default() })
+    }
+
+    /// As [`Window::acknowledge`]. The member must not be answered before the wait has ended.
+    ///
+    /// # Errors
+    /// As [`Window::acknowledge`].
+    pub fn acknowledge(
+        &self,
+        shares: &Shares,
+        member: &str,
+        batches: &[AcknowledgementBatch],
+        config: &ShareConfig,
+    ) -> Result<Stored, Refusal> {
+        let (mut state, now) = (self.state.lock(), shares.now());
+        // Nobody holds a record of a window that is still loading.
+        let mut empty = Window::new(Offset::MIN, &[]);
+        let counted = state.usable().unwrap_or(&mut empty).acknowledge(member, batches, now, config)?;
+        self.note_lock(&mut state, now, config);
+        let stored = if counted.must_be_stored() { self.store(&mut state) } else { Stored::default() };
+
+        let (Counted { accepted, released, rejected, renewed, .. }, counts) = (counted, &shares.counts);
+        for (meter, count) in [
+            (&counts.accepted, accepted),
+            (&counts.released, released),
+            (&counts.rejected, rejected),
+            (&counts.renewed, renewed),
+        ] {
+            meter.add(count);
+        }
+        Ok(if planted::is(Bug::ConfirmAcceptBeforeWrite) { Stored::default() } else { stored })
+    }
+
+    /// Releases the records of a member whose session has ended.
+    pub(super) fn release(&self, member: &str, delivery_count_limit: i16) {
+        if let Some(window) = &mut self.state.lock().window {
+            window.release(member, delivery_count_limit);
+            if planted::is(Bug::ReleaseOthersRecords) {
+                window.expire(Millis::MAX, delivery_count_limit);
+            }
+            if window.has_changed() {
+                self.work.notify_one();
+            }
+        }
+    }
+
+    /// The group's last session on this broker has ended.
+    pub(super) fn abandon(&self) {
+        self.state.lock().is_abandoned = true;
+        self.work.notify_one();
+    }
+
+    /// Asks for the next change to be stored.
+    fn store(&self, state: &mut State) -> Stored {
+        let (sender, receiver) = oneshot::channel();
+        state.window.iter_mut().for_each(Window::store_again);
+        state.confirmations.push(sender);
+        self.work.notify_one();
+        Stored(Some(receiver))
+    }
+
+    /// Wakes the task if a lock that begins now would end before the task wakes by itself.
+    fn note_lock(&self, state: &mut State, now: Millis, config: &ShareConfig) {
+        let lock_ends = now + Millis::from(config.record_lock_duration_ms);
+        if lock_ends < state.wakes_at {
+            state.wakes_at = lock_ends;
+            self.work.notify_one();
+        }
+    }
+
+    /// Returns an error if the window could not be loaded.
+    async fn live(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<(), StateError> {
+        let state_epoch = self.load(shares, leader_epoch).await?;
+        while shares.led(&self.key).is_ok_and(|(_, leader_epoch)| self.continues_in(leader_epoch)) {
+            let (now, config) = (shares.now(), shares.config(&self.key.group));
+            let (change, confirmations, wakes_at) = {
+                let state = &mut *self.state.lock();
+                let Some(window) = &mut state.window else { break };
+                shares.counts.lock_timeouts.add(window.expire(now, config.delivery_count_limit) as u64);
+                let change = window.next_change();
+                if change.is_none() && state.is_abandoned {
+                    break;
+                }
+                let latest = now + IDLE_MS.min(config.record_lock_duration_ms.into());
+                state.wakes_at = window.deadline().map_or(latest, |deadline| deadline.min(latest));
+                (change, std::mem::take(&mut state.confirmations), state.wakes_at)
+            };
+            let Some(Change { start_offset, delivery_complete_count, batches }) = change else {
+                let _ = tokio::time::timeout(Duration::from_millis(wakes_at.abs_diff(now)), self.work.notified()).await;
+                continue;
+            };
+
+            let (partition, state_batches) = (self.key.partition, batches);
+            let write = WritePartition {
+                partition,
+                state_epoch,
+                leader_epoch,
+                start_offset,
+                delivery_complete_count,
+                state_batches,
+            };
+            let written = shares.states.write(&self.key, write).await.map_err(for_members);
+            let is_refused = self.on_written(&written);
+            for confirmation in confirmations {
+                // The request may have gone with its connection.
+                let _ = confirmation.send(written.clone());
+            }
+            if is_refused {
+                break;
+            } else if written.is_err() {
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the coordinator has refused the write for good.
+    fn on_written(&self, written: &Result<(), StateError>) -> bool {
+        let state = &mut *self.state.lock();
+        let Some(window) = &mut state.window else { return true };
+        match written {
+            Ok(()) => {
+                window.on_stored();
+                state.must_store_start = false;
+                self.waiters.wake_all();
+            }
+            Err(failure) if failure.error == ResponseError::CoordinatorNotAvailable => window.store_again(),
+            Err(failure) => {
+                let SharePartitionKey { group, partition, .. } = &self.key;
+                let (topic_id, reason) =
+                    (milena_protocol::kafka_uuid::encode(self.key.topic_id), failure.message.as_deref());
+                tracing::info!(
+                    target: "kafka.server.share.SharePartition",
+                    "the share coordinator refuses the state of {group:?} for {topic_id}-{partition}, and it is read again: {}",
+                    reason.unwrap_or("no reason was given")
+                );
+                state.window = None;
+            }
+        }
+        state.window.is_none()
+    }
+
+    /// Returns the state epoch.
+    async fn load(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<i32, StateError> {
+        let mut stored = shares.states.read(&self.key, leader_epoch).await.map_err(for_members)?;
+        let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
+        if let Some(reset) = reset {
+            stored.start_offset = self.first_offset(shares, reset).map_err(|error| match error {
+                PartitionError::Refused(crate::replica::partition::Refusal::OffsetNotAvailable) => {
+                    StateError { error: ResponseError::OffsetNotAvailable, message: None }
+                }
+                _ => GONE,
+            })?;
+        }
+        if planted::is(Bug::SkipUnstoredRecords) {
+            stored.start_offset =
+                stored.batches.last().map_or(stored.start_offset, |last: &StateBatch| last.first_offset);
+        }
+
+        let mut state = self.state.lock();
+        state.window = Some(Window::new(stored.start_offset, &stored.batches));
+        state.must_store_start = reset.is_some_and(|reset| reset != OffsetReset::Earliest);
+        self.waiters.wake_all();
+        Ok(stored.state_epoch)
+    }
+
+    /// Where a group begins that has no start offset.
+    fn first_offset(&self, shares: &Shares, reset: OffsetReset) -> Result<Offset, PartitionError> {
+        let (partition, _) = shares.led(&self.key)?;
+        let age_ms = match reset {
+            OffsetReset::Earliest => return Ok(partition.reader().log_start_offset()),
+            OffsetReset::Latest => None,
+            OffsetReset::ByDuration(age_ms) => Some(age_ms),
+        };
+        let end = partition.published().latest_offset()?;
+        let Some(timestamp) = age_ms.map(|age_ms| (shares.clock.now() - age_ms).max(0)) else { return Ok(end) };
+        let found = crate::env::blocking(|| partition.read(|reader| reader.offset_for_timestamp(timestamp, end)))?;
+        Ok(found.map_or(end, |found| found.offset))
+    }
+}
+
+/// The error that members get for one of the share coordinator. Source: `SharePartition.fetchPersisterError`.
+fn for_members(StateError { error, message }: StateError) -> StateError {
+    let error = match error {
+        ResponseError::NotCoordinator
+        | ResponseError::CoordinatorNotAvailable
+        | ResponseError::CoordinatorLoadInProgress
+        | ResponseError::RequestTimedOut
+        | ResponseError::NetworkException => ResponseError::CoordinatorNotAvailable,
+        ResponseError::FencedLeaderEpoch | ResponseError::FencedStateEpoch => ResponseError::NotLeaderOrFollower,
+        ResponseError::GroupIdNotFound | ResponseError::UnknownTopicOrPartition => error,
+        _ => ResponseError::UnknownServerError,
+    };
+    StateError { error, message }
+}
