@@ -26,15 +26,25 @@ use crate::share::{Delivered, Failure, Fetch};
 
 /// The `ShareAcquireMode` in which `MaxRecords` holds exactly.
 const RECORD_LIMIT: i8 = 1;
+/// A request with more partitions and batches of acknowledgements may hold memory that others wait for (`dense_requests`).
+const MANY_ROWS: usize = 1000;
+/// Such a request waits no longer than this, which is the default of clients.
+const MANY_ROWS_WAIT_MS: i32 = 500;
 
 /// The rows of an answer, in the order of the fetch.
 type Rows = Vec<(PartitionId, FetchedPartition)>;
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: OnGroup, read_topic: OnTopic) -> Reply {
-    let request: ShareFetchRequest = match decode(context, body) {
+    let mut request: ShareFetchRequest = match decode(context, body) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
+    let rows =
+        request.topics.iter().flat_map(|topic| &topic.partitions).map(|row| 1 + row.acknowledgement_batches.len());
+    if rows.sum::<usize>() > MANY_ROWS {
+        request.max_wait_ms = request.max_wait_ms.min(MANY_ROWS_WAIT_MS);
+    }
+
     let response = match Box::pin(serve(context, &request, read_group, read_topic)).await {
         Ok(response) => response,
         Err(error) => {

@@ -20,3 +20,4 @@ mod old_clients;
 mod partition;
 mod sasl;
 mod separate_roles;
+mod share_groups;
