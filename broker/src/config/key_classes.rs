@@ -12,7 +12,7 @@ use super::{
     broker_keys::{base_name, broker_key},
     legacy, rules,
     sasl_keys::{self, sasl_key},
-    settings::{RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
+    settings::{DEFAULT_PERSISTER, RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
     tls,
     values::Values,
 };
@@ -24,7 +24,11 @@ const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 const TIERED_STORAGE: &str = "remote.log.storage.system.enable";
 
 /// Java classes that a file may name; the values listed are the ones that mean what happens anyway.
-const PLUG_INS: [(&str, &[&str]); 11] = [
+const PLUG_INS: [(&str, &[&str]); 12] = [
+    (
+        "group.share.persister.class.name",
+        &[DEFAULT_PERSISTER, "org.apache.kafka.server.share.persister.NoOpStatePersister"],
+    ),
     ("create.topic.policy.class.name", &[]),
     ("alter.config.policy.class.name", &[]),
     ("client.quota.callback.class", &[]),

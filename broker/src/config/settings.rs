@@ -126,6 +126,8 @@ settings! {
         codec(values.int("share.coordinator.state.topic.compression.codec")),
     share_coordinator_state_topic_prune_interval_ms: i32 = values.int("share.coordinator.state.topic.prune.interval.ms"),
     share_coordinator_write_timeout_ms: i32 = values.int("share.coordinator.write.timeout.ms"),
+    /// Whether `group.share.persister.class.name` keeps the state of share groups.
+    is_share_state_stored: bool = values.text("group.share.persister.class.name").trim() == DEFAULT_PERSISTER,
     /// The keys that the share coordinator's decisions read.
     share_states: ShareStateSettings = ShareStateSettings {
         updates_per_snapshot: values.int("share.coordinator.snapshot.update.records.per.snapshot"),
@@ -151,6 +153,9 @@ settings! {
 
 /// Kafka's class for `replica.selector.class` that looks at racks.
 pub(super) const RACK_AWARE_REPLICA_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// Kafka's class for `group.share.persister.class.name` that uses the share coordinator.
+pub(super) const DEFAULT_PERSISTER: &str = "org.apache.kafka.server.share.persister.DefaultStatePersister";
 
 /// What a single listener may have; `None` is what the broker may have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

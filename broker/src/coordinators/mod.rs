@@ -138,6 +138,7 @@ impl Coordinators {
             Arc::clone(replicas),
             controller.clone(),
             AutoCreateTopics::new(vec![SHARE_GROUPS_TOPIC.into()], static_config),
+            live.settings().is_share_state_stored,
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
         let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers, Arc::clone(replicas)));

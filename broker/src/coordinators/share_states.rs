@@ -38,6 +38,8 @@ const CREATION_PAUSE: Duration = Duration::from_secs(1);
 /// After an error the request may have taken effect, or may still do so.
 pub struct ShareStates {
     broker_id: i32,
+    /// If not, every call succeeds and finds no state, as with Kafka's `NoOpStatePersister`.
+    is_stored: bool,
     local: Arc<Runtime<ShareStateShard>>,
     remote: Arc<Batches<StateSender>>,
     replicas: Arc<Replicas>,
@@ -59,9 +61,26 @@ impl ShareStates {
         replicas: Arc<Replicas>,
         controller: Controller,
         topic: AutoCreateTopics,
+        is_stored: bool,
     ) -> Arc<Self> {
+        if !is_stored {
+            tracing::warn!(
+                target: "kafka.coordinator.share",
+                "group.share.persister.class.name stores nothing: share groups forget their state"
+            );
+        }
+
         let (broker_id, remote) = (brokers.id, Batches::new(StateSender(brokers)));
-        Arc::new(Self { broker_id, local, remote, replicas, controller, topic, creation: Default::default() })
+        Arc::new(Self {
+            broker_id,
+            is_stored,
+            local,
+            remote,
+            replicas,
+            controller,
+            topic,
+            creation: Default::default(),
+        })
     }
 
     /// Begins a new state. With a start offset of -1, a state of the same epoch stays as it is.
@@ -96,6 +115,10 @@ impl ShareStates {
     }
 
     async fn ask(&self, key: &SharePartitionKey, request: StateRequest) -> Result<StateReply, StateError> {
+        if !self.is_stored {
+            return Ok(StateReply { summary: StateSummary::UNKNOWN, batches: Vec::new() });
+        }
+
         let (deadline, mut pause) = (Instant::now() + PATIENCE, RETRY.0);
         loop {
             match Box::pin(self.ask_once(key, request.clone())).await {

@@ -46,8 +46,7 @@ impl ShareStateShard {
             }
             StateRequest::Summary => {
                 check_topic(at, &key)?;
-                let unknown = StateSummary { start_offset: -1, ..StateSummary::default() };
-                let summary = state.map_or(unknown, |state| summary(&state.value));
+                let summary = state.map_or(StateSummary::UNKNOWN, |state| summary(&state.value));
                 return Ok((StateReply { summary, batches: Vec::new() }, None));
             }
             StateRequest::Delete => {

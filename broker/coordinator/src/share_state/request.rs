@@ -62,9 +62,15 @@ pub struct StateSummary {
     pub delivery_complete_count: i32,
 }
 
+impl StateSummary {
+    /// The summary of a share-partition without a state.
+    pub const UNKNOWN: Self = Self { state_epoch: 0, leader_epoch: 0, start_offset: -1, delivery_complete_count: -1 };
+}
+
+/// The values that Kafka sends beside an error.
 impl Default for StateSummary {
     fn default() -> Self {
-        Self { state_epoch: 0, leader_epoch: 0, start_offset: 0, delivery_complete_count: -1 }
+        Self { start_offset: 0, ..Self::UNKNOWN }
     }
 }
 
