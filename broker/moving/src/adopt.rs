@@ -3,11 +3,11 @@
 //! No feature level rises, and no config is added. ISRs, ELRs and all epochs stay as Kafka left them.
 
 mod dirs;
-mod groups;
 mod report;
 
 use std::ops::RangeInclusive;
 
+use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{
     METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SUPPORTED_FEATURES, registered_features,
 };
@@ -18,13 +18,10 @@ use milena_metadata::{ConfigResourceType, MIGRATING_DIRECTORY, MetadataImage, Re
 
 use crate::kraft::KraftLog;
 use crate::names::Names;
+use crate::release::KAFKA_4_1;
 use crate::{Findings, OWN_FEATURES, Refusal};
 pub use dirs::check_dirs;
 pub use report::report;
-
-/// Features that Kafka 4.2 and newer finalize by default, and that Milena does not serve. Their highest level is 1.
-const KEPT_FEATURES: [&str; 2] = ["share.version", "streams.version"];
-const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The lowest `metadata.version` that only Kafka 4 runs.
 const KAFKA_4: i16 = 22;
@@ -48,13 +45,8 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
         }
     }
 
-    let mut kept_features = Vec::new();
     records.retain_mut(|record| {
         match record {
-            Record::FeatureLevel(feature) if KEPT_FEATURES.contains(&&*feature.name) => {
-                kept_features.push(feature.clone());
-                return false;
-            }
             Record::Config(config) if kafka.features.metadata_version() >= KAFKA_4 => {
                 // Milena would apply this key of brokers, too.
                 let is_of_topic = config.resource_type == ConfigResourceType::Topic.id();
@@ -68,7 +60,7 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Refusal>> {
         true
     });
 
-    let adopted = AdoptedRecord { end_offset: log.end_offset, epoch: log.epoch, kept_features };
+    let adopted = AdoptedRecord { end_offset: log.end_offset, epoch: log.epoch, kept_features: Vec::new() };
     records.extend([feature(MILENA_VERSION, MILENA_VERSION_MAX), Record::Adopted(adopted), Record::Guard]);
     Ok(MetadataImage::from_records(&records, kafka.offset, kafka.epoch))
 }
@@ -80,7 +72,7 @@ fn feature(name: &str, feature_level: i16) -> Record {
 /// The levels of a feature of Kafka that can be adopted.
 fn supported(name: &str) -> Option<RangeInclusive<i16>> {
     let served = SUPPORTED_FEATURES.iter().find(|(feature, ..)| *feature == name && name != MILENA_VERSION);
-    served.map(|(_, min, max)| *min..=*max).or(KEPT_FEATURES.contains(&name).then_some(0..=1))
+    served.map(|(_, min, max)| *min..=*max)
 }
 
 /// Marks a Kafka that was running as stopping: it is elected nowhere, and its successor need not wait for its session to end.
@@ -135,10 +127,14 @@ fn check(image: &MetadataImage) -> Findings {
         "Copy their records to other topics, and delete them",
     );
 
-    if image.topics.by_name(SHARE_STATE_TOPIC).is_some() {
+    // Kafka 4.0 had share groups without a feature, and with other records. No later Kafka reads them either.
+    let is_before_share_version = metadata_version < KAFKA_4_1 && !image.features.share_groups_enabled();
+    if is_before_share_version && image.topics.by_name(SHARE_GROUPS_TOPIC).is_some() {
         findings.refusals.push(Refusal::new(
-            "The cluster has used share groups, which Milena does not serve",
-            format!("If they are no longer needed, delete them and the topic {SHARE_STATE_TOPIC}"),
+            "The cluster has used the early share groups of Kafka 4.0, whose records have another format",
+            format!(
+                "Delete them and the topic {SHARE_GROUPS_TOPIC}. If they are of a later Kafka, raise share.version to 1"
+            ),
         ));
     }
 

@@ -5,6 +5,7 @@ mod dirs;
 mod leaders;
 mod snapshot;
 
+use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
 use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
 
@@ -25,7 +26,7 @@ const RELEASES: [(i16, &str); 11] = [
     (KAFKA_3_9, "3.9"),
     (KAFKA_4_0, "4.0"),
     (KAFKA_4_1, "4.1"),
-    (28, "4.2"),
+    (KAFKA_4_2, "4.2"),
     (30, "4.3"),
 ];
 const KAFKA_3_6: i16 = 12;
@@ -33,7 +34,8 @@ const KAFKA_3_7: i16 = 15;
 const KAFKA_3_8: i16 = 20;
 const KAFKA_3_9: i16 = 21;
 const KAFKA_4_0: i16 = 22;
-const KAFKA_4_1: i16 = 26;
+pub(crate) const KAFKA_4_1: i16 = 26;
+const KAFKA_4_2: i16 = 28;
 
 /// What forbids a release, and what Kafka will not understand. Pure.
 pub fn check(image: &MetadataImage) -> Findings {
@@ -95,13 +97,16 @@ pub fn oldest_kafka(image: &MetadataImage, is_dynamic: bool) -> &'static str {
     release_of(oldest_level(image, is_dynamic))
 }
 
-/// A `metadata.version` of the oldest release that knows all finalized features.
+/// A `metadata.version` of the oldest release that knows all finalized features, and reads the records of their groups.
 fn oldest_level(image: &MetadataImage, is_dynamic: bool) -> i16 {
     let of_kafka_4 = [GROUP_VERSION, TRANSACTION_VERSION, ELIGIBLE_LEADER_REPLICAS_VERSION];
     let needs = [
         (is_dynamic, KAFKA_3_9),
         (of_kafka_4.iter().any(|name| image.features.level(name) > 0), KAFKA_4_0),
         (image.adopted.as_ref().is_some_and(|adopted| !adopted.kept_features.is_empty()), KAFKA_4_1),
+        // Later releases have added only tagged fields. The records stay when the feature is disabled.
+        (image.features.share_groups_enabled() || image.topics.by_name(SHARE_GROUPS_TOPIC).is_some(), KAFKA_4_1),
+        (image.features.streams_groups_enabled(), KAFKA_4_2),
     ];
     let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
     levels.fold(image.features.metadata_version(), i16::max)

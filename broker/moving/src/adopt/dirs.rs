@@ -9,14 +9,13 @@ use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_storage::LogDir;
 use milena_storage::log_dir::PartitionDirKind;
 
-use super::groups;
 use crate::Findings;
 use crate::names::Names;
 use crate::survey::{Survey, findings_of};
 
 /// Checks this node's log dirs against an image that [`image`](super::image) returned.
 ///
-/// It only reads. Of all segments it reads only a bounded part of `__consumer_offsets`, and only if Kafka served streams groups.
+/// It only reads, and it reads no segment.
 pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
     findings_of(|findings| {
         let survey = Survey::of(image, node_id, dirs)?;
@@ -32,9 +31,6 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
 
         survey.check_contradictions(findings)?;
         check_missing(&survey, node_id, dirs, findings);
-        if image.adopted.as_ref().is_some_and(|adopted| !adopted.kept_features.is_empty()) {
-            groups::check(&survey, findings)?;
-        }
 
         strays.warn(findings, "The metadata does not place these logs here, so they are renamed to -stray");
         let unknown: Names = survey.unknown.iter().map(|path| path.display()).collect();

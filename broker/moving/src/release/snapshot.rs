@@ -54,7 +54,11 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
     for record in image.records() {
         match record {
             Record::Cluster(_) | Record::Guard => {}
-            Record::Adopted(adopted) => records.extend(adopted.kept_features.into_iter().map(Record::FeatureLevel)),
+            Record::Adopted(adopted) => {
+                // An image that release 0.4.0 has built can have a feature in both places.
+                let kept = adopted.kept_features.into_iter().filter(|kept| image.features.level(&kept.name) == 0);
+                records.extend(kept.map(Record::FeatureLevel));
+            }
             Record::FeatureLevel(it) if it.name.starts_with(OWN_FEATURES) || &*it.name == KRAFT_VERSION => {}
             // Older releases demand that this number rises, and begin with 0.
             Record::ProducerIds(ids) if ids.next_producer_id <= 0 => {}

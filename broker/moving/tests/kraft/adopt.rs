@@ -21,10 +21,9 @@ fn default_kafkas_are_adopted_and_no_feature_rises() {
         assert_eq!((&image.topics, &image.configs), (&log.image.topics, &log.image.configs));
         assert_eq!(image.producer_ids, log.image.producer_ids);
 
-        let kept: Vec<_> = adopted.kept_features.iter().map(|feature| &*feature.name).collect();
-        assert_eq!(kept, if release == "4.3.1" { &["share.version", "streams.version"][..] } else { &[] });
-        let served = log.image.features.iter().filter(|(name, _)| !kept.contains(&&***name));
-        assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(served));
+        assert_eq!(adopted.kept_features, []);
+        assert_eq!(image.features.share_groups_enabled(), release == "4.3.1");
+        assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(log.image.features.iter()));
         assert_eq!(image.features.milena_version(), 2);
     }
     assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 30);
@@ -40,12 +39,21 @@ fn what_milena_cannot_serve_is_refused() {
         (feature("group.version", 2), "group.version=2"),
         (feature("share.version", 2), "share.version=2"),
         (config(2, "t", "remote.storage.enable", "TRUE"), "tiered storage: t"),
-        (topic("__share_group_state", 7), "share groups"),
         (config(4, "1", "listener.name.a.principal.builder.class", "com.example.Builder"), "com.example.Builder"),
     ];
     for (record, part) in cases {
         assert_says(&adopt(cluster(30, partition(&[1], &[1]), &[record])).unwrap_err(), &[part]);
     }
+}
+
+#[test]
+fn share_groups_move_unless_they_are_of_kafka_4_0() {
+    let refusals = |level, share_version| {
+        let more = [feature("share.version", share_version), topic("__share_group_state", 7)];
+        adopt(cluster(level, partition(&[1], &[1]), &more)).err().unwrap_or_default()
+    };
+    assert_eq!([refusals(30, 1), refusals(30, 0), refusals(25, 1)].concat(), []);
+    assert_says(&refusals(25, 0), &["early share groups of Kafka 4.0"]);
 }
 
 #[test]

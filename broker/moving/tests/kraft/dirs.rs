@@ -12,7 +12,7 @@ use milena_storage::checkpoint::encode_partition_metadata;
 use milena_storage::{Descriptors, Disk, LogDir, SimDisk};
 use uuid::Uuid;
 
-use crate::support::{self, TOPIC_ID, assert_says, cluster, config, feature, partition, put, topic};
+use crate::support::{self, TOPIC_ID, assert_says, cluster, config, partition, put};
 
 const UNIQUE: &str = "0123456789abcdef0123456789abcdef";
 const OTHER_ID: Uuid = Uuid::from_u128(2000);
@@ -168,20 +168,6 @@ fn after_crashes_a_release_names_a_clean_replica_or_else_the_longest_log() {
     assert_eq!(chosen(&[(1, 9), (2, 9)]), (3, vec![3]));
     assert_eq!(chosen(&[(1, 9), (2, 9), (3, 9)]), (1, vec![1]));
     assert_eq!(chosen(&[(1, 0), (2, 9), (3, 8)]), (2, vec![2]));
-}
-
-#[test]
-fn a_streams_group_is_refused_until_it_is_deleted() {
-    let offsets = Record::Partition(PartitionRecord { topic_id: OTHER_ID, ..partition(&[1], &[1]) });
-    let more = [feature("streams.version", 1), topic("__consumer_offsets", 2000), offsets];
-    let image = support::adopt(cluster(30, partition(&[2], &[2]), &more)).unwrap();
-    let record = |key: &[u8], value| BatchBuilder::new().append(0, Some(key), value, []).build().unwrap();
-    let segment = |offset: i64| format!("/a/__consumer_offsets-0/{offset:020}.log");
-
-    let groups = [record(b"\0\x02\0\x03old", Some(b"classic")), record(b"\0\x11\0\x03app", Some(b"streams"))];
-    let node = Node::stopped().with(&segment(0), groups.concat());
-    node.adopts(&image, &["streams groups: app."], &[]);
-    node.with(&segment(2), record(b"\0\x11\0\x03app", None)).adopts(&image, &[], &[]);
 }
 
 #[test]

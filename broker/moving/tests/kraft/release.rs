@@ -1,6 +1,8 @@
 //! The snapshot that Kafka starts from.
 
-use milena_metadata::record::{BrokerFeature, PartitionRecord, RegisterBrokerRecord};
+use milena_metadata::record::{
+    AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
+};
 use milena_metadata::{MetadataImage, Record};
 use milena_moving::kraft::{KraftLog, Voter};
 use milena_moving::release::{check, oldest_kafka, snapshot};
@@ -9,7 +11,9 @@ use milena_protocol::records::records;
 use milena_storage::SimDisk;
 use uuid::Uuid;
 
-use crate::support::{GOLDEN, assert_says, broker, cluster, config, feature, golden, in_log, partition, put, read};
+use crate::support::{
+    GOLDEN, assert_says, broker, cluster, config, feature, golden, in_log, partition, put, read, topic,
+};
 
 const ELR: &str = "eligible.leader.replicas.version";
 
@@ -131,6 +135,24 @@ fn kafka_can_elect_only_replicas_with_all_committed_records() {
     assert_eq!(check(Some("2"), partition(&[2], &[])), [vec![], vec![2], vec![2]]);
 }
 
+/// Release 0.4.0 did not serve share groups, and hid Kafka's level in the record of the adoption.
+#[test]
+fn kafka_gets_a_kept_level_once_unless_the_operator_has_disabled_the_feature() {
+    let kept_features = vec![FeatureLevelRecord { name: "share.version".into(), feature_level: 1 }];
+    let adopted = || Record::Adopted(AdoptedRecord { end_offset: 0, epoch: 0, kept_features: kept_features.clone() });
+    let level = |level| feature("share.version", level);
+    let written = |history: &[Record]| {
+        let (_, file) = snapshot(&cluster(30, partition(&[1], &[1]), history), 1, None);
+        let records = values(&file, false).into_iter().map(|value| Record::decode(&value).unwrap());
+        records.filter(|record| [level(0), level(1)].contains(record)).collect::<Vec<_>>()
+    };
+
+    assert_eq!(written(&[adopted()]), [level(1)]);
+    assert_eq!(written(&[adopted(), level(1)]), [level(1)]);
+    assert_eq!(written(&[level(1), adopted()]), [level(1)], "a snapshot of release 0.4.0");
+    assert_eq!(written(&[adopted(), level(1), level(0)]), []);
+}
+
 #[test]
 fn a_large_image_is_split_into_batches() {
     let configs: Vec<_> = (0..40).map(|index| config(4, "", &format!("key{index}"), &"v".repeat(30_000))).collect();
@@ -156,6 +178,9 @@ fn features_and_voters_raise_the_oldest_kafka_and_configs_do_not() {
     let image = |more: &[Record]| cluster(7, partition(&[1], &[1]), more);
     assert_eq!(oldest_kafka(&image(&[]), true), "3.9");
     assert_eq!(oldest_kafka(&image(&[feature("transaction.version", 2)]), true), "4.0");
+    assert_eq!(oldest_kafka(&image(&[feature("share.version", 1)]), true), "4.1");
+    assert_eq!(oldest_kafka(&image(&[topic("__share_group_state", 7)]), true), "4.1");
+    assert_eq!(oldest_kafka(&image(&[feature("streams.version", 1)]), true), "4.2");
 
     let newer = image(&[config(32, "g", "consumer.session.timeout.ms", "50000")]);
     assert_says(&check(&newer).warnings, &["Kafka 3.3 ignores these configs: consumer.session.timeout.ms of g"]);
