@@ -6,11 +6,13 @@ import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.RecordsToDelete;
@@ -18,8 +20,10 @@ import org.apache.kafka.clients.admin.ScramCredentialInfo;
 import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.admin.UserScramCredentialUpsertion;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -47,6 +51,10 @@ import org.apache.kafka.common.resource.ResourceType;
  */
 public class MovingClients {
     private static final String PATIENCE_MS = "600000";
+    /** What the share group does with the jobs of a stage. It leaves two more jobs unread. */
+    private static final List<AcknowledgeType> VERDICTS =
+        List.of(AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.ACCEPT, AcknowledgeType.REJECT);
+    private static final int JOBS = VERDICTS.size() + 2;
     private static final AtomicLong SENT = new AtomicLong();
     private static final Map<String, KafkaProducer<String, String>> TRANSACTIONS = new HashMap<>();
 
@@ -71,6 +79,8 @@ public class MovingClients {
                     case "start" -> start();
                     case "change" -> change(admin, stage);
                     case "fill" -> fill(admin, stage);
+                    case "share" -> share(admin, stage);
+                    case "groups" -> describeGroups(admin);
                     case "token" -> createToken(stage);
                     case "open" -> openTransactions(stage);
                     case "end" -> endTransactions();
@@ -199,6 +209,65 @@ public class MovingClients {
         admin.alterConsumerGroupOffsets("resting", offsets).all().get();
     }
 
+    /** The share group must get exactly the new jobs, and those that the stage before has released or left unread. */
+    private static void share(Admin admin, int stage) throws Exception {
+        if (stage == 0) {
+            set(admin, new ConfigResource(ConfigResource.Type.GROUP, "workers"), "share.auto.offset.reset", "earliest");
+            admin.createTopics(List.of(new NewTopic("jobs", 1, (short) -1))).all().get();
+        }
+        long first = (long) stage * JOBS;
+        Map<Long, String> due = new TreeMap<>();
+        for (long offset = Math.max(0, first - 2); offset < first + VERDICTS.size(); offset++) {
+            due.put(offset, "new");
+        }
+        if (stage > 0) {
+            due.put(first - JOBS + VERDICTS.indexOf(AcknowledgeType.RELEASE), "again");
+        }
+
+        // The new jobs are one batch, so the last poll has them all, and no poll follows the release.
+        addJobs(VERDICTS.size());
+        Map<Long, String> delivered = new TreeMap<>();
+        Map<String, Object> settings = settings("group.id", "workers", "share.acknowledgement.mode", "explicit");
+        settings.remove("auto.offset.reset");
+        try (var consumer = new KafkaShareConsumer<String, String>(settings)) {
+            consumer.subscribe(List.of("jobs"));
+            while (!delivered.containsKey(first)) {
+                for (var job : consumer.poll(Duration.ofSeconds(1))) {
+                    delivered.merge(job.offset(), job.deliveryCount().orElseThrow() == 1 ? "new" : "again", String::concat);
+                    consumer.acknowledge(job, job.offset() < first ? AcknowledgeType.ACCEPT : VERDICTS.get((int) (job.offset() - first)));
+                }
+                for (var error : consumer.commitSync().values()) {
+                    if (error.isPresent()) {
+                        throw error.get();
+                    }
+                }
+            }
+        }
+        if (!delivered.equals(due)) {
+            throw new IllegalStateException("the share group got " + delivered + " instead of " + due);
+        }
+        addJobs(JOBS - VERDICTS.size());
+    }
+
+    private static void addJobs(int count) {
+        try (var producer = new KafkaProducer<String, String>(settings("linger.ms", "60000"))) {
+            for (int number = 0; number < count; number++) {
+                producer.send(new ProducerRecord<>("jobs", "job"));
+            }
+            producer.flush();
+        }
+    }
+
+    /** What must survive a move of the share group and the streams group. */
+    private static void describeGroups(Admin admin) throws Exception {
+        admin.listShareGroupOffsets(Map.of("workers", new ListShareGroupOffsetsSpec())).partitionsToOffsetInfo("workers").get()
+            .forEach((partition, info) -> answer("share " + partition + " " + info.startOffset() + " " + info.lag()));
+        for (var it : admin.describeStreamsGroups(List.of("word-count")).all().get().get("word-count").subtopologies()) {
+            answer("subtopology " + it.subtopologyId() + " " + it.sourceTopics() + " " + it.stateChangelogTopics().keySet());
+        }
+        admin.listGroups().all().get().forEach(group -> answer("group " + group.groupId() + " " + group.type().orElseThrow()));
+    }
+
     private static void createToken(int stage) throws Exception {
         try (Admin admin = Admin.create(settingsOf(stage))) {
             admin.createDelegationToken().delegationToken().get();
@@ -283,7 +352,7 @@ public class MovingClients {
         }
     }
 
-    private static void set(Admin admin, ConfigResource resource, String key, int value) throws Exception {
+    private static void set(Admin admin, ConfigResource resource, String key, Object value) throws Exception {
         var change = new AlterConfigOp(new ConfigEntry(key, String.valueOf(value)), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
     }

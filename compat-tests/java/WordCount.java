@@ -10,8 +10,9 @@ import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * Counts the words of "lines" into "counts", exactly once: bootstrap servers, state directory. Every count is written,
- * so that one that is lost or made twice shows. Ends when its standard input does.
+ * Counts the words of "lines" into "counts", exactly once: bootstrap servers, state directory, and optionally the
+ * group protocol. Every count is written, so that one that is lost or made twice shows. Ends
+ * when its standard input does.
  */
 public class WordCount {
     public static void main(String[] arguments) throws Exception {
@@ -21,9 +22,13 @@ public class WordCount {
         properties.put(StreamsConfig.STATE_DIR_CONFIG, arguments[1]);
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, StreamsConfig.EXACTLY_ONCE_V2);
         properties.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
-        // A process that was killed is to be missed soon.
-        properties.put("session.timeout.ms", 6000);
-        properties.put("heartbeat.interval.ms", 1000);
+        if (arguments.length > 2 && arguments[2].equals("streams")) {
+            properties.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, "streams");
+        } else {
+            // A process that was killed is to be missed soon.
+            properties.put("session.timeout.ms", 6000);
+            properties.put("heartbeat.interval.ms", 1000);
+        }
 
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream("lines", Consumed.with(Serdes.String(), Serdes.String()))

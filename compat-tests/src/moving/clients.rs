@@ -87,12 +87,12 @@ impl Clients {
     }
 
     /// Starts `compat-tests/java/WordCount.java`, which counts the words of `lines` exactly once.
-    pub(super) fn add_streams(&mut self, site: &Site) -> Outcome {
+    pub(super) fn add_streams(&mut self, site: &Site, group_protocol: &str) -> Outcome {
         let (dir, jars) = (tempfile::tempdir()?, site.tools.apps_class_path());
         java::compile("WordCount", &jars, dir.path())?;
         let mut java = Command::new("java");
         java.args(SHORT_LIVED_JVM).args(["-Dlog4j2.level=ERROR", "-cp", &format!("{}:{jars}", dir.path().display())]);
-        java.args(["WordCount", &self.bootstrap]).arg(dir.path().join("state"));
+        java.args(["WordCount", &self.bootstrap]).arg(dir.path().join("state")).arg(group_protocol);
         self.streams = Some((Daemon::start(&mut java)?, dir));
         Ok(())
     }

@@ -61,8 +61,13 @@ const APART: &[&str] = &["controller", "broker", "broker"];
 
 const USUAL: Layout = Layout { release: V4_3_1, quorum: Fixed, roles: THREE, settings: "" };
 const MANY_DIRS: &str = "log.dirs=(dir)/data/a,(dir)/data/b\nmetadata.log.dir=(dir)/data/metadata\n";
-const SHORT_METADATA_LOG: &str =
-    "metadata.log.segment.ms=2000\nmetadata.log.max.snapshot.interval.ms=2000\nmetadata.max.retention.ms=1\n";
+/// A short metadata log, and share groups on one node.
+const TRIMMED: &str = "metadata.log.segment.ms=2000\n\
+    metadata.log.max.snapshot.interval.ms=2000\n\
+    metadata.max.retention.ms=1\n\
+    share.coordinator.state.topic.num.partitions=7\n\
+    share.coordinator.state.topic.replication.factor=1\n\
+    share.coordinator.state.topic.min.isr=1\n";
 
 /// The gate runs the first one.
 const CASES: &[(&str, Case)] = &[
@@ -71,7 +76,7 @@ const CASES: &[(&str, Case)] = &[
     ("round-trip-3.3", (Start::New(Layout { release: V3_3_2, roles: ONE, ..USUAL }), trips::round_trip)),
     ("killed-dynamic-voters", (Start::New(Layout { quorum: Dynamic, ..USUAL }), trips::killed)),
     ("separate-controller", (Start::New(Layout { roles: APART, settings: MANY_DIRS, ..USUAL }), trips::round_trip)),
-    ("trimmed-log", (Start::New(Layout { roles: ONE, settings: SHORT_METADATA_LOG, ..USUAL }), trips::trimmed)),
+    ("trimmed-log-share-streams", (Start::New(Layout { roles: ONE, settings: TRIMMED, ..USUAL }), trips::trimmed)),
     ("began-on-milena", (Start::New(USUAL), trips::from_milena)),
     ("zookeeper-2.8", (Start::New(Layout { release: V2_8_2, ..WITH_ZOOKEEPER }), trips::from_zookeeper)),
     ("zookeeper-3.9", (Start::New(WITH_ZOOKEEPER), trips::from_zookeeper)),

@@ -22,11 +22,13 @@ use crate::{
     zookeeper::setup::{require, until},
 };
 
-/// Features that only one of the two programs shows.
-const OWN_FEATURES: [&str; 3] = ["feature milena.version", "feature share.version", "feature streams.version"];
+/// Only Milena shows this feature.
+const OWN_FEATURE: &str = "feature milena.version";
 /// The first word of each kind of line in a description.
 const KINDS: [&str; 8] = ["cluster", "acl", "quota", "offset", "topic", "config", "end", "record"];
 const KINDS_WITH_SCRAM: [&str; 3] = ["user", "login", "token"];
+/// Lines of a description with a share group and a streams group.
+const OF_NEW_GROUPS: [&str; 4] = ["group workers Share", "group word-count Streams", "share jobs-0", "subtopology"];
 const CONSENT: &str = "adoption.from.zookeeper=true";
 
 pub(super) fn round_trip(site: &mut Site) -> Outcome {
@@ -35,13 +37,13 @@ pub(super) fn round_trip(site: &mut Site) -> Outcome {
 
 pub(super) fn with_streams(site: &mut Site) -> Outcome {
     let mut trip = Trip::begin(site, Kafka)?;
-    trip.clients.add_streams(trip.site)?;
+    trip.clients.add_streams(trip.site, "classic")?;
     trip.there_and_back(Site::stop)
 }
 
 pub(super) fn killed(site: &mut Site) -> Outcome {
     let mut trip = Trip::begin(site, Kafka)?;
-    trip.clients.add_streams(trip.site)?;
+    trip.clients.add_streams(trip.site, "classic")?;
     trip.there_and_back(|site, all| {
         all.iter().try_for_each(|id| until_log_starts_are_stored(&site.node(*id).data_dir()))?;
         site.kill(all)
@@ -58,9 +60,12 @@ fn until_log_starts_are_stored(dir: &Path) -> Outcome {
     })
 }
 
-/// The metadata log begins with a snapshot. Kafka looks for old segments once a minute.
+/// The metadata log begins with a snapshot. Kafka looks for old segments once a minute. A share group and a streams group move, too.
 pub(super) fn trimmed(site: &mut Site) -> Outcome {
-    let trip = Trip::begin(site, Kafka)?;
+    let mut trip = Trip::begin(site, Kafka)?;
+    trip.clients.add_streams(trip.site, "streams")?;
+    trip.has_new_groups = true;
+
     let first = trip.site.node(1).data_dir().join("__cluster_metadata-0/00000000000000000000.log");
     until(|| require(!first.exists(), "Kafka deletes the first segment"))?;
     trip.there_and_back(Site::stop)
@@ -129,8 +134,8 @@ struct Trip<'a> {
     /// The number of switches so far.
     stage: usize,
     highest_producer_id: i64,
-    /// The features that only Kafka shows, as it first had them.
-    kafka_features: Option<BTreeSet<String>>,
+    /// Whether the clients use a share group and a streams group.
+    has_new_groups: bool,
 }
 
 impl<'a> Trip<'a> {
@@ -140,7 +145,7 @@ impl<'a> Trip<'a> {
         }
         site.start(side, &site.all())?;
         let clients = Clients::start(site)?;
-        Ok(Self { site, clients, side, stage: 0, highest_producer_id: -1, kafka_features: None })
+        Ok(Self { site, clients, side, stage: 0, highest_producer_id: -1, has_new_groups: false })
     }
 
     /// From Kafka to Milena, to the same Kafka, and to Milena again.
@@ -190,6 +195,9 @@ impl<'a> Trip<'a> {
             self.clients.ask("token", self.stage)?;
         }
         self.clients.ask("fill", self.stage)?;
+        if self.has_new_groups {
+            self.clients.ask("share", self.stage)?;
+        }
         self.clients.until_progress()?;
         self.site.until_whole(&[])?;
 
@@ -201,10 +209,16 @@ impl<'a> Trip<'a> {
         Ok(())
     }
 
-    /// The lines that both programs must agree on. Kafka must also keep the features that only it shows.
+    /// The lines that both programs must agree on.
     fn describe(&mut self) -> Outcome<BTreeSet<String>> {
         let mut lines: BTreeSet<String> = self.clients.ask("describe", self.stage)?.into_iter().collect();
-        for kind in KINDS.into_iter().chain(KINDS_WITH_SCRAM.into_iter().filter(|_| self.site.has_scram())) {
+        let mut kinds = KINDS.to_vec();
+        kinds.extend(KINDS_WITH_SCRAM.into_iter().filter(|_| self.site.has_scram()));
+        if self.has_new_groups {
+            lines.extend(self.clients.ask("groups", self.stage)?);
+            kinds.extend(OF_NEW_GROUPS);
+        }
+        for kind in kinds {
             require(lines.iter().any(|line| line.starts_with(kind)), &format!("a line \"{kind}\" in {lines:#?}"))?;
         }
 
@@ -214,10 +228,8 @@ impl<'a> Trip<'a> {
                 |line: &String| if line.starts_with("user") { line.replace("%40", "@") } else { line.clone() };
             lines = lines.iter().filter(|line| !line.starts_with("feature")).map(decoded).collect();
         }
-        let own = lines.extract_if(.., |line| OWN_FEATURES.iter().any(|name| line.starts_with(name))).collect();
-        if self.side == Kafka {
-            let first = self.kafka_features.get_or_insert_with(|| BTreeSet::clone(&own));
-            require(*first == own, &format!("Kafka keeps the features {first:?}, not {own:?}"))?;
+        if self.side == Milena {
+            lines.retain(|line| !line.starts_with(OWN_FEATURE));
         }
         Ok(lines)
     }
