@@ -1,4 +1,5 @@
-//! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them.
+//! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
+//! and so does W36.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -15,13 +16,14 @@ use crate::shell::{Outcome, say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 6] = [
+pub(crate) const ALL: [(&str, &str, Measure); 7] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
     ("W33", "one more topic beside 1,000 and 10,000", one_more_topic),
     ("W34", "ten waves of groups that come and expire", waves_of_groups),
     ("W35", "metrics and console pages of 10,000 partitions and 1,000 groups", super::monitoring::run),
+    ("W36", "eight share consumers accept the records of one partition", super::share_group::run),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

@@ -18,6 +18,7 @@ mod replication;
 mod report;
 mod runs;
 mod session;
+mod share_group;
 mod still;
 mod tls;
 mod wire;
@@ -53,7 +54,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`). W30 to W35 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`). W30 to W36 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.
