@@ -7,10 +7,13 @@
 //! Source: `GroupCoordinatorShard`, `GroupMetadataManager`, `OffsetMetadataManager`. Absent: share and streams groups.
 
 pub mod classic;
+mod config;
 pub mod consumer;
 mod consumer_protocol;
 mod deadlines;
+mod error;
 pub mod membership;
+mod metadata_hash;
 pub mod offsets;
 mod readers;
 pub mod record;

@@ -1,5 +1,7 @@
 //! Members of groups as tests need them: what a client remembers, and the requests that it sends.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -8,6 +10,9 @@ use kafka_protocol::messages::{
     GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use milena_metadata::image::{MetadataDelta, MetadataImage};
+use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
+use uuid::Uuid;
 
 use super::readers::{Readers, subscriptions};
 use super::request::{GroupReply, GroupRequest};
@@ -218,5 +223,46 @@ impl Groups {
             let response = self.take_sync(ticket).expect("synced");
             assert_eq!((response.error_code, &response.assignment[..]), (0, member.id.as_bytes()));
         }
+    }
+}
+
+impl Groups {
+    /// The topics that there are, with their partitions.
+    pub(crate) fn set_topics(&mut self, topics: &[(&str, i32)]) {
+        let mut records = Vec::new();
+        for (name, partitions) in topics {
+            let topic_id = topic_id(name);
+            records.push(Record::Topic(TopicRecord { name: Arc::from(*name), topic_id }));
+            for partition_id in 0..*partitions {
+                records.push(Record::Partition(partition(topic_id, partition_id, vec![1])));
+            }
+        }
+        let image = MetadataImage::from_records(&records, self.image.offset + 1, 0);
+        let delta = MetadataDelta::between(&self.image, &image);
+        self.publish(image, &delta);
+    }
+}
+
+/// The id of a topic in tests follows from its name.
+pub(crate) fn topic_id(name: &str) -> Uuid {
+    Uuid::from_u128(name.bytes().fold(1, |id, byte| id << 8 | u128::from(byte)))
+}
+
+/// A partition on these brokers.
+pub(crate) fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> PartitionRecord {
+    PartitionRecord {
+        partition_id,
+        topic_id,
+        directories: vec![Uuid::from_u128(1 << 64); replicas.len()],
+        isr: replicas.clone(),
+        replicas,
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        leader: 1,
+        leader_recovery_state: 0,
+        leader_epoch: 0,
+        partition_epoch: 0,
+        eligible_leader_replicas: None,
+        last_known_elr: None,
     }
 }

@@ -5,18 +5,18 @@
 
 use std::sync::Arc;
 
-use super::config::GroupConfig;
-use super::error::HeartbeatError;
 use super::member::{Member, MemberState, OwnedPartitions};
 use super::reconcile::{Report, next_step};
 use super::regex::Resolution;
 use super::state::{ConsumerGroup, Timers};
-use super::{metadata_hash, regex, target};
+use super::{regex, target};
+use crate::group::config::GroupConfig;
+use crate::group::error::GroupError;
 use crate::group::record::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue,
 };
 use crate::group::request::GroupReply;
-use crate::group::{At, Group, GroupShard, GroupSoft};
+use crate::group::{At, Group, GroupShard, GroupSoft, metadata_hash};
 use crate::shard::{Client, Outcome, Ticket};
 
 /// A copy of a group that each new record changes at once, as it will change the group itself.
@@ -90,7 +90,7 @@ impl<'a> Draft<'a> {
         client: &Client,
         id: &Arc<str>,
         metadata: Arc<ConsumerGroupMemberMetadataValue>,
-    ) -> Result<SubscriptionChange, HeartbeatError> {
+    ) -> Result<SubscriptionChange, GroupError> {
         let before = self.group.member(id).map(|member| Arc::clone(&member.metadata));
         let resolved = self.group.resolved_regexes().clone();
         if before.as_ref() != Some(&metadata) {
@@ -150,7 +150,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Computes a new target assignment if the group's epoch asks for one, and the last is old enough.
-    pub(super) fn update_target_assignment(&mut self) -> Result<(), HeartbeatError> {
+    pub(super) fn update_target_assignment(&mut self) -> Result<(), GroupError> {
         if self.group.assignment_epoch >= self.group.epoch {
             return Ok(());
         }
@@ -161,7 +161,7 @@ impl<'a> Draft<'a> {
         }
         let epoch = self.group.epoch;
         let changes = target::compute(&self.name, &self.group, self.at);
-        for record in changes.map_err(|error| HeartbeatError::Assignor { epoch, error })? {
+        for record in changes.map_err(|error| GroupError::Assignor { epoch, error })? {
             self.push(record);
         }
         let value = Some(TargetAssignmentMetadataValue { assignment_epoch: epoch, assignment_timestamp: now });
@@ -170,7 +170,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Takes a member one step towards the target assignment.
-    pub(super) fn reconcile(&mut self, id: &Arc<str>, report: Report<'_>) -> Result<(), HeartbeatError> {
+    pub(super) fn reconcile(&mut self, id: &Arc<str>, report: Report<'_>) -> Result<(), GroupError> {
         let Some(member) = self.group.member(id).cloned() else { return Ok(()) };
         if !report.has_new_subscription && member.is_reconciled_to(self.group.assignment_epoch) {
             return Ok(());

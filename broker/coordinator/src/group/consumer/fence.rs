@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::config::GroupConfig;
 use super::draft::Draft;
 use super::member::MemberState;
 use super::migration;
 use super::regex;
 use super::state::{ConsumerGroup, Timers};
+use crate::group::config::GroupConfig;
 use crate::group::record::GroupRecord;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::{At, Group, GroupShard, GroupSoft, LOG};

@@ -13,14 +13,14 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use milena_protocol::kafka_uuid;
 
 use super::assignor::Assignor;
-use super::config::GroupConfig;
 use super::draft::Draft;
-use super::error::HeartbeatError;
 use super::fence::fence;
 use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member, OwnedPartitions};
 use super::migration;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
+use crate::group::config::GroupConfig;
+use crate::group::error::GroupError;
 use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord};
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
@@ -54,8 +54,8 @@ fn check_request(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     settings: &GroupSettings,
-) -> Result<(), HeartbeatError> {
-    let invalid = |reason| Err(HeartbeatError::InvalidRequest(reason));
+) -> Result<(), GroupError> {
+    let invalid = |reason| Err(GroupError::InvalidRequest(reason));
     let is_blank = |text: &str| text.chars().all(|character| character <= ' ');
     let is_given_blank = |text: &Option<_>| text.as_deref().is_some_and(is_blank);
     let epoch = request.member_epoch;
@@ -90,7 +90,7 @@ fn check_request(
     match &request.server_assignor {
         Some(name) if supported().all(|assignor| assignor.name() != &**name) => {
             let supported = supported().map(|assignor| assignor.name().to_owned()).collect();
-            Err(HeartbeatError::UnsupportedAssignor { name: name.to_string(), supported })
+            Err(GroupError::UnsupportedAssignor { name: name.to_string(), supported })
         }
         _ => Ok(()),
     }
@@ -103,13 +103,13 @@ fn beat(
     ticket: Ticket,
     client: &Client,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<Outcome<GroupShard>, HeartbeatError> {
+) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = open(shard, at, request)?;
     let config = GroupConfig::of(&draft.name, at);
     let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { kept(&request.member_id) };
     let (members, max_size) = (draft.group.members(), at.settings.group_consumer_max_size);
     if members.len() as i64 >= i64::from(max_size) && !members.contains_key(&id) {
-        return Err(HeartbeatError::GroupMaxSizeReached(max_size));
+        return Err(GroupError::GroupMaxSizeReached(max_size));
     }
     match &request.instance_id {
         Some(instance_id) => admit_static_member(&mut draft, &id, &kept(instance_id), request)?,
@@ -149,25 +149,21 @@ fn beat(
 }
 
 /// The group that a member speaks of; whoever joins may find a new one.
-fn open<'a>(
-    shard: &GroupShard,
-    at: At<'a>,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<Draft<'a>, HeartbeatError> {
+fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
     let name = kept(&request.group_id);
     let is_joining = request.member_epoch == JOIN_EPOCH;
     match shard.groups.get(&name) {
         Some(Group::Consumer(group)) => Ok(Draft::new(&name, Some(group), at)),
         None if is_joining => Ok(Draft::new(&name, None, at)),
-        None if shard.offsets.contains(&name) => Err(HeartbeatError::NotAConsumerGroup(name)),
-        None => Err(HeartbeatError::ConsumerGroupNotFound(name)),
+        None if shard.offsets.contains(&name) => Err(GroupError::NotAConsumerGroup(name)),
+        None => Err(GroupError::ConsumerGroupNotFound(name)),
         Some(Group::Classic(group)) if is_joining && group.is_empty() => {
             let mut draft = Draft::new(&name, None, at);
             draft.push(GroupRecord::GroupMetadata { group: name, value: None });
             Ok(draft)
         }
         Some(Group::Classic(group)) if is_joining => migration::upgrade(group, at),
-        Some(Group::Classic(_)) => Err(HeartbeatError::NotAConsumerGroup(name)),
+        Some(Group::Classic(_)) => Err(GroupError::NotAConsumerGroup(name)),
     }
 }
 
@@ -187,11 +183,11 @@ fn admit_dynamic_member(
     draft: &Draft<'_>,
     id: &Arc<str>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), HeartbeatError> {
+) -> Result<(), GroupError> {
     match draft.group.member(id) {
         Some(member) => check_epoch(member, request),
         None if request.member_epoch == JOIN_EPOCH => Ok(()),
-        None => Err(HeartbeatError::UnknownMember { group: Arc::clone(&draft.name), member: Arc::clone(id) }),
+        None => Err(GroupError::UnknownMember { group: Arc::clone(&draft.name), member: Arc::clone(id) }),
     }
 }
 
@@ -201,7 +197,7 @@ fn admit_static_member(
     id: &Arc<str>,
     instance: &Arc<str>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), HeartbeatError> {
+) -> Result<(), GroupError> {
     let holder = draft.group.static_member(instance).map(|(id, member)| (Arc::clone(id), Arc::clone(member)));
     if request.member_epoch != JOIN_EPOCH {
         let owner = check_static_member(&draft.group, id, instance)?;
@@ -210,7 +206,7 @@ fn admit_static_member(
     let Some((owner, member)) = holder else { return Ok(()) };
     if !member.is_classic() && member.epoch != LEAVE_FOR_A_WHILE_EPOCH {
         let (member, instance) = (Arc::clone(id), Arc::clone(instance));
-        return Err(HeartbeatError::UnreleasedInstance { member, instance, owner });
+        return Err(GroupError::UnreleasedInstance { member, instance, owner });
     }
     draft.replace(&owner, id);
     Ok(())
@@ -221,11 +217,11 @@ pub(super) fn check_static_member<'a>(
     group: &'a ConsumerGroup,
     id: &Arc<str>,
     instance: &Arc<str>,
-) -> Result<&'a Member, HeartbeatError> {
+) -> Result<&'a Member, GroupError> {
     match group.static_member(instance) {
-        None => Err(HeartbeatError::UnknownInstance(Arc::clone(instance))),
+        None => Err(GroupError::UnknownInstance(Arc::clone(instance))),
         Some((owner, member)) if owner == id => Ok(member),
-        Some((owner, _)) => Err(HeartbeatError::FencedInstance {
+        Some((owner, _)) => Err(GroupError::FencedInstance {
             member: Arc::clone(id),
             instance: Arc::clone(instance),
             owner: Arc::clone(owner),
@@ -235,7 +231,7 @@ pub(super) fn check_static_member<'a>(
 
 /// A member must know its epoch. The one before is fine if the answer that brought the present one may have been lost: then the member
 /// owns nothing that it should not.
-fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
+fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Result<(), GroupError> {
     let received = request.member_epoch;
     let owns_only_assigned = || {
         request.topic_partitions.as_ref().is_some_and(|topics| {
@@ -251,7 +247,7 @@ fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Resu
     {
         Ok(())
     } else {
-        Err(HeartbeatError::FencedMemberEpoch { received, known: member.epoch })
+        Err(GroupError::FencedMemberEpoch { received, known: member.epoch })
     }
 }
 
@@ -318,13 +314,13 @@ fn leave(
     shard: &GroupShard,
     at: At<'_>,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<Outcome<GroupShard>, HeartbeatError> {
+) -> Result<Outcome<GroupShard>, GroupError> {
     let name = kept(&request.group_id);
     let group = match shard.groups.get(&name) {
         Some(Group::Consumer(group)) => group,
-        Some(Group::Classic(_)) => return Err(HeartbeatError::NotAConsumerGroup(name)),
-        None if shard.offsets.contains(&name) => return Err(HeartbeatError::NotAConsumerGroup(name)),
-        None => return Err(HeartbeatError::GroupNotFound(name)),
+        Some(Group::Classic(_)) => return Err(GroupError::NotAConsumerGroup(name)),
+        None if shard.offsets.contains(&name) => return Err(GroupError::NotAConsumerGroup(name)),
+        None => return Err(GroupError::GroupNotFound(name)),
     };
     let id = kept(&request.member_id);
     match &request.instance_id {
@@ -332,7 +328,7 @@ fn leave(
             check_static_member(group, &id, &kept(instance))?;
         }
         None if group.member(&id).is_none() => {
-            return Err(HeartbeatError::UnknownMember { group: name, member: id });
+            return Err(GroupError::UnknownMember { group: name, member: id });
         }
         None => {}
     }

@@ -25,12 +25,12 @@ use uuid::Uuid;
 
 use super::assignor::MemberAssignment;
 use super::draft::Draft;
-use super::error::HeartbeatError;
 use super::member::{Member, MemberState, OwnedPartitions};
 use super::state::{ConsumerGroup, Timers};
 use super::{metadata_hash, target};
 use crate::group::classic::{ClassicGroup, ClassicMember};
 use crate::group::consumer_protocol::{CONSUMER, assignment, assignment_bytes, subscription};
+use crate::group::error::GroupError;
 use crate::group::record::{
     ClassicMemberMetadata, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecord,
     TargetAssignmentMetadataValue,
@@ -42,9 +42,9 @@ use crate::group::{At, GroupShard};
 use crate::shard::{Millis, Outcome};
 
 /// A consumer group in the place of a classic one that has members.
-pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>, HeartbeatError> {
+pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>, GroupError> {
     let name = &group.group_id;
-    let refused = |reason| HeartbeatError::CannotUpgrade { group: Arc::clone(name), reason };
+    let refused = |reason| GroupError::CannotUpgrade { group: Arc::clone(name), reason };
     check_upgrade(group, at.settings).map_err(refused)?;
     let mut draft = Draft::new(name, None, at);
     draft.replies = group.dismissals();

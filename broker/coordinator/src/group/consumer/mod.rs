@@ -3,15 +3,12 @@
 mod apply;
 pub mod assignor;
 pub(super) mod classic_member;
-mod config;
 mod describe;
 mod draft;
-mod error;
 mod fence;
 mod heartbeat;
 mod member;
 mod membership;
-mod metadata_hash;
 mod migration;
 mod on_image;
 mod re2;

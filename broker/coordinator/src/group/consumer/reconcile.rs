@@ -16,7 +16,6 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use milena_metadata::image::MetadataImage;
 use uuid::Uuid;
 
-use super::error::HeartbeatError;
 use super::member::{Member, MemberState, OwnedPartitions};
 use super::state::ConsumerGroup;
 
@@ -36,7 +35,7 @@ pub(super) fn next_step(
     member: &Member,
     report: Report<'_>,
     image: &MetadataImage,
-) -> Result<Member, HeartbeatError> {
+) -> Result<Member, GroupError> {
     let step = Step { group, id, member, report, image };
     Ok(match member.state {
         MemberState::Stable if member.epoch != group.assignment_epoch => step.towards_target(),
@@ -47,7 +46,7 @@ pub(super) fn next_step(
         MemberState::Stable | MemberState::UnrevokedPartitions => member.clone(),
         MemberState::UnreleasedPartitions => step.towards_target(),
         MemberState::Unknown if report.owned.is_some_and(<[_]>::is_empty) => step.towards_target(),
-        MemberState::Unknown => return Err(HeartbeatError::UnknownMemberState),
+        MemberState::Unknown => return Err(GroupError::UnknownMemberState),
     })
 }
 

@@ -12,10 +12,10 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
 
 use super::draft::Draft;
-use super::error::HeartbeatError;
 use super::re2::Pattern;
 use super::state::ConsumerGroup;
 use crate::group::At;
+use crate::group::error::GroupError;
 use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord, RegularExpressionValue};
 use crate::shard::{Client, Millis};
 use crate::weight::{Weigh, Weighed};
@@ -64,12 +64,10 @@ pub(super) fn subscribed(metadata: &ConsumerGroupMemberMetadataValue) -> Option<
 }
 
 /// Whether a pattern can be used.
-pub(super) fn check(regex: &Arc<str>) -> Result<(), HeartbeatError> {
+pub(super) fn check(regex: &Arc<str>) -> Result<(), GroupError> {
     match Pattern::compile(regex) {
         Ok(_) => Ok(()),
-        Err(error) => {
-            Err(HeartbeatError::InvalidRegularExpression { regex: Arc::clone(regex), reason: error.to_string() })
-        }
+        Err(error) => Err(GroupError::InvalidRegularExpression { regex: Arc::clone(regex), reason: error.to_string() }),
     }
 }
 

@@ -1,12 +1,9 @@
 //! A consumer as tests need it: it remembers what a client remembers, and does as it is told.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, TopicName};
-use milena_metadata::image::{MetadataDelta, MetadataImage};
-use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
 use uuid::Uuid;
 
 use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
@@ -153,49 +150,10 @@ impl Groups {
         (response.error_code, response.error_message.map(|message| message.to_string()).unwrap_or_default())
     }
 
-    /// The topics that there are, with their partitions.
-    pub(super) fn set_topics(&mut self, topics: &[(&str, i32)]) {
-        let mut records = Vec::new();
-        for (name, partitions) in topics {
-            let topic_id = topic_id(name);
-            records.push(Record::Topic(TopicRecord { name: Arc::from(*name), topic_id }));
-            for partition_id in 0..*partitions {
-                records.push(Record::Partition(partition(topic_id, partition_id, vec![1])));
-            }
-        }
-        let image = MetadataImage::from_records(&records, self.image.offset + 1, 0);
-        let delta = MetadataDelta::between(&self.image, &image);
-        self.publish(image, &delta);
-    }
-
     pub(super) fn group(&self) -> &ConsumerGroup {
         match self.shard.groups.get("group") {
             Some(Group::Consumer(group)) => group,
             other => panic!("{other:?}"),
         }
-    }
-}
-
-/// The id of a topic in tests follows from its name.
-pub(super) fn topic_id(name: &str) -> Uuid {
-    Uuid::from_u128(name.bytes().fold(1, |id, byte| id << 8 | u128::from(byte)))
-}
-
-/// A partition on these brokers.
-pub(super) fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> PartitionRecord {
-    PartitionRecord {
-        partition_id,
-        topic_id,
-        directories: vec![Uuid::from_u128(1 << 64); replicas.len()],
-        isr: replicas.clone(),
-        replicas,
-        removing_replicas: Vec::new(),
-        adding_replicas: Vec::new(),
-        leader: 1,
-        leader_recovery_state: 0,
-        leader_epoch: 0,
-        partition_epoch: 0,
-        eligible_leader_replicas: None,
-        last_known_elr: None,
     }
 }

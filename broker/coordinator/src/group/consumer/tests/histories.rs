@@ -11,11 +11,11 @@ use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as 
 use kafka_protocol::messages::{ConsumerProtocolSubscription, TopicName};
 use kafka_protocol::protocol::Encodable;
 
-use super::super::test_client::topic_id;
 use super::*;
 use crate::group::consumer_protocol::assignment;
 use crate::group::membership::Committer;
 use crate::group::test_support::Member;
+use crate::group::test_support::topic_id;
 use crate::group::text::wire;
 
 /// `-` is nothing, `.` is an empty list.

@@ -53,7 +53,7 @@ mod tests {
     use milena_metadata::record::{Record, RegisterBrokerRecord, TopicRecord};
     use uuid::Uuid;
 
-    use super::super::test_client::partition;
+    use super::super::test_support::partition;
     use super::*;
 
     /// The value comes from hash4j 0.22, fed as Kafka 4.3.1 feeds it.

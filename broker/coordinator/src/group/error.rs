@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::assignor::AssignorError;
+use super::consumer::assignor::AssignorError;
 
 /// Why a heartbeat changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum HeartbeatError {
+pub(super) enum GroupError {
     #[error("{0}")]
     InvalidRequest(&'static str),
     #[error("ServerAssignor {name} is not supported. Supported assignors: {}.", supported.join(", "))]
@@ -49,7 +49,7 @@ pub(super) enum HeartbeatError {
     Assignor { epoch: i32, error: AssignorError },
 }
 
-impl HeartbeatError {
+impl GroupError {
     /// Kafka's code.
     pub(super) fn code(&self) -> ResponseError {
         match self {
