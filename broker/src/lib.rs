@@ -36,6 +36,7 @@ pub mod sasl;
 pub mod server;
 pub mod share;
 mod startup;
+mod streams_topics;
 mod topic_settings;
 
 use std::sync::Arc;

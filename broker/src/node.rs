@@ -35,6 +35,7 @@ use crate::quotas::ClientQuotas;
 use crate::replica::Replicas;
 use crate::sasl::Sasl;
 use crate::share::Shares;
+use crate::streams_topics::StreamsTopics;
 
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,6 +66,8 @@ pub struct Node {
     pub fetch_sessions: Mutex<FetchSessions>,
     /// The sessions and windows of share groups.
     pub shares: Arc<Shares>,
+    /// The internal topics of streams groups that are being created.
+    pub(crate) streams_topics: Mutex<StreamsTopics>,
     /// What followers wait for.
     pub followers: FollowerSessions,
     /// Leaders that have just gone.
@@ -115,6 +118,17 @@ impl Node {
     /// Whether groups of the consumer protocol (KIP-848) are served: the configuration and `group.version` both say so.
     pub fn is_consumer_protocol_enabled(&self) -> bool {
         self.settings().is_consumer_protocol_enabled && self.image().features.consumer_protocol_enabled()
+    }
+
+    /// UNSUPPORTED_VERSION unless `share.version` allows share groups.
+    pub(crate) fn check_share_groups(&self) -> Result<(), ResponseError> {
+        self.image().features.share_groups_enabled().then_some(()).ok_or(ResponseError::UnsupportedVersion)
+    }
+
+    /// UNSUPPORTED_VERSION unless the configuration and `streams.version` both allow streams groups.
+    pub(crate) fn check_streams_groups(&self) -> Result<(), ResponseError> {
+        let is_enabled = self.settings().is_streams_protocol_enabled && self.image().features.streams_groups_enabled();
+        is_enabled.then_some(()).ok_or(ResponseError::UnsupportedVersion)
     }
 
     /// What lies below a topic's own configuration.

@@ -286,6 +286,7 @@ impl Opened {
             counters: Counters::new(&env.clock),
             brokers,
             clock: env.clock,
+            streams_topics: Default::default(),
             last_complaint: AtomicI64::new(-1),
         }))
     }

@@ -46,7 +46,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -75,8 +75,7 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 15] = [
         &["offsets.load.buffer.size", "transaction.state.log.load.buffer.size", "share.coordinator.load.buffer.size"],
     ),
     ("two-phase commit is not served", &["transaction.two.phase.commit.enable"]),
-    ("share groups are not served yet", &["group.share."]),
-    ("streams groups are not served yet", &["group.streams."]),
+    ("share groups always use the assignor simple", &["group.share.assignors"]),
     (
         "brokers find their own way to each other",
         &[

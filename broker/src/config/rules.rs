@@ -99,7 +99,7 @@ fn contradictions(values: &Values, kind: &str) -> Vec<String> {
     reasons
 }
 
-/// Kafka's reasons to refuse values that have no effect here, or none that harms.
+/// Kafka's reasons to refuse values with which this broker can still run.
 pub(super) fn oddities(values: &Values) -> Vec<String> {
     let mut reasons: Vec<String> = ["share", "streams"].iter().flat_map(|kind| contradictions(values, kind)).collect();
     reasons.extend(

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_coordinator::group::settings::{GroupSettings, MigrationPolicy};
+use milena_coordinator::group::settings::{self as group, GroupSettings, MigrationPolicy, Timing};
 use milena_coordinator::share_state::ShareStateSettings;
 use milena_coordinator::transaction::settings::TransactionSettings;
 use milena_protocol::Codec;
@@ -138,6 +138,11 @@ settings! {
         .list("group.coordinator.rebalance.protocols")
         .iter()
         .any(|protocol| protocol.eq_ignore_ascii_case("consumer")),
+    /// Whether it names `streams` (KIP-1071).
+    is_streams_protocol_enabled: bool = values
+        .list("group.coordinator.rebalance.protocols")
+        .iter()
+        .any(|protocol| protocol.eq_ignore_ascii_case("streams")),
     /// The keys of groups and offsets.
     groups: GroupSettings = groups(values),
     /// The keys of transactions.
@@ -170,17 +175,32 @@ pub struct ListenerLimits {
 const KAFKAS_RECEIVE_BUFFER_BYTES: i32 = 102_400;
 
 fn groups(values: &Values) -> GroupSettings {
+    let bounded = |keys: [&str; 3]| {
+        let [value, min, max] = keys.map(|key| values.int(key));
+        group::Bounded { value, min, max }
+    };
     GroupSettings {
         group_min_session_timeout_ms: values.int("group.min.session.timeout.ms"),
         group_max_session_timeout_ms: values.int("group.max.session.timeout.ms"),
         group_initial_rebalance_delay_ms: values.int("group.initial.rebalance.delay.ms"),
         group_max_size: values.int("group.max.size"),
-        group_consumer_session_timeout_ms: values.int("group.consumer.session.timeout.ms"),
-        group_consumer_min_session_timeout_ms: values.int("group.consumer.min.session.timeout.ms"),
-        group_consumer_max_session_timeout_ms: values.int("group.consumer.max.session.timeout.ms"),
-        group_consumer_heartbeat_interval_ms: values.int("group.consumer.heartbeat.interval.ms"),
-        group_consumer_min_heartbeat_interval_ms: values.int("group.consumer.min.heartbeat.interval.ms"),
-        group_consumer_max_heartbeat_interval_ms: values.int("group.consumer.max.heartbeat.interval.ms"),
+        consumer: Timing {
+            session_timeout_ms: bounded([
+                "group.consumer.session.timeout.ms",
+                "group.consumer.min.session.timeout.ms",
+                "group.consumer.max.session.timeout.ms",
+            ]),
+            heartbeat_interval_ms: bounded([
+                "group.consumer.heartbeat.interval.ms",
+                "group.consumer.min.heartbeat.interval.ms",
+                "group.consumer.max.heartbeat.interval.ms",
+            ]),
+            assignment_interval_ms: bounded([
+                "group.consumer.assignment.interval.ms",
+                "group.consumer.min.assignment.interval.ms",
+                "group.consumer.max.assignment.interval.ms",
+            ]),
+        },
         group_consumer_max_size: values.int("group.consumer.max.size"),
         group_consumer_assignors: values.list("group.consumer.assignors").to_vec(),
         group_consumer_migration_policy: match values.text("group.consumer.migration.policy").to_lowercase().as_str() {
@@ -189,10 +209,50 @@ fn groups(values: &Values) -> GroupSettings {
             "disabled" => MigrationPolicy::Disabled,
             _ => MigrationPolicy::Bidirectional,
         },
-        group_consumer_assignment_interval_ms: values.int("group.consumer.assignment.interval.ms"),
-        group_consumer_min_assignment_interval_ms: values.int("group.consumer.min.assignment.interval.ms"),
-        group_consumer_max_assignment_interval_ms: values.int("group.consumer.max.assignment.interval.ms"),
         group_consumer_regex_refresh_interval_ms: values.int("group.consumer.regex.refresh.interval.ms"),
+        share: Timing {
+            session_timeout_ms: bounded([
+                "group.share.session.timeout.ms",
+                "group.share.min.session.timeout.ms",
+                "group.share.max.session.timeout.ms",
+            ]),
+            heartbeat_interval_ms: bounded([
+                "group.share.heartbeat.interval.ms",
+                "group.share.min.heartbeat.interval.ms",
+                "group.share.max.heartbeat.interval.ms",
+            ]),
+            assignment_interval_ms: bounded([
+                "group.share.assignment.interval.ms",
+                "group.share.min.assignment.interval.ms",
+                "group.share.max.assignment.interval.ms",
+            ]),
+        },
+        group_share_max_size: values.int("group.share.max.size"),
+        group_share_initialize_retry_interval_ms: values.int("group.share.initialize.retry.interval.ms"),
+        streams: Timing {
+            session_timeout_ms: bounded([
+                "group.streams.session.timeout.ms",
+                "group.streams.min.session.timeout.ms",
+                "group.streams.max.session.timeout.ms",
+            ]),
+            heartbeat_interval_ms: bounded([
+                "group.streams.heartbeat.interval.ms",
+                "group.streams.min.heartbeat.interval.ms",
+                "group.streams.max.heartbeat.interval.ms",
+            ]),
+            assignment_interval_ms: bounded([
+                "group.streams.assignment.interval.ms",
+                "group.streams.min.assignment.interval.ms",
+                "group.streams.max.assignment.interval.ms",
+            ]),
+        },
+        group_streams_max_size: values.int("group.streams.max.size"),
+        group_streams_initial_rebalance_delay_ms: values.int("group.streams.initial.rebalance.delay.ms"),
+        group_streams_num_standby_replicas: group::Bounded {
+            value: values.int("group.streams.num.standby.replicas"),
+            min: 0,
+            max: values.int("group.streams.max.standby.replicas"),
+        },
         offset_metadata_max_bytes: values.int("offset.metadata.max.bytes"),
         offsets_retention_minutes: values.int("offsets.retention.minutes"),
         offsets_retention_check_interval_ms: values.long("offsets.retention.check.interval.ms"),

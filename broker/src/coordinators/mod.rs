@@ -23,6 +23,7 @@ mod membership;
 mod memory;
 mod producer_ids;
 mod runtime;
+mod share_groups;
 mod share_states;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ use std::sync::Arc;
 
 use milena_controller::Controller;
 use milena_coordinator::group::GroupShard;
+use milena_coordinator::group::request::Initialization;
 use milena_coordinator::share_state::ShareStateShard;
 use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::TransactionEffect;
@@ -54,6 +56,7 @@ pub use membership::TransactionSupport;
 pub use memory::Memory;
 pub use producer_ids::ProducerIds;
 pub use runtime::{Runtime, Surroundings};
+pub use share_groups::ShareGroups;
 pub use share_states::ShareStates;
 
 /// The coordinators of this broker, and their ways to other brokers.
@@ -66,6 +69,8 @@ pub struct Coordinators {
     pub share_coordinator: Arc<Runtime<ShareStateShard>>,
     /// The client of the share coordinators of all brokers.
     pub share_states: Arc<ShareStates>,
+    /// Initializes and deletes the state of this broker's share groups.
+    pub share_groups: ShareGroups,
     /// Markers of transactions.
     pub markers: Arc<Markers>,
     /// Ids for producers.
@@ -74,6 +79,8 @@ pub struct Coordinators {
     brokers: Arc<Elsewhere>,
     /// What transactions want done, until [`Coordinators::run`] takes it up.
     wanted: Mutex<Option<mpsc::UnboundedReceiver<TransactionEffect>>>,
+    /// The same for share groups.
+    initializations: Mutex<Option<mpsc::UnboundedReceiver<Initialization>>>,
 }
 
 impl Coordinators {
@@ -88,6 +95,7 @@ impl Coordinators {
         static_config: &BTreeMap<String, String>,
     ) -> Self {
         let memory = Memory::of_this_process();
+        let (effects, initializations) = mpsc::unbounded_channel();
         let groups = Runtime::new(
             OFFSETS_TOPIC,
             Surroundings {
@@ -99,8 +107,7 @@ impl Coordinators {
                 clock: Arc::clone(&env.clock),
                 seed: env.seed,
                 memory: Arc::clone(&memory),
-                // Groups want nothing done.
-                effects: mpsc::unbounded_channel().0,
+                effects,
             },
         );
         let (effects, wanted) = mpsc::unbounded_channel();
@@ -143,6 +150,7 @@ impl Coordinators {
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
         let (producer_ids, brokers) = (Arc::new(producer_ids), Elsewhere::new(brokers, Arc::clone(replicas)));
         Self {
+            share_groups: ShareGroups { groups: Arc::clone(&groups), states: Arc::clone(&share_states) },
             groups,
             transactions,
             share_coordinator,
@@ -151,6 +159,7 @@ impl Coordinators {
             producer_ids,
             brokers,
             wanted: Mutex::new(Some(wanted)),
+            initializations: Mutex::new(Some(initializations)),
         }
     }
 
@@ -160,6 +169,9 @@ impl Coordinators {
         tokio::spawn(Arc::clone(&self.transactions).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).prune(stop.clone()));
+        if let Some(wanted) = self.initializations.lock().take() {
+            tokio::spawn(self.share_groups.clone().serve(wanted, stop.clone()));
+        }
         if let Some(wanted) = self.wanted.lock().take() {
             let effects = Effects {
                 transactions: Arc::clone(&self.transactions),

@@ -11,12 +11,11 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
+use super::errors::HIDDEN_TOPICS;
 use super::permission::{OnGroup, OnTopic};
 use super::repeated_names::TwiceAtMost;
 use super::wire::text;
 use crate::coordinators::Answer;
-
-const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
 pub(super) async fn handle(
     context: &Context<'_>,

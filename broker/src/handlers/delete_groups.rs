@@ -3,13 +3,12 @@
 //! Versions 0-2: v2 flexible. Source: `KafkaApis.handleDeleteGroupsRequest`.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
 use super::permission::OnGroup;
 use crate::coordinators::Answer;
@@ -25,23 +24,45 @@ pub(super) async fn handle(
         if !seen.insert(group.clone()) {
             continue;
         }
-        let asked = GroupRequest::DeleteGroup { group: Arc::from(&**group) };
-        let answer = |reply| match reply {
-            GroupReply::DeleteGroup(deleted) => Some(deleted),
-            _ => None,
+        let reply = match delete.check(context, &group) {
+            Ok(()) => ask(context, &group).await,
+            Err(denial) => Answer::Now(Err(denial)),
         };
-        let deleted = match delete.check(context, &group) {
-            Ok(()) => ask_group(context, &group, asked, answer, Err).await,
-            denied => Answer::Now(denied),
-        };
-        asked_for.push((group, deleted));
+        asked_for.push((group, reply));
     }
 
     // All deletions are replicated meanwhile.
     let mut results = Vec::with_capacity(asked_for.len());
-    for (group, deleted) in asked_for {
-        let error_code = deleted.settled().await.map_or_else(|error| error.code(), |()| 0);
+    for (group, reply) in asked_for {
+        let error_code = finish(context, &group, reply).await.map_or_else(|error| error.code(), |()| 0);
         results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(error_code));
     }
     Answer::Now(DeleteGroupsResponse::default().with_results(results))
+}
+
+async fn ask(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {
+    context.node.coordinators.groups.ask(group, GroupRequest::DeleteGroup { group: group.into() }).await
+}
+
+/// A share group goes after its state at the share coordinator.
+async fn finish(
+    context: &Context<'_>,
+    group: &str,
+    reply: Answer<Result<GroupReply, ResponseError>>,
+) -> Result<(), ResponseError> {
+    let mut reply = reply.settled().await?;
+    if let GroupReply::DeleteShareStateFirst(partitions) = &reply {
+        let errors = context.node.coordinators.share_groups.delete(&group.into(), partitions).await;
+        if let Some(error) = errors.map_err(|failure| failure.error)?.into_values().next() {
+            return Err(error);
+        }
+        reply = ask(context, group).await.settled().await?;
+    }
+
+    match reply {
+        GroupReply::DeleteGroup(deleted) => deleted,
+        // The group has got new state meanwhile.
+        GroupReply::DeleteShareStateFirst(_) => Err(ResponseError::NonEmptyGroup),
+        reply => unreachable!("{reply:?} answers another question"),
+    }
 }

@@ -1,16 +1,44 @@
 //! Kafka's error codes and messages.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
 use milena_storage::error::StorageError;
 
+use super::wire::text;
+use crate::coordinators::StateError;
 use crate::replica::partition::{PartitionError, Refusal};
 
 /// Kafka's error message for UNKNOWN_TOPIC_OR_PARTITION.
 pub(super) const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
 /// Kafka's error message for INVALID_REQUEST.
 pub(super) const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
+
+/// Kafka's error message for a group whose assigned topics the client may not see.
+pub(super) const HIDDEN_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
+
+/// Kafka's standard message, for the APIs of share groups and streams groups that send it.
+pub(super) fn default_message(error: ResponseError) -> Option<Arc<str>> {
+    let message = match error {
+        ResponseError::TopicAuthorizationFailed | ResponseError::GroupAuthorizationFailed => denial_message(error),
+        ResponseError::UnsupportedVersion => "The version of API is not supported.",
+        ResponseError::InvalidGroupId => "The group id is invalid.",
+        ResponseError::RequestTimedOut => "The request timed out.",
+        ResponseError::LeaderNotAvailable => {
+            "There is no leader for this topic-partition as we are in the middle of a leadership election."
+        }
+        _ => return StateError::from(error).message,
+    };
+    Some(message.into())
+}
+
+/// The message of a failure, or else the standard one.
+pub(super) fn state_message(failure: &StateError) -> Option<StrBytes> {
+    failure.message.clone().or_else(|| default_message(failure.error)).as_deref().map(text)
+}
 
 /// Kafka's error message for the error of a failed permission check.
 pub(super) fn denial_message(error: ResponseError) -> &'static str {

@@ -14,6 +14,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod ask_coordinator;
@@ -29,6 +30,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_share_group_state;
 mod delete_topics;
 mod describe_acls;
@@ -40,6 +42,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -86,6 +89,10 @@ mod served_on;
 mod share_acknowledge;
 mod share_coordinator;
 mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 mod sync_group;
 mod throttle_time;
 mod throttling;
@@ -267,6 +274,8 @@ apis! {
     PushTelemetry 0..=0 => push_telemetry (message) [];
     ListConfigResources 0..=1 => list_config_resources (message) [DescribeConfigs OnCluster];
     DescribeTopicPartitions 0..=0 => describe_topic_partitions (message) [Describe OnTopic];
+    ShareGroupHeartbeat 1..=1 => share_group_heartbeat (message later) [Read OnGroup, Describe OnTopic];
+    ShareGroupDescribe 1..=1 => share_group_describe (message async) [Describe OnGroup, Describe OnTopic];
     ShareFetch 1..=2 => share_fetch (raw async) [Read OnGroup, Read OnTopic];
     ShareAcknowledge 1..=2 => share_acknowledge (message async) [Read OnGroup, Read OnTopic];
     AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
@@ -277,6 +286,11 @@ apis! {
     WriteShareGroupState 0..=1 => write_share_group_state (message async) [ClusterAction OnCluster];
     DeleteShareGroupState 0..=0 => delete_share_group_state (message async) [ClusterAction OnCluster];
     ReadShareGroupStateSummary 0..=1 => read_share_group_state_summary (message async) [ClusterAction OnCluster];
+    StreamsGroupHeartbeat 0..=0 => streams_group_heartbeat (message async) [Read OnGroup, Describe OnTopic, Create OnCluster, Create OnTopic];
+    StreamsGroupDescribe 0..=0 => streams_group_describe (message async) [Describe OnGroup, Describe OnTopic];
+    DescribeShareGroupOffsets 0..=1 => describe_share_group_offsets (message async) [Describe OnGroup, Describe OnTopic];
+    AlterShareGroupOffsets 0..=0 => alter_share_group_offsets (message async) [Read OnGroup, Read OnTopic];
+    DeleteShareGroupOffsets 0..=0 => delete_share_group_offsets (message async) [Delete OnGroup, Read OnTopic];
 }
 
 /// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].

@@ -8,8 +8,12 @@ use milena_protocol::fetch_response::FetchResponse;
 mod messages {
     pub(super) use kafka_protocol::messages::*;
     pub(super) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
+    pub(super) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
     pub(super) use milena_protocol::messages::share_state::{
         ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
+    };
+    pub(super) use milena_protocol::messages::streams_group::{
+        StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
     };
 }
 
@@ -86,6 +90,7 @@ error_codes! {
     AlterConfigsResponse: responses.error_code;
     AlterPartitionReassignmentsResponse: error_code, responses.partitions.error_code;
     AlterReplicaLogDirsResponse: results.partitions.error_code;
+    AlterShareGroupOffsetsResponse: error_code, responses.partitions.error_code;
     AlterUserScramCredentialsResponse: results.error_code;
     ApiVersionsResponse: error_code;
     ConsumerGroupDescribeResponse: groups.error_code;
@@ -97,6 +102,7 @@ error_codes! {
     DeleteAclsResponse: filter_results.error_code, filter_results.matching_acls.error_code;
     DeleteGroupsResponse: results.error_code;
     DeleteRecordsResponse: topics.partitions.error_code;
+    DeleteShareGroupOffsetsResponse: error_code, responses.error_code;
     DeleteShareGroupStateResponse: results.partitions.error_code;
     DeleteTopicsResponse: responses.error_code;
     DescribeAclsResponse: error_code;
@@ -108,6 +114,7 @@ error_codes! {
     DescribeLogDirsResponse: error_code, results.error_code;
     DescribeProducersResponse: topics.partitions.error_code;
     DescribeQuorumResponse: error_code, topics.partitions.error_code;
+    DescribeShareGroupOffsetsResponse: groups.topics.partitions.error_code, groups.error_code;
     DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
     DescribeTransactionsResponse: transaction_states.error_code;
     DescribeUserScramCredentialsResponse: error_code, results.error_code;
@@ -145,6 +152,10 @@ error_codes! {
     SaslHandshakeResponse: error_code;
     ShareAcknowledgeResponse: error_code, responses.partitions.error_code;
     ShareFetchResponse: error_code, responses.partitions.error_code, responses.partitions.acknowledge_error_code;
+    ShareGroupDescribeResponse: groups.error_code;
+    ShareGroupHeartbeatResponse: error_code;
+    StreamsGroupDescribeResponse: groups.error_code;
+    StreamsGroupHeartbeatResponse: error_code;
     SyncGroupResponse: error_code;
     TxnOffsetCommitResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;

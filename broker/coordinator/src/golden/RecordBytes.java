@@ -9,6 +9,8 @@ import org.apache.kafka.coordinator.group.*;
 import org.apache.kafka.coordinator.group.generated.*;
 import org.apache.kafka.coordinator.group.modern.consumer.ConsumerGroupMember;
 import org.apache.kafka.coordinator.share.generated.*;
+import org.apache.kafka.coordinator.group.modern.share.*;
+import org.apache.kafka.coordinator.group.streams.*;
 import org.apache.kafka.coordinator.transaction.generated.*;
 import org.apache.kafka.server.common.ApiMessageAndVersion;
 
@@ -94,6 +96,32 @@ public class RecordBytes {
     p("regex_tombstone", GroupCoordinatorRecordHelpers.newConsumerGroupRegularExpressionTombstone("g", "t.*"));
 
     p("share_group", GroupCoordinatorRecordHelpers.newShareGroupEpochRecord("g", 5, 77));
+    p("share_group_tombstone", GroupCoordinatorRecordHelpers.newShareGroupEpochTombstoneRecord("g"));
+    var consumer = new ShareGroupMember.Builder("m").setRackId("r").setClientId("c").setClientHost("/127.0.0.1").setSubscribedTopicNames(List.of("t"))
+      .setMemberEpoch(5).setPreviousMemberEpoch(4).setAssignedPartitions(Map.of(a, new TreeSet<>(Set.of(0, 1)))).build();
+    p("share_member", GroupCoordinatorRecordHelpers.newShareGroupMemberSubscriptionRecord("g", consumer));
+    p("share_current", GroupCoordinatorRecordHelpers.newShareGroupCurrentAssignmentRecord("g", consumer));
+    p("share_target", GroupCoordinatorRecordHelpers.newShareGroupTargetAssignmentMetadataRecord("g", 5, time));
+    p("share_target_of_member", GroupCoordinatorRecordHelpers.newShareGroupTargetAssignmentRecord("g", "m", consumer.assignedPartitions()));
+    p("share_states", GroupCoordinatorRecordHelpers.newShareGroupStatePartitionMetadataRecord("g", Map.of(a, new ShareGroup.InitMapValue("t", Set.of(1), 0)),
+      Map.of(a, new ShareGroup.InitMapValue("t", Set.of(0), 0)), Map.of(b, "u")));
+
+    p("streams_group", StreamsCoordinatorRecordHelpers.newStreamsGroupMetadataRecord("g", 5, 77, 1, Map.of("k", "v")));
+    var thread = StreamsGroupMember.Builder.withDefaults("m").setRackId("r").setClientId("c").setClientHost("/127.0.0.1").setRebalanceTimeoutMs(300_000).setTopologyEpoch(1)
+      .setProcessId("p").setUserEndpoint(new StreamsGroupMemberMetadataValue.Endpoint().setHost("h").setPort(65_535)).setClientTags(Map.of("k", "v"))
+      .setMemberEpoch(5).setPreviousMemberEpoch(4).setState(MemberState.UNREVOKED_TASKS)
+      .setAssignedTasks(new TasksTupleWithEpochs(Map.of("0", Map.of(0, 4)), Map.of("0", Set.of(1)), Map.of()))
+      .setTasksPendingRevocation(new TasksTupleWithEpochs(Map.of("0", Map.of(2, 3)), Map.of("0", Set.of(3)), Map.of())).build();
+    p("streams_member", StreamsCoordinatorRecordHelpers.newStreamsGroupMemberRecord("g", thread));
+    p("streams_member_tombstone", StreamsCoordinatorRecordHelpers.newStreamsGroupMemberTombstoneRecord("g", "m"));
+    p("streams_current", StreamsCoordinatorRecordHelpers.newStreamsGroupCurrentAssignmentRecord("g", thread));
+    p("streams_target", StreamsCoordinatorRecordHelpers.newStreamsGroupTargetAssignmentMetadataRecord("g", 5, time));
+    p("streams_target_of_member", StreamsCoordinatorRecordHelpers.newStreamsGroupTargetAssignmentRecord("g", "m", new TasksTuple(Map.of("0", Set.of(0)), Map.of("0", Set.of(1)), Map.of())));
+    var changelog = new StreamsGroupTopologyValue.TopicInfo().setName("c").setReplicationFactor((short) 3).setTopicConfigs(List.of(new StreamsGroupTopologyValue.TopicConfig().setKey("k").setValue("v")));
+    p("streams_topology", StreamsCoordinatorRecordHelpers.newStreamsGroupTopologyRecord("g", new StreamsGroupTopologyValue().setEpoch(1).setSubtopologies(List.of(
+      new StreamsGroupTopologyValue.Subtopology().setSubtopologyId("0").setSourceTopics(List.of("t")).setStateChangelogTopics(List.of(changelog)).setRepartitionSinkTopics(List.of("s"))
+        .setRepartitionSourceTopics(List.of(new StreamsGroupTopologyValue.TopicInfo().setName("r").setPartitions(2)))
+        .setCopartitionGroups(List.of(new StreamsGroupTopologyValue.CopartitionGroup().setSourceTopics(List.of((short) 0))))))));
 
     var transactionKey = new TransactionLogKey().setTransactionalId("tx");
     var ongoing = List.of(new TransactionLogValue.PartitionsSchema().setTopic("t").setPartitionIds(List.of(0, 2)), new TransactionLogValue.PartitionsSchema().setTopic("u").setPartitionIds(List.of(1)));

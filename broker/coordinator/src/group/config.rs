@@ -2,53 +2,86 @@
 //!
 //! Source: `GroupConfig`, `GroupMetadataManager.consumerGroupSessionTimeoutMs` and its neighbours.
 
+use std::fmt;
 use std::sync::Arc;
 
-use milena_metadata::image::{ConfigResource, ConfigResourceType};
+use milena_metadata::image::{ConfigMap, ConfigResource, ConfigResourceType};
+use milena_protocol::Timestamp;
 
-use crate::group::At;
+use super::At;
+use super::settings::Bounded;
 
-/// The keys `consumer.*` of a group.
+/// The kinds of groups whose coordinator assigns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl fmt::Display for GroupKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// The keys that each kind has behind its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_field_names, reason = "named as their keys")]
 pub(super) struct GroupConfig {
-    /// `consumer.session.timeout.ms`
     pub(super) session_timeout_ms: i32,
-    /// `consumer.heartbeat.interval.ms`
     pub(super) heartbeat_interval_ms: i32,
-    /// `consumer.assignment.interval.ms`
-    pub(super) assignment_interval_ms: i32,
+    assignment_interval_ms: i32,
 }
 
 impl GroupConfig {
     /// What holds for this group now.
-    pub(super) fn of(group: &Arc<str>, at: At<'_>) -> Self {
-        let settings = at.settings;
-        let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };
-        let configs = at.image.configs.get(&resource);
-        let value = |key: &str, default: i32, min: i32, max: i32| {
-            let own = configs.get(key).and_then(|value| value.trim().parse::<i32>().ok());
-            own.map_or(default, |value| value.min(max).max(min))
+    pub(super) fn of(kind: GroupKind, group: &Arc<str>, at: At<'_>) -> Self {
+        let (timing, [session, heartbeat, assignment]) = match kind {
+            GroupKind::Consumer => (
+                at.settings.consumer,
+                ["consumer.session.timeout.ms", "consumer.heartbeat.interval.ms", "consumer.assignment.interval.ms"],
+            ),
+            GroupKind::Share => (
+                at.settings.share,
+                ["share.session.timeout.ms", "share.heartbeat.interval.ms", "share.assignment.interval.ms"],
+            ),
+            GroupKind::Streams => (
+                at.settings.streams,
+                ["streams.session.timeout.ms", "streams.heartbeat.interval.ms", "streams.assignment.interval.ms"],
+            ),
         };
+        let configs = configs(group, at);
         Self {
-            session_timeout_ms: value(
-                "consumer.session.timeout.ms",
-                settings.group_consumer_session_timeout_ms,
-                settings.group_consumer_min_session_timeout_ms,
-                settings.group_consumer_max_session_timeout_ms,
-            ),
-            heartbeat_interval_ms: value(
-                "consumer.heartbeat.interval.ms",
-                settings.group_consumer_heartbeat_interval_ms,
-                settings.group_consumer_min_heartbeat_interval_ms,
-                settings.group_consumer_max_heartbeat_interval_ms,
-            ),
-            assignment_interval_ms: value(
-                "consumer.assignment.interval.ms",
-                settings.group_consumer_assignment_interval_ms,
-                settings.group_consumer_min_assignment_interval_ms,
-                settings.group_consumer_max_assignment_interval_ms,
-            ),
+            session_timeout_ms: value(configs, session, timing.session_timeout_ms),
+            heartbeat_interval_ms: value(configs, heartbeat, timing.heartbeat_interval_ms),
+            assignment_interval_ms: value(configs, assignment, timing.assignment_interval_ms),
         }
     }
+
+    /// Whether a target assignment that was `computed` at this time (0: never) is old enough for the next one.
+    pub(super) fn may_assign(self, computed: Timestamp, now: Timestamp) -> bool {
+        let interval_ms = self.assignment_interval_ms;
+        computed == 0 || interval_ms == 0 || now >= computed.saturating_add(interval_ms.into())
+    }
+}
+
+/// The standby replicas of each stateful task of a streams group.
+pub(super) fn standby_replicas(group: &Arc<str>, at: At<'_>) -> i32 {
+    value(configs(group, at), "streams.num.standby.replicas", at.settings.group_streams_num_standby_replicas)
+}
+
+/// How long an empty streams group waits for more members.
+pub(super) fn initial_rebalance_delay_ms(group: &Arc<str>, at: At<'_>) -> i32 {
+    let broker = Bounded { value: at.settings.group_streams_initial_rebalance_delay_ms, min: 0, max: i32::MAX };
+    value(configs(group, at), "streams.initial.rebalance.delay.ms", broker)
+}
+
+fn configs<'a>(group: &Arc<str>, at: At<'a>) -> &'a ConfigMap {
+    at.image.configs.get(&ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) })
+}
+
+fn value(configs: &ConfigMap, key: &str, broker: Bounded) -> i32 {
+    let own = configs.get(key).and_then(|value| value.trim().parse::<i32>().ok());
+    own.map_or(broker.value, |value| value.min(broker.max).max(broker.min))
 }

@@ -1,40 +1,62 @@
-//! Why a heartbeat is refused, in Kafka's words: clients log them.
+//! Why a request about a consumer, share or streams group is refused, in Kafka's words: clients log them.
 
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
+use super::NO_ROOM;
+use super::config::GroupKind;
 use super::consumer::assignor::AssignorError;
+use super::text::clipped;
 
-/// Why a heartbeat changes nothing.
+/// Why a request changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum GroupError {
     #[error("{0}")]
     InvalidRequest(&'static str),
+    #[error("{0}")]
+    InvalidValue(String),
+    #[error("{0}")]
+    InvalidTopology(String),
+    /// No client library sends such a request. Kafka answers UNKNOWN_SERVER_ERROR without a message.
+    #[error("The request is malformed.")]
+    Malformed,
+    #[error("The coordinator is out of memory.")]
+    NoRoom,
+    #[error("The group is not empty.")]
+    NotEmpty,
     #[error("ServerAssignor {name} is not supported. Supported assignors: {}.", supported.join(", "))]
     UnsupportedAssignor { name: String, supported: Vec<String> },
     /// Asked to join or to beat.
-    #[error("Consumer group {0} not found.")]
-    ConsumerGroupNotFound(Arc<str>),
+    #[error("{0:?} group {1} not found.")]
+    KindNotFound(GroupKind, Arc<str>),
     /// Asked to leave.
     #[error("Group {0} not found.")]
     GroupNotFound(Arc<str>),
-    #[error("Group {0} is not a consumer group.")]
-    NotAConsumerGroup(Arc<str>),
+    #[error("Group {1} is not a {0} group.")]
+    OtherKind(GroupKind, Arc<str>),
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     CannotUpgrade { group: Arc<str>, reason: &'static str },
-    #[error("The consumer group has reached its maximum capacity of {0} members.")]
-    GroupMaxSizeReached(i32),
+    #[error("The {0} group has reached its maximum capacity of {1} members.")]
+    GroupMaxSizeReached(GroupKind, i32),
     #[error("Member {member} is not a member of group {group}.")]
     UnknownMember { group: Arc<str>, member: Arc<str> },
     #[error("Instance id {0} is unknown.")]
     UnknownInstance(Arc<str>),
     #[error(
-        "The consumer group member has a {} member epoch ({received}) than the one known by the group coordinator ({known}). \
+        "The {kind} group member has a {} member epoch ({received}) than the one known by the group coordinator ({known}). \
          The member must abandon all its partitions and rejoin.",
         if received > known { "greater" } else { "smaller" }
     )]
-    FencedMemberEpoch { received: i32, known: i32 },
+    FencedMemberEpoch { kind: GroupKind, received: i32, known: i32 },
+    #[error(
+        "The share group member has a smaller member epoch ({received}) than the one known by the group coordinator \
+         ({known}), and it does not match the previous member epoch ({previous}). The member must abandon all its \
+         partitions and rejoin."
+    )]
+    OldShareMemberEpoch { received: i32, known: i32, previous: i32 },
+    #[error("The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")]
+    UnknownStreamsMemberState,
     #[error("The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.")]
     UnknownMemberState,
     #[error(
@@ -49,23 +71,38 @@ pub(super) enum GroupError {
     Assignor { epoch: i32, error: AssignorError },
 }
 
+/// Refuses a request unless something `holds`.
+pub(super) fn require(holds: bool, reason: &'static str) -> Result<(), GroupError> {
+    if holds { Ok(()) } else { Err(GroupError::InvalidRequest(reason)) }
+}
+
 impl GroupError {
+    /// The text for the client.
+    pub(super) fn message(&self) -> String {
+        clipped(self.to_string())
+    }
+
     /// Kafka's code.
     pub(super) fn code(&self) -> ResponseError {
         match self {
-            Self::InvalidRequest(_) => ResponseError::InvalidRequest,
+            Self::InvalidRequest(_) | Self::InvalidValue(_) => ResponseError::InvalidRequest,
+            Self::InvalidTopology(_) => ResponseError::StreamsInvalidTopology,
+            Self::NoRoom => NO_ROOM,
+            Self::NotEmpty => ResponseError::NonEmptyGroup,
             Self::UnsupportedAssignor { .. } => ResponseError::UnsupportedAssignor,
-            Self::ConsumerGroupNotFound(_)
-            | Self::GroupNotFound(_)
-            | Self::NotAConsumerGroup(_)
-            | Self::CannotUpgrade { .. } => ResponseError::GroupIdNotFound,
-            Self::GroupMaxSizeReached(_) => ResponseError::GroupMaxSizeReached,
+            Self::KindNotFound(..) | Self::GroupNotFound(_) | Self::OtherKind(..) | Self::CannotUpgrade { .. } => {
+                ResponseError::GroupIdNotFound
+            }
+            Self::GroupMaxSizeReached(..) => ResponseError::GroupMaxSizeReached,
             Self::UnknownMember { .. } | Self::UnknownInstance(_) => ResponseError::UnknownMemberId,
-            Self::FencedMemberEpoch { .. } | Self::UnknownMemberState => ResponseError::FencedMemberEpoch,
+            Self::FencedMemberEpoch { .. }
+            | Self::OldShareMemberEpoch { .. }
+            | Self::UnknownMemberState
+            | Self::UnknownStreamsMemberState => ResponseError::FencedMemberEpoch,
             Self::UnreleasedInstance { .. } => ResponseError::UnreleasedInstanceId,
             Self::FencedInstance { .. } => ResponseError::FencedInstanceId,
             Self::InvalidRegularExpression { .. } => ResponseError::InvalidRegularExpression,
-            Self::Assignor { .. } => ResponseError::UnknownServerError,
+            Self::Assignor { .. } | Self::Malformed => ResponseError::UnknownServerError,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! What others ask of a group, whichever protocol it speaks: may this member commit, is this topic subscribed, may the group go.
 //!
 //! A name without a [`Group`] may still have offsets (a simple group): then there are no members to ask, and only a commit
-//! without a generation is fine. It is deleted as an empty classic group is. Source: `Group` and its implementations `ClassicGroup`, `ConsumerGroup`.
+//! without a generation is fine. It is deleted as an empty classic group is. Source: `Group` and its implementations `ClassicGroup`, `ConsumerGroup`,
+//! `ShareGroup` and `StreamsGroup`.
 
 use std::sync::Arc;
 
@@ -11,8 +12,13 @@ use uuid::Uuid;
 
 use super::consumer::ConsumerGroup;
 use super::record::GroupRecord;
+use super::share::ShareGroup;
+use super::streams::StreamsGroup;
 use super::{Group, GroupSoft};
 use crate::shard::Millis;
+
+/// The first version of OffsetCommit with a member epoch.
+pub(super) const COMMIT_WITH_MEMBER_EPOCH_VERSION: i16 = 9;
 
 /// Who commits offsets, as its request says.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +35,14 @@ pub struct Committer<'a> {
     pub version: i16,
 }
 
+impl Committer<'_> {
+    /// Whether it may commit for a consumer or streams group without being a member.
+    pub(super) fn needs_no_member(&self, is_group_empty: bool) -> bool {
+        let says_nothing = self.generation == -1 && self.member_id.is_empty() && self.instance_id.is_none();
+        self.generation < 0 && is_group_empty || self.is_transactional && says_nothing
+    }
+}
+
 /// Which partitions a [`Committer`] may commit.
 #[derive(Clone, Copy, Debug)]
 pub enum MayCommit<'a> {
@@ -43,6 +57,15 @@ pub enum MayCommit<'a> {
         /// The epoch that it believes in.
         member_epoch: i32,
     },
+    /// The same in a streams group: the partitions of the active tasks that it has had since then.
+    ActiveSince {
+        /// The group.
+        group: &'a StreamsGroup,
+        /// The member's id.
+        member_id: &'a str,
+        /// The epoch that it believes in.
+        member_epoch: i32,
+    },
 }
 
 impl MayCommit<'_> {
@@ -52,6 +75,9 @@ impl MayCommit<'_> {
             MayCommit::All => Ok(()),
             MayCommit::OwnedSince { group, member_id, member_epoch } => {
                 group.check_owned_since(member_id, *member_epoch, topic, topic_id, partition)
+            }
+            MayCommit::ActiveSince { group, member_id, member_epoch } => {
+                group.check_active_since(member_id, *member_epoch, topic, partition)
             }
         }
     }
@@ -74,6 +100,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.check_offset_commit(committer).map(|()| MayCommit::All),
             Group::Consumer(group) => group.check_offset_commit(committer),
+            Group::Share(_) => Err(ResponseError::GroupIdNotFound),
+            Group::Streams(group) => group.check_offset_commit(committer),
         }
     }
 
@@ -81,15 +109,16 @@ impl Group {
     pub fn commit_touches(&self, member_id: &str, now: Millis) -> Option<GroupSoft> {
         match self {
             Group::Classic(group) => group.commit_touches(member_id, now),
-            Group::Consumer(_) => None,
+            Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => None,
         }
     }
 
     /// Whether this member may read offsets; `None` and -1 for those who are no members.
     pub fn check_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ResponseError> {
         match self {
-            Group::Classic(_) => Ok(()),
+            Group::Classic(_) | Group::Share(_) => Ok(()),
             Group::Consumer(group) => group.check_offset_fetch(member_id, member_epoch),
+            Group::Streams(group) => group.check_offset_fetch(member_id, member_epoch),
         }
     }
 
@@ -97,7 +126,8 @@ impl Group {
     pub fn check_offset_delete(&self) -> Result<(), ResponseError> {
         match self {
             Group::Classic(group) => group.check_offset_delete(),
-            Group::Consumer(_) => Ok(()),
+            Group::Consumer(_) | Group::Streams(_) => Ok(()),
+            Group::Share(_) => Err(ResponseError::GroupIdNotFound),
         }
     }
 
@@ -106,6 +136,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Share(_) => false,
+            Group::Streams(group) => group.is_subscribed_to(topic),
         }
     }
 
@@ -113,7 +145,7 @@ impl Group {
     pub fn retention_start(&self) -> RetentionStart {
         match self {
             Group::Classic(group) => group.retention_start(),
-            Group::Consumer(_) => RetentionStart::Commit,
+            Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => RetentionStart::Commit,
         }
     }
 
@@ -122,6 +154,23 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_empty(),
             Group::Consumer(group) => group.is_empty(),
+            Group::Share(group) => group.is_empty(),
+            Group::Streams(group) => group.is_empty(),
+        }
+    }
+
+    /// Whether the group goes with its last offset. A share group stays until it is deleted.
+    pub fn may_expire(&self) -> bool {
+        self.is_empty() && !matches!(self, Group::Share(_))
+    }
+
+    /// Its type, as ListGroups names it.
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            Group::Classic(_) => "classic",
+            Group::Consumer(_) => "consumer",
+            Group::Share(_) => "share",
+            Group::Streams(_) => "streams",
         }
     }
 
@@ -135,6 +184,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.state_name(),
             Group::Consumer(group) => group.state_name(),
+            Group::Share(group) => group.state_name(),
+            Group::Streams(group) => group.state_name(),
         }
     }
 }
@@ -143,6 +194,8 @@ impl Group {
 pub fn group_tombstones(group: Option<&Group>, name: &Arc<str>, records: &mut Vec<GroupRecord>) {
     match group {
         Some(Group::Consumer(group)) => group.tombstones(name, records),
+        Some(Group::Share(_)) => records.extend(ShareGroup::tombstones(name)),
+        Some(Group::Streams(_)) => records.extend(StreamsGroup::tombstones(name)),
         Some(Group::Classic(_)) | None => {
             records.push(GroupRecord::GroupMetadata { group: Arc::clone(name), value: None });
         }

@@ -1,10 +1,10 @@
 //! Groups and their committed offsets: the shard behind one partition of `__consumer_offsets`.
 //!
-//! A group is classic (JoinGroup, SyncGroup: its leader assigns) or a consumer group (KIP-848: the coordinator assigns); offsets are
-//! kept beside both, and for names that are no group at all. A decision works on a copy of one group and puts it back as a
+//! A group is classic (JoinGroup, SyncGroup: its leader assigns) or the coordinator assigns: a consumer group (KIP-848), a
+//! share group (KIP-932) or a streams group (KIP-1071). Offsets are kept beside them, and for names that are no group at all. A decision works on a copy of one group and puts it back as a
 //! soft change; what must survive is in the records beside it.
 //!
-//! Source: `GroupCoordinatorShard`, `GroupMetadataManager`, `OffsetMetadataManager`. Absent: share and streams groups.
+//! Source: `GroupCoordinatorShard`, `GroupMetadataManager`, `OffsetMetadataManager`.
 
 pub mod classic;
 mod config;
@@ -14,11 +14,14 @@ mod deadlines;
 mod error;
 pub mod membership;
 mod metadata_hash;
+mod modern;
 pub mod offsets;
 mod readers;
 pub mod record;
 pub mod request;
 pub mod settings;
+mod share;
+mod streams;
 pub mod summary;
 #[cfg(test)]
 pub(crate) mod test_support;
@@ -38,13 +41,15 @@ use milena_protocol::types::{NO_TIMESTAMP, Offset};
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use classic::ClassicGroup;
 use consumer::ConsumerGroup;
-use consumer_protocol::CONSUMER;
 use deadlines::Deadlines;
+use error::GroupError;
 use offsets::Offsets;
 use readers::{Readers, subscriptions};
 use record::GroupRecord;
-use request::{GroupReply, GroupRequest};
+use request::{GroupReply, GroupRequest, Initialization};
 use settings::GroupSettings;
+use share::ShareGroup;
+use streams::StreamsGroup;
 use text::wire;
 
 use crate::weight::{Kept, Weigh, fits};
@@ -75,8 +80,12 @@ pub struct GroupShard {
 pub enum Group {
     /// Its leader assigns.
     Classic(Arc<ClassicGroup>),
-    /// The coordinator assigns.
+    /// The coordinator assigns each partition to one member.
     Consumer(Arc<ConsumerGroup>),
+    /// Its members share partitions.
+    Share(Arc<ShareGroup>),
+    /// The coordinator assigns the tasks of a topology.
+    Streams(Arc<StreamsGroup>),
 }
 
 impl Group {
@@ -85,6 +94,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.deadline(),
             Group::Consumer(group) => group.deadline(),
+            Group::Share(group) => group.next_fencing(),
+            Group::Streams(group) => group.deadline(),
         }
     }
 }
@@ -95,6 +106,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.recount(),
             Group::Consumer(group) => group.recount(),
+            Group::Share(group) => group.recount(),
+            Group::Streams(group) => group.recount(),
         }
     }
 }
@@ -104,6 +117,8 @@ impl Weigh for Group {
         match self {
             Group::Classic(group) => group.weight(),
             Group::Consumer(group) => group.weight(),
+            Group::Share(group) => group.weight(),
+            Group::Streams(group) => group.weight(),
         }
     }
 }
@@ -132,13 +147,19 @@ pub enum GroupSoft {
 
 impl GroupShard {
     /// DeleteGroups, for one group: it must be empty, and its offsets go with it.
-    fn delete_group(&self, name: &Arc<str>) -> Outcome<Self> {
+    fn delete_group(&self, at: At<'_>, name: &Arc<str>) -> Outcome<Self> {
         let group = self.groups.get(name);
         let checked = match group {
             Some(group) => group.check_delete(),
             None if self.offsets.contains(name) => Ok(()),
             None => Err(ResponseError::GroupIdNotFound),
         };
+        if let (Some(Group::Share(group)), Ok(())) = (group, checked)
+            && let Some(first_step) = share::delete_state(name, group, at)
+        {
+            return first_step;
+        }
+
         let mut outcome = Outcome { is_divisible: true, ..Outcome::reply(GroupReply::DeleteGroup(checked)) };
         if checked.is_ok() {
             self.offsets.tombstones(name, &mut outcome.records);
@@ -156,12 +177,16 @@ impl GroupShard {
             Group::Classic(group) => {
                 (name, "classic", group.state_name(), group.protocol_type.as_deref().unwrap_or_default())
             }
-            Group::Consumer(group) => (name, "consumer", group.state_name(), CONSUMER),
+            Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => {
+                (name, group.type_name(), group.state_name(), group.type_name())
+            }
         });
+        // Kafka's filter knows this one state by another name.
+        let filter_name = |state| if state == "NotReady" { "not_ready" } else { state };
         let simple = self.offsets.groups().filter(|name| !self.groups.contains_key(*name));
         let listed = groups
             .chain(simple.map(|name| (name, "classic", "Empty", "")))
-            .filter(|(_, group_type, state, _)| matches(states, state) && matches(types, group_type))
+            .filter(|(_, group_type, state, _)| matches(states, filter_name(*state)) && matches(types, group_type))
             .map(|(name, group_type, state, protocol_type)| {
                 ListedGroup::default()
                     .with_group_id(GroupId(wire(name)))
@@ -216,7 +241,7 @@ impl Shard for GroupShard {
     type Reply = GroupReply;
     type Record = GroupRecord;
     type Soft = GroupSoft;
-    type Effect = std::convert::Infallible;
+    type Effect = Initialization;
     type Settings = GroupSettings;
 
     fn new(_leader_epoch: i32) -> Self {
@@ -235,28 +260,44 @@ impl Shard for GroupShard {
                     Some(Group::Consumer(group)) if !group.is_empty() => {
                         consumer::classic_member::join(group, at, ticket, &client, &request)
                     }
-                    _ => classic::join(self, at, ticket, &client, &request),
+                    Some(Group::Classic(_) | Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) | None => {
+                        classic::join(self, at, ticket, &client, &request)
+                    }
                 };
                 self.within_room(at, outcome, || classic::join_error(client.version, &request.member_id, NO_ROOM))
             }
             GroupRequest::SyncGroup { client, request } => {
                 let outcome = match self.groups.get(&*request.group_id.0) {
                     Some(Group::Consumer(group)) => consumer::classic_member::sync(group, at, &client, &request),
-                    _ => classic::sync(self, at, ticket, &client, &request),
+                    Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => {
+                        classic::sync(self, at, ticket, &client, &request)
+                    }
                 };
                 self.within_room(at, outcome, || classic::sync_error(NO_ROOM))
             }
             GroupRequest::Heartbeat { client, request } => match self.groups.get(&*request.group_id.0) {
                 Some(Group::Consumer(group)) => consumer::classic_member::heartbeat(group, at, &request),
-                _ => classic::heartbeat(self, at, &client, &request),
+                Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => {
+                    classic::heartbeat(self, at, &client, &request)
+                }
             },
             GroupRequest::LeaveGroup { client, request } => match self.groups.get(&*request.group_id.0) {
                 Some(Group::Consumer(group)) => consumer::classic_member::leave(group, at, &client, &request),
-                _ => classic::leave(self, at, &client, &request),
+                Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => {
+                    classic::leave(self, at, &client, &request)
+                }
             },
             GroupRequest::ConsumerGroupHeartbeat { client, request } => {
                 let outcome = consumer::heartbeat(self, at, ticket, &client, &request);
-                self.within_room(at, outcome, || consumer::refused(NO_ROOM, "The coordinator is out of memory."))
+                self.within_room(at, outcome, || consumer::refused(&GroupError::NoRoom))
+            }
+            GroupRequest::ShareGroupHeartbeat { client, request } => {
+                let outcome = share::heartbeat(self, at, &client, &request);
+                self.within_room(at, outcome, || share::refused(&GroupError::NoRoom))
+            }
+            GroupRequest::StreamsGroupHeartbeat { client, request } => {
+                let outcome = streams::heartbeat(self, at, &client, &request);
+                self.within_room(at, outcome, || streams::refused(&GroupError::NoRoom))
             }
             GroupRequest::OffsetCommit { client, request, commit_timestamps } => {
                 offsets::commit(self, at, &client, &request, &commit_timestamps)
@@ -266,9 +307,12 @@ impl Shard for GroupShard {
             }
             GroupRequest::OffsetFetch { require_stable, group, .. } => offsets::fetch(self, at, require_stable, &group),
             GroupRequest::OffsetDelete { request } => offsets::delete(self, &request),
-            GroupRequest::DeleteGroup { group } => self.delete_group(&group),
+            GroupRequest::DeleteGroup { group } => self.delete_group(at, &group),
             GroupRequest::DescribeGroup { client, group } => classic::describe(self, &client, &group).immediate(),
             GroupRequest::DescribeConsumerGroup { group } => consumer::describe(self, at, &group).immediate(),
+            GroupRequest::DescribeShareGroup { group } => share::describe(self, at, &group).immediate(),
+            GroupRequest::DescribeStreamsGroup { group } => streams::describe(self, &group).immediate(),
+            GroupRequest::ShareState { group, request } => share::decide(self, at, &group, request),
             GroupRequest::AssignmentRefused { group } => classic::refuse_assignment(self, at, &group),
             GroupRequest::FenceOne { group, member } => consumer::fence_one(self, at, &group, &member),
             GroupRequest::ListGroups { states, types, .. } => self.list_groups(&states, &types).immediate(),
@@ -286,7 +330,15 @@ impl Shard for GroupShard {
                 self.keep_for_a_while(without_offsets);
             }
             GroupRecord::GroupMetadata { group, value } => classic::apply(self, group, value),
-            record => consumer::apply(self, record),
+            GroupRecord::ConsumerGroupMetadata { .. }
+            | GroupRecord::ConsumerGroupPartitionMetadata { .. }
+            | GroupRecord::ConsumerGroupMemberMetadata { .. }
+            | GroupRecord::ConsumerGroupTargetAssignmentMetadata { .. }
+            | GroupRecord::ConsumerGroupTargetAssignmentMember { .. }
+            | GroupRecord::ConsumerGroupCurrentMemberAssignment { .. }
+            | GroupRecord::ConsumerGroupRegularExpression { .. } => consumer::apply(self, record),
+            GroupRecord::Share { group, entry } => modern::apply(self, &group, entry),
+            GroupRecord::Streams { group, entry } => modern::apply(self, &group, entry),
         }
     }
 
@@ -304,6 +356,8 @@ impl Shard for GroupShard {
             GroupSoft::Touch { group, member, session_ends } => match self.groups.get_mut(&group) {
                 Some(Group::Classic(group)) => Arc::make_mut(group).touch(&member, session_ends),
                 Some(Group::Consumer(group)) => Arc::make_mut(group).touch(&member, session_ends),
+                Some(Group::Share(group)) => Arc::make_mut(group).touch(&member, session_ends),
+                Some(Group::Streams(group)) => Arc::make_mut(group).touch(&member, session_ends),
                 None => {}
             },
             GroupSoft::Schedule(name, deadline) => self.deadlines.set(&name, deadline),
@@ -318,14 +372,19 @@ impl Shard for GroupShard {
 
     fn on_image(&self, at: At<'_>, delta: &MetadataDelta) -> Outcome<Self> {
         let mut outcome = offsets::on_image(self, delta);
+        let of_share_groups = share::on_image(self, at, delta);
+        outcome.records.extend(of_share_groups.records);
+        outcome.soft.extend(of_share_groups.soft);
         outcome.soft.extend(consumer::on_image(self, at, delta));
-        outcome
+        Outcome { is_divisible: true, ..outcome }
     }
 
     fn loaded(&self, at: At<'_>) -> Outcome<Self> {
         let groups = self.groups.iter().map(|(name, group)| match group {
             Group::Classic(group) => classic::loaded(name, group, at),
             Group::Consumer(group) => consumer::loaded(name, group, at),
+            Group::Share(group) => share::loaded(name, group, at),
+            Group::Streams(group) => streams::loaded(name, group, at),
         });
         let mut outcome = Outcome { is_divisible: true, ..Outcome::default() };
         for (records, soft) in groups {
@@ -349,6 +408,8 @@ impl Shard for GroupShard {
         match self.groups.get(name) {
             Some(Group::Classic(group)) => classic::expire(name, group, at),
             Some(Group::Consumer(group)) => consumer::expire(name, group, at),
+            Some(Group::Share(group)) => share::expire(name, group, at),
+            Some(Group::Streams(group)) => streams::expire(name, group, at),
             None => Outcome { soft: vec![GroupSoft::Schedule(Arc::clone(name), None)], ..Outcome::default() },
         }
     }

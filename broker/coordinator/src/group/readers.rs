@@ -34,10 +34,11 @@ impl Readers {
     }
 }
 
-/// The coordinator watches no topics for a classic group: its leader does.
+/// The coordinator watches no topics for a classic group: its leader does. Share and streams groups compare the metadata
+/// at their next heartbeat.
 pub(super) fn subscriptions(group: Option<&Group>) -> Subscriptions {
     match group {
         Some(Group::Consumer(group)) => group.subscriptions(),
-        Some(Group::Classic(_)) | None => Subscriptions::default(),
+        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) | None => Subscriptions::default(),
     }
 }

@@ -4,6 +4,7 @@
 //! checked what needs no group: authorization, whether topics exist, topic ids against names. Their strings are slices of the
 //! frame: copy what is kept.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -12,13 +13,18 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use milena_protocol::Timestamp;
+use milena_protocol::messages::streams_group::{
+    DescribedGroup as DescribedStreamsGroup, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
+};
+use milena_protocol::{Offset, Timestamp};
+use uuid::Uuid;
 
 use crate::shard::Client;
 
@@ -45,6 +51,14 @@ pub enum GroupRequest {
     ConsumerGroupHeartbeat {
         client: Client,
         request: ConsumerGroupHeartbeatRequest,
+    },
+    ShareGroupHeartbeat {
+        client: Client,
+        request: ShareGroupHeartbeatRequest,
+    },
+    StreamsGroupHeartbeat {
+        client: Client,
+        request: Box<StreamsGroupHeartbeatRequest>,
     },
     /// Every topic has its name and, if the metadata knows it, its id.
     OffsetCommit {
@@ -76,6 +90,16 @@ pub enum GroupRequest {
     DescribeConsumerGroup {
         group: Arc<str>,
     },
+    DescribeShareGroup {
+        group: Arc<str>,
+    },
+    DescribeStreamsGroup {
+        group: Arc<str>,
+    },
+    ShareState {
+        group: Arc<str>,
+        request: ShareStateRequest,
+    },
     /// The log refused what a classic group's leader assigned ([`Outcome::if_refused`](crate::Outcome::if_refused)).
     AssignmentRefused {
         group: Arc<str>,
@@ -102,12 +126,63 @@ pub enum GroupReply {
     Heartbeat(HeartbeatResponse),
     LeaveGroup(LeaveGroupResponse),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    /// With the internal topics that are missing. The handler creates them with the client's rights.
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Vec<TopicInfo>),
     OffsetCommit(OffsetCommitResponse),
     TxnOffsetCommit(TxnOffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),
     DeleteGroup(Result<(), ResponseError>),
+    /// Answers DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and ask again.
+    DeleteShareStateFirst(Vec<(Uuid, i32)>),
     DescribeGroup(DescribedGroup),
     DescribeConsumerGroup(DescribedConsumerGroup),
+    DescribeShareGroup(DescribedShareGroup),
+    DescribeStreamsGroup(DescribedStreamsGroup),
+    /// A refusal has a message.
+    ShareState(Result<ShareStateStep, (ResponseError, String)>),
     ListGroups(Vec<ListedGroup>),
+}
+
+/// A question about the state that a share group has at the share coordinator. Partitions are topic ids with indexes.
+#[derive(Clone, Debug)]
+pub enum ShareStateRequest {
+    /// Asks for the initialized partitions.
+    List,
+    /// Begins to set the start offsets of partitions that exist. The group must be empty or new.
+    Alter(BTreeMap<(Uuid, i32), Offset>),
+    /// Reports the result of an [`Initialization`].
+    Initialized {
+        /// These partitions can be assigned now.
+        done: Vec<(Uuid, i32)>,
+        /// The next heartbeat initializes these again, unless they had state before.
+        failed: Vec<(Uuid, i32)>,
+    },
+    /// Begins to delete the state of topics, and asks for their partitions. The group must be empty.
+    Delete(BTreeSet<Uuid>),
+    /// Reports that the state of these topics is deleted.
+    Deleted(BTreeSet<Uuid>),
+}
+
+/// The answer to a [`ShareStateRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShareStateStep {
+    /// Nothing is left to do.
+    Done,
+    /// The partitions that were asked for.
+    Partitions(Vec<(Uuid, i32)>),
+    /// The share coordinator is next.
+    Initialize(Initialization),
+}
+
+/// Work for the broker: initialize these partitions at the share coordinator, and report [`ShareStateRequest::Initialized`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Initialization {
+    /// The share group.
+    pub group: Arc<str>,
+    /// The group epoch.
+    pub state_epoch: i32,
+    /// The start offset of each partition. -1 leaves it to `share.auto.offset.reset`.
+    pub start_offsets: BTreeMap<(Uuid, i32), Offset>,
 }

@@ -8,22 +8,52 @@ pub struct GroupSettings {
     pub group_max_session_timeout_ms: i32,
     pub group_initial_rebalance_delay_ms: i32,
     pub group_max_size: i32,
-    pub group_consumer_session_timeout_ms: i32,
-    pub group_consumer_min_session_timeout_ms: i32,
-    pub group_consumer_max_session_timeout_ms: i32,
-    pub group_consumer_heartbeat_interval_ms: i32,
-    pub group_consumer_min_heartbeat_interval_ms: i32,
-    pub group_consumer_max_heartbeat_interval_ms: i32,
+    pub consumer: Timing,
     pub group_consumer_max_size: i32,
     pub group_consumer_assignors: Vec<String>,
     pub group_consumer_migration_policy: MigrationPolicy,
-    pub group_consumer_assignment_interval_ms: i32,
-    pub group_consumer_min_assignment_interval_ms: i32,
-    pub group_consumer_max_assignment_interval_ms: i32,
     pub group_consumer_regex_refresh_interval_ms: i32,
+    pub share: Timing,
+    pub group_share_max_size: i32,
+    pub group_share_initialize_retry_interval_ms: i32,
+    pub streams: Timing,
+    pub group_streams_max_size: i32,
+    pub group_streams_initial_rebalance_delay_ms: i32,
+    pub group_streams_num_standby_replicas: Bounded,
     pub offset_metadata_max_bytes: i32,
     pub offsets_retention_minutes: i32,
     pub offsets_retention_check_interval_ms: i64,
+}
+
+/// The keys that consumer, share and streams groups each have, such as `group.share.session.timeout.ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each field is named as its configuration key")]
+pub struct Timing {
+    pub session_timeout_ms: Bounded,
+    pub heartbeat_interval_ms: Bounded,
+    pub assignment_interval_ms: Bounded,
+}
+
+impl Default for Timing {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: Bounded { value: 45_000, min: 45_000, max: 60_000 },
+            heartbeat_interval_ms: Bounded { value: 5_000, min: 5_000, max: 15_000 },
+            assignment_interval_ms: Bounded { value: 1_000, min: 0, max: 15_000 },
+        }
+    }
+}
+
+/// A setting that a group may replace by a value of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounded {
+    /// For groups without a value of their own.
+    pub value: i32,
+    /// The smallest value of a group.
+    pub min: i32,
+    /// The largest value of a group.
+    pub max: i32,
 }
 
 /// `group.consumer.migration.policy`
@@ -45,19 +75,18 @@ impl Default for GroupSettings {
             group_max_session_timeout_ms: 1_800_000,
             group_initial_rebalance_delay_ms: 3_000,
             group_max_size: i32::MAX,
-            group_consumer_session_timeout_ms: 45_000,
-            group_consumer_min_session_timeout_ms: 45_000,
-            group_consumer_max_session_timeout_ms: 60_000,
-            group_consumer_heartbeat_interval_ms: 5_000,
-            group_consumer_min_heartbeat_interval_ms: 5_000,
-            group_consumer_max_heartbeat_interval_ms: 15_000,
+            consumer: Timing::default(),
             group_consumer_max_size: i32::MAX,
             group_consumer_assignors: vec!["uniform".into(), "range".into()],
             group_consumer_migration_policy: MigrationPolicy::Bidirectional,
-            group_consumer_assignment_interval_ms: 1_000,
-            group_consumer_min_assignment_interval_ms: 0,
-            group_consumer_max_assignment_interval_ms: 15_000,
             group_consumer_regex_refresh_interval_ms: 600_000,
+            share: Timing::default(),
+            group_share_max_size: 200,
+            group_share_initialize_retry_interval_ms: 30_000,
+            streams: Timing::default(),
+            group_streams_max_size: i32::MAX,
+            group_streams_initial_rebalance_delay_ms: 3_000,
+            group_streams_num_standby_replicas: Bounded { value: 0, min: 0, max: 2 },
             offset_metadata_max_bytes: 4_096,
             offsets_retention_minutes: 10_080,
             offsets_retention_check_interval_ms: 600_000,

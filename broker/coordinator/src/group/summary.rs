@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use milena_protocol::Offset;
+use uuid::Uuid;
 
 use super::{Group, GroupShard};
 
@@ -11,7 +12,7 @@ use super::{Group, GroupShard};
 pub struct GroupSummary {
     /// `group.id`
     pub name: Arc<str>,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub protocol: &'static str,
     /// Its state, as ListGroups names it.
     pub state: &'static str,
@@ -19,24 +20,32 @@ pub struct GroupSummary {
     pub members: usize,
     /// Topic, partition and committed offset. The partitions of a topic are adjacent.
     pub offsets: Vec<(Arc<str>, i32, Offset)>,
+    /// Topic id and index of the partitions that a share group has initialized.
+    pub share_partitions: Vec<(Uuid, i32)>,
 }
 
 impl GroupShard {
     /// All groups, also those that only have offsets.
     pub fn summaries(&self) -> Vec<GroupSummary> {
-        let groups = self.groups.iter().map(|(name, group)| match group {
-            Group::Classic(group) => (name, "classic", group.state_name(), group.member_count()),
-            Group::Consumer(group) => (name, "consumer", group.state_name(), group.member_count()),
-        });
-        let simple = self.offsets.groups().filter(|name| !self.groups.contains_key(*name));
+        let groups = self.groups.iter().map(|(name, group)| (name, Some(group)));
+        let simple = self.offsets.groups().filter(|name| !self.groups.contains_key(*name)).map(|name| (name, None));
 
-        let summary = |(name, protocol, state, members): (&Arc<str>, _, _, _)| GroupSummary {
+        let summary = |(name, group): (&Arc<str>, Option<&Group>)| GroupSummary {
             name: Arc::clone(name),
-            protocol,
-            state,
-            members,
+            protocol: group.map_or("classic", Group::type_name),
+            state: group.map_or("Empty", Group::state_name),
+            members: group.map_or(0, |group| match group {
+                Group::Classic(group) => group.member_count(),
+                Group::Consumer(group) => group.member_count(),
+                Group::Share(group) => group.members.len(),
+                Group::Streams(group) => group.members.len(),
+            }),
             offsets: self.offsets.committed_by(name),
+            share_partitions: match group {
+                Some(Group::Share(group)) => group.initialized().collect(),
+                _ => Vec::new(),
+            },
         };
-        groups.chain(simple.map(|name| (name, "classic", "Empty", 0))).map(summary).collect()
+        groups.chain(simple).map(summary).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Members of groups as tests need them: what a client remembers, and the requests that it sends.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -11,15 +12,17 @@ use kafka_protocol::messages::{
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use milena_metadata::image::{MetadataDelta, MetadataImage};
-use milena_metadata::record::{PartitionRecord, Record, TopicRecord};
+use milena_metadata::record::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use uuid::Uuid;
 
 use super::readers::{Readers, subscriptions};
 use super::request::{GroupReply, GroupRequest};
+use super::settings::Timing;
 use super::text::wire;
 use super::{Group, GroupShard};
+use crate::record::golden::written;
 use crate::shard::Ticket;
-use crate::test_support::{Driver, Recount, client};
+use crate::test_support::{Driver, LogEntry, Recount, client};
 
 /// A shard of groups with its partition and its clock.
 pub(crate) type Groups = Driver<GroupShard>;
@@ -227,6 +230,26 @@ impl Groups {
 }
 
 impl Groups {
+    /// Sets a key of the group "group", until the next [`Groups::set_topics`].
+    pub(crate) fn set_config(&mut self, name: &str, value: &str) {
+        let (resource_name, name, value) = ("group".into(), name.into(), Some(value.into()));
+        let config = Record::Config(ConfigRecord { resource_type: 32, resource_name, name, value });
+        let (image, _) = self.image.apply(&[config], self.image.offset + 1, 0);
+        let delta = MetadataDelta::between(&self.image, &image);
+        self.publish(image, &delta);
+    }
+
+    /// Compacts the log: only the last record of each key stays.
+    pub(crate) fn compact(&mut self) {
+        let mut seen = BTreeSet::new();
+        self.log.reverse();
+        self.log.retain(|entry| match entry {
+            LogEntry::Record(_, record) => seen.insert(written(record).0),
+            LogEntry::Marker(..) => true,
+        });
+        self.log.reverse();
+    }
+
     /// The topics that there are, with their partitions.
     pub(crate) fn set_topics(&mut self, topics: &[(&str, i32)]) {
         let mut records = Vec::new();
@@ -265,4 +288,11 @@ pub(crate) fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -
         eligible_leader_replicas: None,
         last_known_elr: None,
     }
+}
+
+/// Kafka's defaults, without an interval between two assignments.
+pub(crate) fn at_once() -> Timing {
+    let mut timing = Timing::default();
+    timing.assignment_interval_ms.value = 0;
+    timing
 }

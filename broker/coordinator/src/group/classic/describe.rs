@@ -32,7 +32,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, client: &Client, group_id: 
     };
     let described = match shard.groups.get(group_id) {
         Some(Group::Classic(group)) => group.describe(named),
-        Some(Group::Consumer(_)) => missing("is not a classic group"),
+        Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => missing("is not a classic group"),
         None if shard.offsets.contains(group_id) => named.with_group_state(wire("Empty")),
         None => missing("not found"),
     };

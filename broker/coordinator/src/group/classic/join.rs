@@ -40,7 +40,7 @@ struct Join<'a> {
     request: &'a JoinGroupRequest,
 }
 
-/// JoinGroup for a classic group, for one that does not exist yet, and for an empty consumer group, which becomes a classic one.
+/// JoinGroup for a classic group, for one that does not exist yet, and for an empty consumer or streams group, which becomes a classic one.
 pub(in crate::group) fn join(
     shard: &GroupShard,
     at: At<'_>,
@@ -61,6 +61,9 @@ pub(in crate::group) fn join(
     let existing = shard.groups.get_key_value(request.group_id.as_str());
     let mut group = match existing {
         Some((_, Group::Classic(group))) => ClassicGroup::clone(group),
+        Some((_, group)) if matches!(group, Group::Share(_)) || !group.is_empty() => {
+            return refused("", ResponseError::InconsistentGroupProtocol);
+        }
         _ if !member_id.is_empty() => return refused(member_id, ResponseError::UnknownMemberId),
         Some((name, group)) => {
             group_tombstones(Some(group), name, &mut outcome.records);

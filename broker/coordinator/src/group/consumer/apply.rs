@@ -12,7 +12,9 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, record: GroupRecord) {
     let (name, has_value) = match &record {
         GroupRecord::OffsetCommit { .. }
         | GroupRecord::GroupMetadata { .. }
-        | GroupRecord::ConsumerGroupPartitionMetadata { .. } => return,
+        | GroupRecord::ConsumerGroupPartitionMetadata { .. }
+        | GroupRecord::Share { .. }
+        | GroupRecord::Streams { .. } => return,
         GroupRecord::ConsumerGroupMetadata { group, value } => (group, value.is_some()),
         GroupRecord::ConsumerGroupMemberMetadata { group, value, .. } => (group, value.is_some()),
         GroupRecord::ConsumerGroupTargetAssignmentMetadata { group, value } => (group, value.is_some()),

@@ -29,7 +29,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, at: At<'_>, name: &Arc<str>
     let not_a_consumer_group = || unknown(format!("Group {name} is not a consumer group."));
     let described = match shard.groups.get(name) {
         Some(Group::Consumer(group)) => describe_group(group, at),
-        Some(Group::Classic(_)) => not_a_consumer_group(),
+        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => not_a_consumer_group(),
         None if shard.offsets.contains(name) => not_a_consumer_group(),
         None => unknown(format!("Group {name} not found.")),
     };

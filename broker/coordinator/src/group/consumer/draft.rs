@@ -10,7 +10,7 @@ use super::reconcile::{Report, next_step};
 use super::regex::Resolution;
 use super::state::{ConsumerGroup, Timers};
 use super::{regex, target};
-use crate::group::config::GroupConfig;
+use crate::group::config::{GroupConfig, GroupKind};
 use crate::group::error::GroupError;
 use crate::group::record::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue,
@@ -154,9 +154,8 @@ impl<'a> Draft<'a> {
         if self.group.assignment_epoch >= self.group.epoch {
             return Ok(());
         }
-        let interval_ms = GroupConfig::of(&self.name, self.at).assignment_interval_ms;
-        let (computed, now) = (self.group.assignment_timestamp, self.at.wall);
-        if computed != 0 && interval_ms != 0 && now < computed + i64::from(interval_ms) {
+        let now = self.at.wall;
+        if !GroupConfig::of(GroupKind::Consumer, &self.name, self.at).may_assign(self.group.assignment_timestamp, now) {
             return Ok(());
         }
         let epoch = self.group.epoch;

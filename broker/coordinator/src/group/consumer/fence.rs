@@ -7,7 +7,7 @@ use super::member::MemberState;
 use super::migration;
 use super::regex;
 use super::state::{ConsumerGroup, Timers};
-use crate::group::config::GroupConfig;
+use crate::group::config::{GroupConfig, GroupKind};
 use crate::group::record::GroupRecord;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::{At, Group, GroupShard, GroupSoft, LOG};
@@ -63,7 +63,7 @@ pub(in crate::group) fn loaded(
     group: &Arc<ConsumerGroup>,
     at: At<'_>,
 ) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
-    let session_ends = at.now + i64::from(GroupConfig::of(name, at).session_timeout_ms);
+    let session_ends = at.now + i64::from(GroupConfig::of(GroupKind::Consumer, name, at).session_timeout_ms);
     let mut group = ConsumerGroup::clone(group);
     group.soft.newest_topics_version = at.image.offset;
     for (id, member) in group.members().clone().iter() {

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use milena_protocol::kafka_uuid;
@@ -19,12 +18,12 @@ use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member, Ow
 use super::migration;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
-use crate::group::config::GroupConfig;
+use crate::group::config::{GroupConfig, GroupKind};
 use crate::group::error::GroupError;
 use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord};
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
-use crate::group::text::{kept, random_uuid, wire};
+use crate::group::text::{is_blank, kept, random_uuid, wire};
 use crate::group::{At, Group, GroupShard, GroupSoft};
 use crate::shard::{Client, Outcome, Ticket};
 
@@ -40,13 +39,13 @@ pub(in crate::group) fn heartbeat(
         LEAVE_EPOCH | LEAVE_FOR_A_WHILE_EPOCH => leave(shard, at, request),
         _ => beat(shard, at, ticket, client, request),
     });
-    outcome.unwrap_or_else(|error| Outcome::reply(refused(error.code(), &error.to_string())))
+    outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
 }
 
 /// A heartbeat that changes nothing, and why.
-pub(in crate::group) fn refused(error: ResponseError, reason: &str) -> GroupReply {
-    let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error.code());
-    GroupReply::ConsumerGroupHeartbeat(response.with_error_message(Some(wire(reason))))
+pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
+    let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error.code().code());
+    GroupReply::ConsumerGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
 }
 
 /// What can be said against a request without its group.
@@ -56,7 +55,6 @@ fn check_request(
     settings: &GroupSettings,
 ) -> Result<(), GroupError> {
     let invalid = |reason| Err(GroupError::InvalidRequest(reason));
-    let is_blank = |text: &str| text.chars().all(|character| character <= ' ');
     let is_given_blank = |text: &Option<_>| text.as_deref().is_some_and(is_blank);
     let epoch = request.member_epoch;
     if (version >= 1 || epoch > 0 || epoch == LEAVE_EPOCH) && is_blank(&request.member_id) {
@@ -105,11 +103,11 @@ fn beat(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = open(shard, at, request)?;
-    let config = GroupConfig::of(&draft.name, at);
+    let config = GroupConfig::of(GroupKind::Consumer, &draft.name, at);
     let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { kept(&request.member_id) };
     let (members, max_size) = (draft.group.members(), at.settings.group_consumer_max_size);
     if members.len() as i64 >= i64::from(max_size) && !members.contains_key(&id) {
-        return Err(GroupError::GroupMaxSizeReached(max_size));
+        return Err(GroupError::GroupMaxSizeReached(GroupKind::Consumer, max_size));
     }
     match &request.instance_id {
         Some(instance_id) => admit_static_member(&mut draft, &id, &kept(instance_id), request)?,
@@ -155,15 +153,17 @@ fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequ
     match shard.groups.get(&name) {
         Some(Group::Consumer(group)) => Ok(Draft::new(&name, Some(group), at)),
         None if is_joining => Ok(Draft::new(&name, None, at)),
-        None if shard.offsets.contains(&name) => Err(GroupError::NotAConsumerGroup(name)),
-        None => Err(GroupError::ConsumerGroupNotFound(name)),
+        None if shard.offsets.contains(&name) => Err(GroupError::OtherKind(GroupKind::Consumer, name)),
+        None => Err(GroupError::KindNotFound(GroupKind::Consumer, name)),
         Some(Group::Classic(group)) if is_joining && group.is_empty() => {
             let mut draft = Draft::new(&name, None, at);
             draft.push(GroupRecord::GroupMetadata { group: name, value: None });
             Ok(draft)
         }
         Some(Group::Classic(group)) if is_joining => migration::upgrade(group, at),
-        Some(Group::Classic(_)) => Err(GroupError::NotAConsumerGroup(name)),
+        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
+            Err(GroupError::OtherKind(GroupKind::Consumer, name))
+        }
     }
 }
 
@@ -247,7 +247,7 @@ fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeatRequest) -> Resu
     {
         Ok(())
     } else {
-        Err(GroupError::FencedMemberEpoch { received, known: member.epoch })
+        Err(GroupError::FencedMemberEpoch { kind: GroupKind::Consumer, received, known: member.epoch })
     }
 }
 
@@ -318,8 +318,10 @@ fn leave(
     let name = kept(&request.group_id);
     let group = match shard.groups.get(&name) {
         Some(Group::Consumer(group)) => group,
-        Some(Group::Classic(_)) => return Err(GroupError::NotAConsumerGroup(name)),
-        None if shard.offsets.contains(&name) => return Err(GroupError::NotAConsumerGroup(name)),
+        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
+            return Err(GroupError::OtherKind(GroupKind::Consumer, name));
+        }
+        None if shard.offsets.contains(&name) => return Err(GroupError::OtherKind(GroupKind::Consumer, name)),
         None => return Err(GroupError::GroupNotFound(name)),
     };
     let id = kept(&request.member_id);

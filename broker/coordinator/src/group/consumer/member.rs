@@ -13,12 +13,7 @@ use crate::group::record::{
 };
 use crate::weight::{self, Weigh};
 
-/// The epoch by which a member joins, or joins again.
-pub(super) const JOIN_EPOCH: i32 = 0;
-/// The epoch by which a member leaves.
-pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch by which a static member leaves for a while: its partitions wait for it.
-pub(super) const LEAVE_FOR_A_WHILE_EPOCH: i32 = -2;
+pub(super) use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
 
 /// Topic id and partition → the member epoch at which the member got it (KIP-1251).
 pub(super) type OwnedPartitions = BTreeMap<(Uuid, i32), i32>;

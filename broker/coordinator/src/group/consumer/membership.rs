@@ -5,22 +5,18 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use super::super::membership::{Committer, MayCommit};
+use super::super::membership::{COMMIT_WITH_MEMBER_EPOCH_VERSION, Committer, MayCommit};
 use super::super::record::GroupRecord;
 use super::ConsumerGroup;
 use super::member::Member;
-
-/// OffsetCommit of members of the consumer protocol.
-const COMMIT_WITH_MEMBER_EPOCH_VERSION: i16 = 9;
 
 impl ConsumerGroup {
     pub(in super::super) fn check_offset_commit<'a>(
         &'a self,
         committer: &Committer<'a>,
     ) -> Result<MayCommit<'a>, ResponseError> {
-        let Committer { member_id, instance_id, generation: member_epoch, is_transactional, version } = *committer;
-        let says_nothing = member_epoch == -1 && member_id.is_empty() && instance_id.is_none();
-        if member_epoch < 0 && self.is_empty() || is_transactional && says_nothing {
+        let Committer { member_id, generation: member_epoch, is_transactional, version, .. } = *committer;
+        if committer.needs_no_member(self.is_empty()) {
             return Ok(MayCommit::All);
         }
         let member = self.member(member_id).ok_or(ResponseError::UnknownMemberId)?;

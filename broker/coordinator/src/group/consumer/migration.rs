@@ -27,10 +27,11 @@ use super::assignor::MemberAssignment;
 use super::draft::Draft;
 use super::member::{Member, MemberState, OwnedPartitions};
 use super::state::{ConsumerGroup, Timers};
-use super::{metadata_hash, target};
+use super::target;
 use crate::group::classic::{ClassicGroup, ClassicMember};
 use crate::group::consumer_protocol::{CONSUMER, assignment, assignment_bytes, subscription};
 use crate::group::error::GroupError;
+use crate::group::metadata_hash;
 use crate::group::record::{
     ClassicMemberMetadata, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecord,
     TargetAssignmentMetadataValue,

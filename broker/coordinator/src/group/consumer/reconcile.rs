@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::member::{Member, MemberState, OwnedPartitions};
 use super::state::ConsumerGroup;
+use crate::group::error::GroupError;
 
 /// What a member's heartbeat tells about it.
 #[derive(Clone, Copy, Debug)]

@@ -192,7 +192,9 @@ impl ConsumerGroup {
             }
             GroupRecord::OffsetCommit { .. }
             | GroupRecord::GroupMetadata { .. }
-            | GroupRecord::ConsumerGroupPartitionMetadata { .. } => {}
+            | GroupRecord::ConsumerGroupPartitionMetadata { .. }
+            | GroupRecord::Share { .. }
+            | GroupRecord::Streams { .. } => {}
         }
     }
 

@@ -79,7 +79,7 @@ fn expire_group(shard: &GroupShard, at: At<'_>, name: &Arc<str>, records: &mut V
         }
         is_all_expired &= offsets.pending.of_group(id).next().is_none();
     }
-    if is_all_expired && group.is_none_or(Group::is_empty) {
+    if is_all_expired && group.is_none_or(Group::may_expire) {
         group_tombstones(group, name, records);
     }
     count

@@ -8,6 +8,9 @@ use milena_protocol::types::{NO_LEADER_EPOCH, NO_TIMESTAMP};
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 use uuid::Uuid;
 
+use super::modern::{Entry, Schema as _};
+use super::share::Share;
+use super::streams::Streams;
 use super::{
     ClassicMemberMetadata, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, CurrentMemberAssignmentValue,
     GroupMetadataValue, GroupRecord, MemberMetadata, OffsetCommitValue, RegularExpressionValue,
@@ -61,6 +64,8 @@ impl CoordinatorRecord for GroupRecord {
             Self::ConsumerGroupRegularExpression { group, regex, .. } => {
                 write(CONSUMER_GROUP_REGULAR_EXPRESSION, &[group, regex]);
             }
+            Self::Share { group, entry } => entry.write_key(group, key),
+            Self::Streams { group, entry } => entry.write_key(group, key),
         }
     }
 
@@ -99,6 +104,8 @@ impl CoordinatorRecord for GroupRecord {
             Self::ConsumerGroupRegularExpression { value, .. } => {
                 flexible(bytes, value.as_ref(), RegularExpressionValue::write)
             }
+            Self::Share { entry, .. } => entry.write_value(bytes),
+            Self::Streams { entry, .. } => entry.write_value(bytes),
         }
     }
 
@@ -148,13 +155,19 @@ impl CoordinatorRecord for GroupRecord {
                 regex: key.string()?,
                 value: read_value(value, 0, RegularExpressionValue::read)?,
             },
+            _ if Share::TYPES.contains(&record_type) => {
+                Self::Share { group: key.string()?, entry: Entry::read(record_type, &mut key, value)? }
+            }
+            _ if Streams::TYPES.contains(&record_type) => {
+                Self::Streams { group: key.string()?, entry: Entry::read(record_type, &mut key, value)? }
+            }
             _ => return Ok(None),
         }))
     }
 }
 
 /// Reads a value of any version up to `highest`; all are flexible where that is 0.
-fn read_value<T>(
+pub(super) fn read_value<T>(
     value: Option<&[u8]>,
     highest: i16,
     read: impl FnOnce(&mut Reader<'_>, i16) -> Result<T, WireError>,

@@ -1,9 +1,12 @@
 //! The records of `__consumer_offsets`.
 //!
 //! Types and versions are those that Kafka 4.3 writes and reads (`GroupCoordinatorRecordHelpers`,
-//! `GroupCoordinatorRecordSerde`); a value of `None` is a tombstone. Types of share and streams groups are skipped.
+//! `GroupCoordinatorRecordSerde`); a value of `None` is a tombstone. Unknown types are skipped.
 
 mod codec;
+pub(super) mod modern;
+pub(super) mod share;
+pub(super) mod streams;
 
 use std::sync::Arc;
 
@@ -23,7 +26,7 @@ pub struct TopicPartitions {
 }
 
 /// One record of `__consumer_offsets`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "fields are keys, named as in Kafka's schemas")]
 pub enum GroupRecord {
     /// Types 0 and 1.
@@ -48,6 +51,10 @@ pub enum GroupRecord {
     },
     /// Type 16: the topics that a regular expression matches.
     ConsumerGroupRegularExpression { group: Arc<str>, regex: Arc<str>, value: Option<RegularExpressionValue> },
+    /// Types 10 to 15: a share group.
+    Share { group: Arc<str>, entry: modern::Entry<share::Share> },
+    /// Types 17 and 19 to 23: a streams group.
+    Streams { group: Arc<str>, entry: modern::Entry<streams::Streams> },
 }
 
 /// A committed offset.

@@ -4,7 +4,7 @@
 //! assignments; Kafka takes them in the order of its hash tables, and is otherwise followed to the letter (the golden cases).
 //! Racks are ignored, as Kafka 4.3 does.
 //!
-//! Source: `org.apache.kafka.coordinator.group.assignor`, `GroupSpecImpl`. Absent: assignors of one's own, those of share groups.
+//! Source: `org.apache.kafka.coordinator.group.assignor`, `GroupSpecImpl`. Absent: assignors of one's own.
 
 mod range;
 mod uniform;

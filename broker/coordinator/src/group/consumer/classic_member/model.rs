@@ -165,6 +165,7 @@ impl World {
                     group.members().any(|member| &*member.member_id == id).then_some(group.generation)
                 }
                 Some(Group::Consumer(group)) => group.member(id).map(|member| member.epoch),
+                Some(other) => panic!("{other:?}"),
                 None => None,
             };
             let (id, generation) = match client {

@@ -18,7 +18,7 @@ const FENCED_INSTANCE_ID: i16 = 82;
 fn groups_with(policy: MigrationPolicy) -> Groups {
     let settings = GroupSettings {
         group_consumer_migration_policy: policy,
-        group_consumer_assignment_interval_ms: 0,
+        consumer: crate::group::test_support::at_once(),
         ..GroupSettings::default()
     };
     let mut groups = Groups::new(settings);

@@ -25,7 +25,7 @@ fn only_the_present_epoch_passes_or_the_one_before_if_an_answer_may_have_been_lo
 
     assert_eq!(groups.beat(stale.full_request()).member_epoch, 3, "it owns a part of its assignment");
     assert_eq!(groups.refusal(stale.request()), fenced("smaller", 2, 3), "it does not say what it owns");
-    let greedy = Consumer { owned: [(super::super::test_client::topic_id("b"), 0)].into(), ..stale.clone() };
+    let greedy = Consumer { owned: [(crate::group::test_support::topic_id("b"), 0)].into(), ..stale.clone() };
     assert_eq!(groups.refusal(greedy.full_request()), fenced("smaller", 2, 3));
     assert_eq!(groups.refusal(one.request().with_member_epoch(1)), fenced("smaller", 1, 3));
     assert_eq!(groups.refusal(one.request().with_member_epoch(9)), fenced("greater", 9, 3));

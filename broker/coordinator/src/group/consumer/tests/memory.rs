@@ -52,7 +52,7 @@ enum Protocol {
 fn measure(protocol: Protocol, members: usize, topics: usize, partitions: i32) -> (usize, usize) {
     let mut groups = Groups::new(GroupSettings {
         group_initial_rebalance_delay_ms: 1,
-        group_consumer_assignment_interval_ms: 0,
+        consumer: crate::group::test_support::at_once(),
         ..GroupSettings::default()
     });
     let topics: Vec<String> = (0..topics).map(|index| format!("orders-{index}")).collect();

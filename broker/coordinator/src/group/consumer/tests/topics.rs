@@ -1,10 +1,5 @@
 //! Topics come, grow and go; subscriptions and configurations change.
 
-use std::sync::Arc;
-
-use milena_metadata::image::{MetadataDelta, MetadataImage};
-use milena_metadata::record::{ConfigRecord, Record};
-
 use super::*;
 
 #[test]
@@ -72,22 +67,11 @@ fn a_group_has_its_own_timeouts_within_the_brokers_bounds() {
     let mut groups = groups(&[("a", 1)]);
     let mut consumer = Consumer::new("1", &["a"]);
     consumer.join(&mut groups);
-    let configure = |groups: &mut Groups, name: &str, value: &str| {
-        let config = Record::Config(ConfigRecord {
-            resource_type: 32,
-            resource_name: "group".into(),
-            name: name.into(),
-            value: Some(Arc::from(value)),
-        });
-        let (image, _): (MetadataImage, _) = groups.image.apply(&[config], groups.image.offset + 1, 0);
-        let delta = MetadataDelta::between(&groups.image, &image);
-        groups.publish(image, &delta);
-    };
-    configure(&mut groups, "consumer.heartbeat.interval.ms", "7000");
+    groups.set_config("consumer.heartbeat.interval.ms", "7000");
     assert_eq!(groups.beat(consumer.request()).heartbeat_interval_ms, 7_000);
-    configure(&mut groups, "consumer.heartbeat.interval.ms", "1");
+    groups.set_config("consumer.heartbeat.interval.ms", "1");
     assert_eq!(groups.beat(consumer.request()).heartbeat_interval_ms, 5_000);
-    configure(&mut groups, "consumer.session.timeout.ms", "50000");
+    groups.set_config("consumer.session.timeout.ms", "50000");
     groups.beat(consumer.request());
     groups.advance(49_999);
     assert_eq!(groups.group().state_name(), "Stable");

@@ -1,9 +1,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_protocol::messages::streams_group::{
+    Assignment, CopartitionGroup, Endpoint, KeyValue, Subtopology, TaskIds, TopicInfo, Topology,
+};
 use proptest::prelude::*;
 
 use super::*;
+use crate::group::record::modern::TargetEpoch;
+use crate::group::record::{share, streams};
 use crate::record::golden::{golden, written, written_at};
 
 const TIME: i64 = 1_700_000_000_000;
@@ -210,11 +215,114 @@ fn what_kafka_4_0_wrote_about_partitions_is_read_and_forgotten() {
     assert_eq!(read("partition_metadata"), Some(GroupRecord::ConsumerGroupPartitionMetadata { group: text("g") }));
 }
 
+fn check_bytes(name: &str, record: GroupRecord) {
+    assert_eq!(written(&record), golden(name), "{name}");
+    assert_eq!(read(name), Some(record), "{name}");
+}
+
+#[test]
+fn records_of_share_groups_have_kafkas_bytes() {
+    let topics = vec![share::Partitions { topic_id: A, partitions: vec![0, 1] }];
+    let named = |index| vec![share::NamedPartitions { topic_id: A, topic_name: text("t"), partitions: vec![index] }];
+    let deleting_topics = vec![share::NamedTopic { topic_id: B, topic_name: text("u") }];
+    let states =
+        share::StatePartitions { initializing_topics: named(1), initialized_topics: named(0), deleting_topics };
+    let metadata = share::Metadata {
+        rack_id: Some(text("r")),
+        client_id: text("c"),
+        client_host: text("/127.0.0.1"),
+        subscribed_topic_names: vec![text("t")],
+    };
+    let current =
+        share::Current { member_epoch: 5, previous_member_epoch: 4, state: 0, assigned_partitions: topics.clone() };
+
+    for (name, entry) in [
+        ("share_group", Entry::Epoch(Some(share::Epoch { epoch: 5, metadata_hash: 77 }.into()))),
+        ("share_group_tombstone", Entry::Epoch(None)),
+        ("share_member", Entry::Member(text("m"), Some(metadata.into()))),
+        ("share_current", Entry::Current(text("m"), Some(current.into()))),
+        (
+            "share_target",
+            Entry::TargetEpoch(Some(TargetEpoch { assignment_epoch: 5, assignment_timestamp: TIME }.into())),
+        ),
+        ("share_target_of_member", Entry::Target(text("m"), Some(share::Target { topics }.into()))),
+        ("share_states", Entry::Topics(Some(states.into()))),
+    ] {
+        check_bytes(name, GroupRecord::Share { group: text("g"), entry });
+    }
+}
+
+#[test]
+fn records_of_streams_groups_have_kafkas_bytes() {
+    let pairs = || vec![KeyValue { key: text("k"), value: text("v") }];
+    let epoch = streams::Epoch {
+        epoch: 5,
+        metadata_hash: 77,
+        validated_topology_epoch: 1,
+        last_assignment_configs: Some(pairs()),
+    };
+    let metadata = streams::Metadata {
+        instance_id: None,
+        rack_id: Some(text("r")),
+        client_id: text("c"),
+        client_host: text("/127.0.0.1"),
+        rebalance_timeout_ms: 300_000,
+        topology_epoch: 1,
+        process_id: text("p"),
+        user_endpoint: Some(Endpoint { host: text("h"), port: 65_535 }),
+        client_tags: pairs(),
+    };
+    let held = |index, assignment_epochs| {
+        vec![streams::HeldTasks { subtopology_id: text("0"), partitions: vec![index], assignment_epochs }]
+    };
+    let current = streams::Current {
+        member_epoch: 5,
+        previous_member_epoch: 4,
+        state: streams::UNREVOKED_TASKS,
+        active_tasks: held(0, Some(vec![4])),
+        standby_tasks: held(1, None),
+        active_tasks_pending_revocation: held(2, Some(vec![3])),
+        standby_tasks_pending_revocation: held(3, None),
+        ..streams::Current::default()
+    };
+    let tasks = |index| vec![TaskIds { subtopology_id: text("0"), partitions: vec![index] }];
+    let target = Assignment { active_tasks: tasks(0), standby_tasks: tasks(1), warmup_tasks: Vec::new() };
+    let part = Subtopology {
+        subtopology_id: text("0"),
+        source_topics: vec![text("t")],
+        source_topic_regex: Vec::new(),
+        state_changelog_topics: vec![TopicInfo {
+            name: text("c"),
+            partitions: 0,
+            replication_factor: 3,
+            topic_configs: pairs(),
+        }],
+        repartition_sink_topics: vec![text("s")],
+        repartition_source_topics: vec![TopicInfo { name: text("r"), partitions: 2, ..TopicInfo::default() }],
+        copartition_groups: vec![CopartitionGroup { source_topics: vec![0], ..CopartitionGroup::default() }],
+    };
+    let topology = streams::IndexedTopology::from(Topology { epoch: 1, subtopologies: vec![part] });
+
+    for (name, entry) in [
+        ("streams_group", Entry::Epoch(Some(epoch.into()))),
+        ("streams_member", Entry::Member(text("m"), Some(metadata.into()))),
+        ("streams_member_tombstone", Entry::Member(text("m"), None)),
+        ("streams_current", Entry::Current(text("m"), Some(current.into()))),
+        (
+            "streams_target",
+            Entry::TargetEpoch(Some(TargetEpoch { assignment_epoch: 5, assignment_timestamp: TIME }.into())),
+        ),
+        ("streams_target_of_member", Entry::Target(text("m"), Some(target.into()))),
+        ("streams_topology", Entry::Topics(Some(topology.into()))),
+    ] {
+        check_bytes(name, GroupRecord::Streams { group: text("g"), entry });
+    }
+}
+
 #[test]
 fn other_types_are_skipped_and_later_versions_refused() {
-    assert_eq!(read("share_group"), None);
-    for of_share_or_streams in (9..=15).chain(17..=23) {
-        assert_eq!(GroupRecord::read(&[0, of_share_or_streams], Some(&[0, 9])), Ok(None));
+    for unknown in [9, 18, 24] {
+        assert_eq!(GroupRecord::read(&[0, unknown], Some(&[0, 9])), Ok(None));
     }
     let check = |name, version| {
         let (key, _) = golden(name);
@@ -224,6 +332,8 @@ fn other_types_are_skipped_and_later_versions_refused() {
     check("offset", 5);
     check("group_v3", 5);
     check("consumer_group", 1);
+    check("share_group", 1);
+    check("streams_topology", 1);
 }
 
 #[test]
@@ -267,7 +377,7 @@ proptest! {
 
     #[test]
     fn hostile_bytes_do_not_panic(
-        key in 0_u8..20,
+        key in 0_u8..25,
         version in 0_u8..5,
         bytes in prop::collection::vec(any::<u8>(), 0..120),
     ) {

@@ -1,0 +1,199 @@
+//! What share groups and streams groups have in common: epochs, members, sessions and a target assignment.
+//!
+//! Such a group is the last value of each of its keys, and nothing is derived while it is replayed. So a replay accepts every
+//! log that compaction can leave: any order, and any record missing. Source: `ModernGroup`, `StreamsGroup`.
+
+mod draft;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use super::config::GroupKind;
+use super::error::GroupError;
+use super::record::GroupRecord;
+use super::record::modern::{Entry, Schema, TargetEpoch, Value};
+use super::{Group, GroupShard};
+use crate::shard::Millis;
+use crate::small_map::SmallMap;
+use crate::weight::{Weigh, Weighed};
+
+pub(super) use draft::Draft;
+
+/// The epoch by which a member joins, or joins again.
+pub(super) const JOIN_EPOCH: i32 = 0;
+/// The epoch by which a member leaves.
+pub(super) const LEAVE_EPOCH: i32 = -1;
+/// The epoch by which a static member leaves for a while: its partitions wait for it.
+pub(super) const LEAVE_FOR_A_WHILE_EPOCH: i32 = -2;
+
+/// A kind of groups, and its place in the shard.
+pub trait Kind: Schema {
+    /// Its name in messages and configuration keys.
+    const NAME: GroupKind;
+    /// What only this kind keeps without a record.
+    type Soft: Clone + Debug + Default;
+
+    /// The record of an entry.
+    fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord;
+
+    /// The group as the shard keeps it.
+    fn wrap(group: ModernGroup<Self>) -> Group;
+
+    /// The group, if it is of this kind.
+    fn of(group: &Group) -> Option<&ModernGroup<Self>>;
+}
+
+/// A share group or a streams group. A copy costs a few reference counts.
+#[derive(Clone, Debug)]
+pub struct ModernGroup<K: Kind> {
+    pub(super) epoch: Value<K::Epoch>,
+    pub(super) topics: Option<Value<K::Topics>>,
+    pub(super) target_epoch: Value<TargetEpoch>,
+    pub(super) members: Weighed<Value<K::Metadata>>,
+    pub(super) targets: Weighed<Value<K::Target>>,
+    pub(super) current: Weighed<Value<K::Current>>,
+
+    // A new coordinator makes the rest anew.
+    /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it.
+    pub(super) checked: Option<i64>,
+    timers: SmallMap<Arc<str>, Timers>,
+    pub(super) soft: K::Soft,
+}
+
+/// When a member is fenced.
+#[derive(Clone, Copy, Debug, Default)]
+struct Timers {
+    session: Millis,
+    /// Set while the member must give something back.
+    revocation: Option<Millis>,
+}
+
+impl Timers {
+    fn first(&self) -> Millis {
+        self.revocation.map_or(self.session, |revocation| revocation.min(self.session))
+    }
+}
+
+impl<K: Kind> Default for ModernGroup<K> {
+    fn default() -> Self {
+        Self {
+            epoch: Value::default(),
+            topics: None,
+            target_epoch: Value::default(),
+            members: Weighed::default(),
+            targets: Weighed::default(),
+            current: Weighed::default(),
+            checked: None,
+            timers: SmallMap::default(),
+            soft: K::Soft::default(),
+        }
+    }
+}
+
+impl<K: Kind> Weigh for ModernGroup<K> {
+    fn weight(&self) -> usize {
+        self.weight_without_members() + self.members.weight() + self.targets.weight() + self.current.weight()
+    }
+}
+
+impl<K: Kind> ModernGroup<K> {
+    /// The group of this name, if it is of this kind.
+    pub(super) fn find<'a>(shard: &'a GroupShard, name: &Arc<str>) -> Result<&'a Self, GroupError> {
+        let group = shard.groups.get(name);
+        if group.is_none() && !shard.offsets.contains(name) {
+            return Err(GroupError::GroupNotFound(Arc::clone(name)));
+        }
+        group.and_then(K::of).ok_or_else(|| GroupError::OtherKind(K::NAME, Arc::clone(name)))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// A member's epoch and assignment; the default before its first ones.
+    pub(super) fn current_of(&self, member: &str) -> Value<K::Current> {
+        self.current.get(member).cloned().unwrap_or_default()
+    }
+
+    /// When the next member is fenced.
+    pub(super) fn next_fencing(&self) -> Option<Millis> {
+        self.timers.values().map(Timers::first).min()
+    }
+
+    /// Extends a member's session.
+    pub(super) fn touch(&mut self, member: &str, session_ends: Millis) {
+        if let Some(timers) = self.timers.get_mut(member) {
+            timers.session = session_ends;
+        }
+    }
+
+    /// What deletes the group, which has no members.
+    pub(super) fn tombstones(name: &Arc<str>) -> [GroupRecord; 3] {
+        [Entry::TargetEpoch(None), Entry::Topics(None), Entry::Epoch(None)]
+            .map(|entry| K::record(Arc::clone(name), entry))
+    }
+
+    #[cfg(test)]
+    pub(super) fn recount(&self) -> usize {
+        self.weight_without_members() + self.members.recount() + self.targets.recount() + self.current.recount()
+    }
+
+    /// What a new coordinator must know too, for comparisons.
+    #[cfg(test)]
+    pub(super) fn facts(&self) -> String {
+        format!("{:?}", Self { checked: None, timers: SmallMap::default(), soft: K::Soft::default(), ..self.clone() })
+    }
+
+    fn weight_without_members(&self) -> usize {
+        self.epoch.weight() + self.target_epoch.weight() + self.topics.as_ref().map_or(0, Weigh::weight)
+    }
+
+    fn apply(&mut self, entry: Entry<K>) {
+        fn set<V: Weigh + Clone>(map: &mut Weighed<V>, member: Arc<str>, value: Option<V>) {
+            match value {
+                Some(value) => map.insert(member, value),
+                None => map.remove(&member),
+            };
+        }
+
+        self.checked = None;
+        match entry {
+            Entry::Epoch(value) => self.epoch = value.unwrap_or_default(),
+            Entry::Topics(value) => self.topics = value,
+            Entry::TargetEpoch(value) => self.target_epoch = value.unwrap_or_default(),
+            Entry::Member(member, None) => {
+                self.members.remove(&member);
+                self.targets.remove(&member);
+                self.current.remove(&member);
+                self.timers.remove(&member);
+            }
+            Entry::Member(member, value) => set(&mut self.members, member, value),
+            Entry::Target(member, value) => set(&mut self.targets, member, value),
+            Entry::Current(member, value) => set(&mut self.current, member, value),
+        }
+    }
+}
+
+/// Takes over a record. The first value of a group makes it, even in the place of another kind.
+pub(super) fn apply<K: Kind>(shard: &mut GroupShard, name: &Arc<str>, entry: Entry<K>) {
+    let mut group = match (shard.groups.get(name).and_then(K::of), &entry) {
+        (Some(_), Entry::Epoch(None)) => return shard.remove(name),
+        (Some(group), _) => group.clone(),
+        (None, _) if entry.is_tombstone() => return,
+        (None, _) => ModernGroup::default(),
+    };
+    group.apply(entry);
+    shard.put(name, K::wrap(group));
+}
+
+/// Collects the values of each key. Equal keys must be adjacent.
+pub(super) fn grouped<K: PartialEq, V>(pairs: impl IntoIterator<Item = (K, V)>) -> impl Iterator<Item = (K, Vec<V>)> {
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
+    for (key, value) in pairs {
+        match groups.last_mut().filter(|(last, _)| *last == key) {
+            Some((_, values)) => values.push(value),
+            None => groups.push((key, vec![value])),
+        }
+    }
+    groups.into_iter()
+}

@@ -1,0 +1,61 @@
+//! Share groups (KIP-932): who is a member, and which partitions each member fetches from.
+//!
+//! Several members may have one partition, so nothing is revoked. The partition's leader delivers the records, and the share
+//! coordinator stores their state. A partition is assigned only once it has such state.
+
+mod assignor;
+mod describe;
+mod heartbeat;
+mod states;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::Group;
+use super::config::GroupKind;
+use super::modern::{Kind, ModernGroup};
+use super::record::GroupRecord;
+use super::record::modern::Entry;
+use super::record::share::Share;
+use crate::shard::Millis;
+use crate::small_map::SmallMap;
+
+pub(super) use describe::describe;
+pub(super) use heartbeat::{expire, heartbeat, refused};
+pub(super) use states::{decide, delete_state, loaded, on_image};
+
+/// A share group.
+pub(super) type ShareGroup = ModernGroup<Share>;
+
+impl Kind for Share {
+    const NAME: GroupKind = GroupKind::Share;
+    /// The topics whose state is being initialized or deleted, and when the group stops waiting for that.
+    type Soft = SmallMap<Uuid, Millis>;
+
+    fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
+        GroupRecord::Share { group, entry }
+    }
+
+    fn wrap(group: ShareGroup) -> Group {
+        Group::Share(Arc::new(group))
+    }
+
+    fn of(group: &Group) -> Option<&ShareGroup> {
+        if let Group::Share(group) = group { Some(group) } else { None }
+    }
+}
+
+impl ShareGroup {
+    pub(super) fn state_name(&self) -> &'static str {
+        if self.is_empty() { "Empty" } else { "Stable" }
+    }
+
+    /// The partitions that have state at the share coordinator.
+    pub(super) fn initialized(&self) -> impl Iterator<Item = (Uuid, i32)> {
+        let topics = self.topics.iter().flat_map(|topics| &topics.initialized_topics);
+        topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
+    }
+}

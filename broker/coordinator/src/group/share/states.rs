@@ -1,0 +1,247 @@
+//! Which partitions of a share group have state at the share coordinator (record 15).
+//!
+//! State comes and goes in three steps: the group notes its intention, the broker asks the share coordinator, and the group
+//! notes the result. A topic is left alone between the first and the third step, at most for
+//! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_metadata::image::MetadataDelta;
+use uuid::Uuid;
+
+use super::ShareGroup;
+use super::assignor::{PartitionSet, of_topic};
+use crate::group::error::GroupError;
+use crate::group::modern::{Draft, Kind as _, grouped};
+use crate::group::record::GroupRecord;
+use crate::group::record::modern::Entry;
+use crate::group::record::share::{NamedPartitions, NamedTopic, Share, StatePartitions};
+use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
+use crate::group::{At, GroupShard, GroupSoft};
+use crate::shard::Outcome;
+use crate::weight::{Weigh as _, fits};
+
+/// The start offset that leaves the choice to `share.auto.offset.reset`.
+const UNINITIALIZED: i64 = -1;
+
+/// Record 15 in a form that is easy to change.
+#[derive(Debug, Default, PartialEq)]
+struct States {
+    initializing: PartitionSet,
+    initialized: PartitionSet,
+    deleting: BTreeSet<Uuid>,
+}
+
+impl States {
+    fn of(group: &ShareGroup) -> Self {
+        let Some(topics) = &group.topics else { return Self::default() };
+        let initializing = topics.initializing_topics.iter();
+        Self {
+            initializing: initializing.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect(),
+            initialized: group.initialized().collect(),
+            deleting: topics.deleting_topics.iter().map(|topic| topic.topic_id).collect(),
+        }
+    }
+
+    fn topics(&self) -> BTreeSet<Uuid> {
+        let with_partitions = self.initializing.iter().chain(&self.initialized).map(|(topic, _)| topic);
+        with_partitions.chain(&self.deleting).copied().collect()
+    }
+
+    fn forget(&mut self, topics: &BTreeSet<Uuid>) {
+        self.initializing.retain(|(topic, _)| !topics.contains(topic));
+        self.initialized.retain(|(topic, _)| !topics.contains(topic));
+        self.deleting.retain(|topic| !topics.contains(topic));
+    }
+
+    /// Writes the record if it differs.
+    fn write(self, draft: &mut Draft<'_, Share>) {
+        if self == Self::of(&draft.group) {
+            return;
+        }
+        let image = draft.at.image;
+        let name = |id| image.topics.by_id(id).map_or_else(|| "<UNKNOWN>".into(), |topic| Arc::clone(&topic.name));
+        let named = |(topic_id, partitions)| NamedPartitions { topic_id, topic_name: name(topic_id), partitions };
+        let value = StatePartitions {
+            initializing_topics: grouped(self.initializing).map(named).collect(),
+            initialized_topics: grouped(self.initialized).map(named).collect(),
+            deleting_topics: self
+                .deleting
+                .into_iter()
+                .map(|id| NamedTopic { topic_id: id, topic_name: name(id) })
+                .collect(),
+        };
+        draft.push(Entry::Topics(Some(value.into())));
+    }
+}
+
+/// Begins to initialize the partitions of `topics` that have no state. `epoch_before` is the group's before this heartbeat.
+pub(super) fn initialize_missing(
+    draft: &mut Draft<'_, Share>,
+    topics: &BTreeSet<Arc<str>>,
+    epoch_before: i32,
+) -> Option<Initialization> {
+    let (at, initialized) = (draft.at, States::of(&draft.group).initialized);
+    let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
+    for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
+        let is_busy = draft.group.soft.get(&topic.id).is_some_and(|until| at.now < *until);
+        // A partition that is added to a topic of the group has only new records. Kafka 4.3.1 skips its first ones (KAFKA-20742).
+        // A group that has had no member knows only the partitions that an administrator has named.
+        let last_known = of_topic(&initialized, topic.id).next_back().filter(|_| epoch_before > 1);
+        for partition in topic.partitions.keys().map(|index| (topic.id, *index)).filter(|it| !initialized.contains(it))
+        {
+            is_complete = false;
+            if !is_busy {
+                let is_added = last_known.is_some_and(|last| partition > last);
+                start_offsets.insert(partition, if is_added { 0 } else { UNINITIALIZED });
+            }
+        }
+    }
+
+    if is_complete {
+        draft.set_checked();
+    }
+    (!start_offsets.is_empty()).then(|| begin_initialization(draft, start_offsets))
+}
+
+/// Decides the first or the third step for an administrator, or the third one for a heartbeat.
+pub(in crate::group) fn decide(
+    shard: &GroupShard,
+    at: At<'_>,
+    name: &Arc<str>,
+    request: ShareStateRequest,
+) -> Outcome<GroupShard> {
+    let reply = |step| GroupReply::ShareState(Ok(step));
+    let outcome = match request {
+        ShareStateRequest::List => {
+            let partitions = ShareGroup::find(shard, name).into_iter().flat_map(ShareGroup::initialized);
+            Ok(Outcome::reply(reply(ShareStateStep::Partitions(partitions.collect()))).immediate())
+        }
+        ShareStateRequest::Alter(start_offsets) => {
+            Draft::or_new(shard, name, at).and_then(empty).and_then(|mut draft| {
+                if start_offsets.is_empty() {
+                    return Ok(Outcome::reply(reply(ShareStateStep::Done)));
+                }
+                let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
+                let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
+                if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
+            })
+        }
+        ShareStateRequest::Delete(topics) => Draft::existing(shard, name, at).and_then(empty).map(|mut draft| {
+            let topics = &States::of(&draft.group).topics() & &topics;
+            let partitions = begin_deletion(&mut draft, &topics);
+            draft.finish(Some(reply(ShareStateStep::Partitions(partitions))))
+        }),
+        ShareStateRequest::Initialized { done, failed } => Draft::existing(shard, name, at).map(|mut draft| {
+            end_initialization(&mut draft, &done, &failed);
+            draft.finish(Some(reply(ShareStateStep::Done)))
+        }),
+        ShareStateRequest::Deleted(topics) => Draft::existing(shard, name, at).map(|mut draft| {
+            end_deletion(&mut draft, &topics);
+            draft.finish(Some(reply(ShareStateStep::Done)))
+        }),
+    };
+    outcome.unwrap_or_else(|error| Outcome::reply(GroupReply::ShareState(Err((error.code(), error.message())))))
+}
+
+/// The first step of DeleteGroups for an empty group; `None` if it has no state.
+pub(in crate::group) fn delete_state(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+    let mut draft = Draft::new(name, group, at);
+    let partitions = begin_deletion(&mut draft, &States::of(group).topics());
+    (!partitions.is_empty()).then(|| draft.finish(Some(GroupReply::DeleteShareStateFirst(partitions))))
+}
+
+/// Groups forget deleted topics. The share coordinator deletes their state by itself.
+pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &MetadataDelta) -> Outcome<GroupShard> {
+    let mut outcome = Outcome::default();
+    let deleted: BTreeSet<Uuid> = delta.topics.deleted.values().map(|topic| topic.id).collect();
+    if deleted.is_empty() {
+        return outcome;
+    }
+
+    for (name, group) in shard.groups.iter().filter_map(|(name, group)| Some((name, Share::of(group)?))) {
+        let mut states = States::of(group);
+        if !states.topics().is_disjoint(&deleted) {
+            let mut draft = Draft::new(name, group, at);
+            states.forget(&deleted);
+            states.write(&mut draft);
+            stop_waiting(&mut draft, &deleted);
+            let Outcome { records, soft, .. } = draft.finish(None);
+            outcome.records.extend(records);
+            outcome.soft.extend(soft);
+        }
+    }
+    outcome
+}
+
+/// After a replay. The requests of the previous coordinator may still be on their way.
+pub(in crate::group) fn loaded(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
+    let mut draft = Draft::loaded(name, group, at);
+    wait_for(&mut draft, &States { initialized: PartitionSet::new(), ..States::of(group) }.topics());
+    let Outcome { records, soft, .. } = draft.finish(None);
+    (records, soft)
+}
+
+fn empty(draft: Draft<'_, Share>) -> Result<Draft<'_, Share>, GroupError> {
+    if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
+}
+
+fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
+    let topics: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
+    let mut states = States::of(&draft.group);
+    states.initializing.extend(start_offsets.keys());
+    states.deleting.retain(|topic| !topics.contains(topic));
+    states.write(draft);
+
+    wait_for(draft, &topics);
+    Initialization { group: Arc::clone(&draft.name), state_epoch: draft.group.epoch.epoch, start_offsets }
+}
+
+/// A partition whose deletion has begun meanwhile stays uninitialized.
+fn end_initialization(draft: &mut Draft<'_, Share>, done: &[(Uuid, i32)], failed: &[(Uuid, i32)]) {
+    let (mut states, mut topics) = (States::of(&draft.group), BTreeSet::new());
+    for (partition, is_done) in done.iter().map(|it| (*it, true)).chain(failed.iter().map(|it| (*it, false))) {
+        if states.initializing.remove(&partition) {
+            states.initialized.extend(is_done.then_some(partition));
+            topics.insert(partition.0);
+        }
+    }
+    states.write(draft);
+    stop_waiting(draft, &topics);
+}
+
+/// Returns all partitions of those `topics` that still exist.
+fn begin_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, i32)> {
+    let image = draft.at.image;
+    let existing = || topics.iter().filter_map(|id| image.topics.by_id(*id));
+    let deleting: BTreeSet<Uuid> = existing().map(|topic| topic.id).collect();
+    let mut states = States::of(&draft.group);
+    states.forget(topics);
+    states.deleting.extend(&deleting);
+    states.write(draft);
+
+    wait_for(draft, &deleting);
+    existing().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index))).collect()
+}
+
+fn end_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+    let mut states = States::of(&draft.group);
+    let deleted = &states.deleting & topics;
+    states.forget(&deleted);
+    states.write(draft);
+    stop_waiting(draft, &deleted);
+}
+
+fn wait_for(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+    let until = draft.at.now + i64::from(draft.at.settings.group_share_initialize_retry_interval_ms);
+    for topic in topics {
+        draft.soft().insert(*topic, until);
+    }
+}
+
+fn stop_waiting(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+    for topic in topics {
+        draft.soft().remove(topic);
+    }
+}

@@ -1,0 +1,375 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName};
+use proptest::prelude::*;
+
+use super::assignor::{MemberSpec, PartitionSet, assign};
+use super::*;
+use crate::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
+use crate::group::settings::GroupSettings;
+use crate::group::test_support::{Groups, Member, at_once, topic_id};
+use crate::group::text::wire;
+use crate::test_support::{LogEntry, client};
+
+/// What a share consumer remembers.
+#[derive(Clone, Debug, Default)]
+struct Consumer {
+    id: String,
+    epoch: i32,
+    topics: Vec<&'static str>,
+    assigned: PartitionSet,
+}
+
+impl Consumer {
+    fn new(id: &str, topics: &[&'static str]) -> Self {
+        Self { id: id.into(), topics: topics.to_vec(), ..Self::default() }
+    }
+
+    fn request(&self) -> ShareGroupHeartbeatRequest {
+        let topics = self.topics.iter().map(|topic| TopicName(wire(topic))).collect();
+        ShareGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(wire("group")))
+            .with_member_id(wire(&self.id))
+            .with_member_epoch(self.epoch)
+            .with_subscribed_topic_names((self.epoch == 0).then_some(topics))
+    }
+
+    /// After an error or a leave, the next heartbeat joins.
+    fn beat(&mut self, groups: &mut Groups) -> ShareGroupHeartbeatResponse {
+        let response = send(groups, self.request());
+        self.epoch = response.member_epoch.max(0);
+        if let Some(assignment) = &response.assignment {
+            let topics = assignment.topic_partitions.iter();
+            self.assigned = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
+        }
+        response
+    }
+
+    fn leave(&mut self, groups: &mut Groups) {
+        self.epoch = -1;
+        self.beat(groups);
+    }
+}
+
+fn send(groups: &mut Groups, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
+    match groups.call(GroupRequest::ShareGroupHeartbeat { client: client("client", 1), request }) {
+        GroupReply::ShareGroupHeartbeat(response) => response,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn ask(groups: &mut Groups, request: ShareStateRequest) -> Result<ShareStateStep, ResponseError> {
+    match groups.call(GroupRequest::ShareState { group: "group".into(), request }) {
+        GroupReply::ShareState(step) => step.map_err(|(error, _)| error),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The share coordinator does all that was asked of it. Returns the start offsets.
+fn initialize(groups: &mut Groups) -> Vec<i64> {
+    let mut all = Vec::new();
+    for Initialization { start_offsets, .. } in std::mem::take(&mut groups.effects) {
+        let done = start_offsets.keys().copied().collect();
+        let _ = ask(groups, ShareStateRequest::Initialized { done, failed: Vec::new() });
+        all.extend(start_offsets.into_values());
+    }
+    all
+}
+
+fn groups(topics: &[(&str, i32)]) -> Groups {
+    let mut groups = Groups::new(GroupSettings { share: at_once(), ..GroupSettings::default() });
+    groups.set_topics(topics);
+    groups
+}
+
+fn group(groups: &Groups) -> Option<&ShareGroup> {
+    groups.shard.groups.get("group").and_then(Share::of)
+}
+
+fn partitions(topic: &str, count: i32) -> PartitionSet {
+    (0..count).map(|index| (topic_id(topic), index)).collect()
+}
+
+/// A group whose one member has the two partitions of "a".
+fn reading() -> (Groups, Consumer) {
+    let (mut groups, mut consumer) = (groups(&[("a", 2)]), Consumer::new("1", &["a"]));
+    consumer.beat(&mut groups);
+    initialize(&mut groups);
+    consumer.beat(&mut groups);
+    (groups, consumer)
+}
+
+fn delete_group(groups: &mut Groups) -> GroupReply {
+    groups.call(GroupRequest::DeleteGroup { group: "group".into() })
+}
+
+#[test]
+fn a_partition_is_assigned_only_after_its_state_is_initialized() {
+    let (mut groups, mut consumer) = (groups(&[("a", 2)]), Consumer::new("1", &["a"]));
+    assert_eq!(consumer.beat(&mut groups).member_epoch, 2);
+    assert_eq!((consumer.beat(&mut groups).assignment, consumer.assigned.len()), (None, 0));
+    assert_eq!(groups.effects.iter().map(|it| it.state_epoch).collect::<Vec<_>>(), [2]);
+
+    assert_eq!(initialize(&mut groups), [-1, -1]);
+    consumer.beat(&mut groups);
+    assert_eq!((consumer.epoch, &consumer.assigned), (3, &partitions("a", 2)));
+
+    let records = groups.log.len();
+    groups.reload();
+    assert_eq!((consumer.beat(&mut groups).assignment, consumer.epoch, groups.log.len()), (None, 3, records));
+}
+
+/// The epochs that Kafka's ShareGroupHeartbeatRequestTest expects with the default interval.
+#[test]
+fn changes_within_the_assignment_interval_share_one_epoch() {
+    let (mut groups, mut consumer) = (Groups::new(GroupSettings::default()), Consumer::new("1", &["a", "b"]));
+    consumer.beat(&mut groups);
+    groups.set_topics(&[("a", 2), ("b", 1)]);
+    assert_eq!(consumer.beat(&mut groups).member_epoch, 2);
+    initialize(&mut groups);
+    groups.advance(1_000);
+    assert_eq!((consumer.beat(&mut groups).member_epoch, consumer.assigned.len()), (3, 3));
+
+    groups.set_topics(&[("b", 1)]);
+    assert_eq!((consumer.beat(&mut groups).member_epoch, &consumer.assigned), (3, &partitions("b", 1)));
+    groups.advance(1_000);
+    assert_eq!(consumer.beat(&mut groups).member_epoch, 4);
+}
+
+/// KAFKA-20742: added partitions began at `latest`, and the records before the first fetch were skipped.
+#[test]
+fn partitions_that_are_added_to_a_known_topic_start_at_zero() {
+    let (mut groups, mut consumer) = reading();
+    groups.set_topics(&[("a", 4)]);
+    consumer.beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [0, 0]);
+
+    consumer.leave(&mut groups);
+    groups.set_topics(&[("a", 5), ("b", 1)]);
+    groups.reload();
+    Consumer::new("2", &["a", "b"]).beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [0, -1]);
+}
+
+#[test]
+fn an_initialization_is_repeated_after_a_failure_at_once_and_after_silence_later() {
+    let (mut groups, mut consumer) = (groups(&[("a", 1)]), Consumer::new("1", &["a"]));
+    let mut asks = |groups: &mut Groups, after_ms| {
+        groups.advance(after_ms);
+        consumer.beat(groups);
+        groups.effects.pop().is_some()
+    };
+    assert_eq!([asks(&mut groups, 0), asks(&mut groups, 29_999), asks(&mut groups, 1)], [true, false, true]);
+    groups.reload();
+    assert_eq!([asks(&mut groups, 29_999), asks(&mut groups, 1)], [false, true]);
+
+    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: vec![(topic_id("a"), 0)] }).unwrap();
+    assert!(asks(&mut groups, 0));
+}
+
+#[test]
+fn heartbeats_are_refused_in_kafkas_words() {
+    let (mut groups, consumer) = reading();
+    groups.settings.group_share_max_size = 1;
+    groups.ask(Member { group: "classic".into(), ..Member::new("", &[]).with_version(3) }.join());
+    let (known, joining) = (consumer.request(), Consumer::new("2", &["a"]).request());
+    let named = |request: &ShareGroupHeartbeatRequest, name| request.clone().with_group_id(GroupId(wire(name)));
+    for (request, code, message) in [
+        (known.clone().with_member_id(wire(" ")), 42, "MemberId can't be empty."),
+        (known.clone().with_member_epoch(0), 42, "SubscribedTopicNames must be set in first request."),
+        (known.clone().with_member_epoch(-2), 42, "MemberEpoch is invalid."),
+        (named(&known, "x"), 69, "Share group x not found."),
+        (named(&known, "x").with_member_epoch(-1), 69, "Group x not found."),
+        (named(&joining, "classic"), 69, "Group classic is not a share group."),
+        (joining.clone(), 81, "The share group has reached its maximum capacity of 1 members."),
+        (joining.with_member_epoch(-1), 25, "Member 2 is not a member of group group."),
+        (known.clone().with_member_epoch(4), 110, "The share group member has a greater member epoch (4)"),
+        (known.clone().with_member_epoch(1), 110, "does not match the previous member epoch (2)."),
+    ] {
+        let response = send(&mut groups, request);
+        assert!(
+            response.error_code == code && response.error_message.as_ref().unwrap().contains(message),
+            "{response:?}"
+        );
+    }
+    assert_eq!(send(&mut groups, known.with_member_epoch(2)).member_epoch, 3);
+}
+
+#[test]
+fn a_silent_member_is_fenced_and_the_group_never_expires() {
+    let (mut groups, mut consumer) = reading();
+    groups.set_config("share.session.timeout.ms", "50000");
+    consumer.beat(&mut groups);
+    groups.advance(49_999);
+    assert_eq!(group(&groups).unwrap().state_name(), "Stable");
+    groups.advance(1);
+    assert_eq!(group(&groups).unwrap().state_name(), "Empty");
+
+    groups.advance(30 * 86_400_000);
+    assert_eq!(groups.shard.summaries()[0].share_partitions.len(), 2);
+    let ticket = groups.ask(Member::new("group", &["a"]).join());
+    assert_eq!(groups.take_join(ticket).unwrap().error_code, ResponseError::InconsistentGroupProtocol.code());
+}
+
+#[test]
+fn a_group_is_deleted_after_its_state_even_across_a_reload() {
+    let (mut groups, mut consumer) = reading();
+    assert_eq!(delete_group(&mut groups), GroupReply::DeleteGroup(Err(ResponseError::NonEmptyGroup)));
+    consumer.leave(&mut groups);
+
+    let first_step = GroupReply::DeleteShareStateFirst(partitions("a", 2).into_iter().collect());
+    assert_eq!(delete_group(&mut groups), first_step);
+    groups.reload();
+    assert_eq!(delete_group(&mut groups), first_step);
+    ask(&mut groups, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
+    assert_eq!(delete_group(&mut groups), GroupReply::DeleteGroup(Ok(())));
+
+    groups.compact();
+    assert!(groups.records().iter().all(|it| matches!(it, GroupRecord::Share { entry, .. } if entry.is_tombstone())));
+    assert!(group(&groups).is_none());
+}
+
+/// A deletion that overtook the new state would leave an assigned partition without any.
+#[test]
+fn a_member_that_joins_during_a_deletion_waits_for_its_end() {
+    let (mut groups, mut consumer) = reading();
+    let topics = || BTreeSet::from([topic_id("a"), topic_id("other")]);
+    assert_eq!(ask(&mut groups, ShareStateRequest::Delete(topics())), Err(ResponseError::NonEmptyGroup));
+    consumer.leave(&mut groups);
+    let step = ask(&mut groups, ShareStateRequest::Delete(topics()));
+    assert_eq!(step, Ok(ShareStateStep::Partitions(partitions("a", 2).into_iter().collect())));
+
+    consumer.beat(&mut groups);
+    assert!(groups.effects.is_empty() && consumer.assigned.is_empty());
+    ask(&mut groups, ShareStateRequest::Deleted(topics())).unwrap();
+    consumer.beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [-1, -1]);
+}
+
+#[test]
+fn start_offsets_can_be_set_before_the_first_member_joins() {
+    let mut groups = groups(&[("a", 2)]);
+    let alter = || ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), 0), 7)]));
+    let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter()) else { panic!("refused") };
+    groups.effects.push(step);
+    assert_eq!(initialize(&mut groups), [7]);
+
+    Consumer::new("1", &["a"]).beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [-1]);
+    assert_eq!(ask(&mut groups, alter()), Err(ResponseError::NonEmptyGroup));
+    groups.set_topics(&[]);
+    assert_eq!(ask(&mut groups, ShareStateRequest::List), Ok(ShareStateStep::Partitions(Vec::new())));
+}
+
+#[test]
+fn a_full_coordinator_keeps_its_members_and_takes_no_large_one() {
+    let (mut groups, mut consumer) = reading();
+    groups.memory = 1 << 20;
+    let names = (0..10_000).map(|index| TopicName(wire(&index.to_string()))).collect();
+    let large = Consumer::new("2", &[]).request().with_subscribed_topic_names(Some(names));
+    assert_eq!(send(&mut groups, large).error_code, ResponseError::CoordinatorNotAvailable.code());
+    groups.memory = 0;
+    assert_eq!(consumer.beat(&mut groups).error_code, 0);
+}
+
+/// KAFKA-21117: compaction during a replay hid tombstones, and the tombstone of the group or the member was refused.
+#[test]
+fn a_replay_accepts_a_log_with_any_record_missing() {
+    let (mut whole, mut consumer) = reading();
+    consumer.leave(&mut whole);
+    delete_group(&mut whole);
+    ask(&mut whole, ShareStateRequest::Deleted([topic_id("a")].into())).unwrap();
+    delete_group(&mut whole);
+
+    for hidden in 0..whole.log.len() {
+        let mut groups = groups(&[("a", 2)]);
+        groups.log =
+            whole.log.iter().enumerate().filter(|(at, _)| *at != hidden).map(|(_, it)| LogEntry::clone(it)).collect();
+        groups.reload();
+        assert_eq!(group(&groups).is_some(), hidden == whole.log.len() - 1);
+    }
+}
+
+const TOPICS: [&str; 3] = ["a", "b", "c"];
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn the_assignor_covers_all_partitions_and_members(
+        members in prop::collection::vec((1..8_u128, prop::collection::btree_set((0..3_u128, 0..9), 0..6)), 1..14),
+        counts in prop::array::uniform3(1..7),
+        is_homogeneous: bool,
+    ) {
+        let id = Uuid::from_u128;
+        let assignable: PartitionSet = (0..3).flat_map(|at| (0..counts[at]).map(move |it| (id(at as u128), it))).collect();
+        let spec = |(bits, previous): &(u128, BTreeSet<(u128, i32)>)| MemberSpec {
+            topics: (0..3).filter(|topic| is_homogeneous || bits >> topic & 1 == 1).map(id).collect(),
+            previous: previous.iter().map(|(topic, index)| (id(*topic), *index)).collect(),
+        };
+        let members: Vec<_> = members.iter().map(spec).collect();
+
+        let assignment = assign(&members, &assignable);
+        for (member, assigned) in members.iter().zip(&assignment) {
+            prop_assert!(!assigned.is_empty() && assigned.iter().all(|(topic, _)| member.topics.contains(topic)));
+            prop_assert!(!is_homogeneous || assigned.len() <= assignable.len() / members.len() + 2);
+        }
+        let wanted = assignable.iter().filter(|(topic, _)| members.iter().any(|member| member.topics.contains(topic)));
+        prop_assert_eq!(assignment.iter().flatten().collect::<BTreeSet<_>>(), wanted.collect::<BTreeSet<_>>());
+
+        let again = members.iter().zip(&assignment).map(|(it, had)| MemberSpec { previous: had.clone(), ..it.clone() });
+        prop_assert_eq!(assign(&again.collect::<Vec<_>>(), &assignable), assignment);
+    }
+
+    #[test]
+    fn after_any_history_each_subscribed_partition_is_initialized_and_assigned(
+        steps in prop::collection::vec((0..12, 0..4_usize), 0..60),
+    ) {
+        let (mut groups, mut counts) = (Groups::new(GroupSettings::default()), [2, 0, 1]);
+        let subscriptions = [&TOPICS[..1], &TOPICS[..1], &TOPICS[..2], &TOPICS[1..]];
+        let mut consumers = [0, 1, 2, 3].map(|at| Consumer::new(&at.to_string(), subscriptions[at]));
+        let publish = |groups: &mut Groups, counts: [i32; 3]| {
+            groups.set_topics(&TOPICS.into_iter().zip(counts).filter(|(_, count)| *count > 0).collect::<Vec<_>>());
+        };
+        publish(&mut groups, counts);
+
+        for (step, at) in steps {
+            match step {
+                0..4 => {
+                    let response = consumers[at].beat(&mut groups);
+                    let initialized: PartitionSet = group(&groups).into_iter().flat_map(ShareGroup::initialized).collect();
+                    prop_assert!(response.assignment.is_none() || consumers[at].assigned.is_subset(&initialized));
+                }
+                4 => consumers[at].leave(&mut groups),
+                5 => _ = initialize(&mut groups),
+                6 => groups.effects.clear(),
+                7 => groups.advance([100, 1_000, 10_000, 40_000][at]),
+                8 => {
+                    counts[at % 3] += 1;
+                    publish(&mut groups, counts);
+                }
+                9 => _ = delete_group(&mut groups),
+                _ => {
+                    let facts = group(&groups).map(ShareGroup::facts);
+                    if step == 10 {
+                        groups.compact();
+                    }
+                    groups.reload();
+                    prop_assert_eq!(group(&groups).map(ShareGroup::facts), facts);
+                }
+            }
+        }
+
+        for _ in 0..12 {
+            groups.advance(5_000);
+            for consumer in &mut consumers {
+                consumer.beat(&mut groups);
+            }
+            initialize(&mut groups);
+        }
+        let all: PartitionSet = TOPICS.into_iter().zip(counts).flat_map(|(topic, count)| partitions(topic, count)).collect();
+        prop_assert_eq!(consumers.iter().flat_map(|it| it.assigned.clone()).collect::<PartitionSet>(), all);
+        prop_assert!(consumers.iter().all(|it| it.epoch == group(&groups).unwrap().epoch.epoch));
+    }
+}

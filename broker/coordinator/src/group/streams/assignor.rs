@@ -1,0 +1,246 @@
+//! The assignor `sticky`: balances the number of tasks, and leaves a task where its state is as far as that allows.
+//!
+//! A process never gets a task twice. Source: `StickyTaskAssignor`, which breaks ties by the order of its hash tables; here
+//! the first process and the first member win.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_protocol::messages::streams_group::{Assignment, TaskIds};
+
+use crate::group::modern::grouped;
+
+/// The index of a subtopology, and a partition.
+type Task = (usize, i32);
+
+/// What the assignor knows of a subtopology.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SubtopologySpec<'a> {
+    pub(super) id: &'a Arc<str>,
+    pub(super) tasks: i32,
+    pub(super) is_stateful: bool,
+}
+
+/// What the assignor knows of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MemberSpec<'a> {
+    pub(super) process_id: &'a str,
+    /// Its part of the last target assignment.
+    pub(super) previous: Option<&'a Assignment>,
+}
+
+/// The tasks of each member, in the order of `members`. `subtopologies` are sorted by their ids.
+pub(super) fn assign(
+    subtopologies: &[SubtopologySpec<'_>],
+    members: &[MemberSpec<'_>],
+    standbys: usize,
+) -> Vec<Assignment> {
+    let parts = subtopologies.iter().enumerate();
+    let mut tasks: Vec<Task> = parts.flat_map(|(index, part)| (0..part.tasks).map(move |it| (index, it))).collect();
+    tasks.sort_by_key(|(subtopology, partition)| (*partition, *subtopology));
+    let stateful: Vec<Task> = tasks.iter().rev().filter(|task| subtopologies[task.0].is_stateful).copied().collect();
+
+    let previous = Previous::of(subtopologies, members);
+    let mut loads = Loads::new(members, tasks.len(), stateful.len().saturating_mul(standbys));
+    loads.assign_active(tasks, &previous);
+    loads.assign_standby(stateful, standbys, &previous);
+
+    let task_ids = |tasks: BTreeSet<Task>| {
+        let named = |(index, partitions): (usize, _)| TaskIds {
+            subtopology_id: Arc::clone(subtopologies[index].id),
+            partitions,
+        };
+        grouped(tasks).map(named).collect()
+    };
+    let assignment = |member: Member| Assignment {
+        active_tasks: task_ids(member.active),
+        standby_tasks: task_ids(member.standby),
+        warmup_tasks: Vec::new(),
+    };
+    loads.members.into_iter().map(assignment).collect()
+}
+
+/// The members that had each task.
+#[derive(Default)]
+struct Previous {
+    active: BTreeMap<Task, usize>,
+    standby: BTreeMap<Task, Vec<usize>>,
+}
+
+impl Previous {
+    fn of(subtopologies: &[SubtopologySpec<'_>], members: &[MemberSpec<'_>]) -> Self {
+        let each = |tasks: &TaskIds| {
+            let index = subtopologies.binary_search_by(|part| part.id.cmp(&tasks.subtopology_id)).ok();
+            tasks.partitions.iter().filter_map(|partition| Some((index?, *partition))).collect::<Vec<Task>>()
+        };
+        let mut previous = Self::default();
+        for (member, tasks) in members.iter().enumerate().filter_map(|(index, it)| Some((index, it.previous?))) {
+            previous.active.extend(tasks.active_tasks.iter().flat_map(each).map(|task| (task, member)));
+            for task in tasks.standby_tasks.iter().flat_map(each) {
+                previous.standby.entry(task).or_default().push(member);
+            }
+        }
+        previous
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Active,
+    Standby,
+}
+
+#[derive(Default)]
+struct Member {
+    process: usize,
+    active: BTreeSet<Task>,
+    standby: BTreeSet<Task>,
+}
+
+impl Member {
+    fn load(&self) -> usize {
+        self.active.len() + self.standby.len()
+    }
+}
+
+#[derive(Default)]
+struct Process {
+    tasks: BTreeSet<Task>,
+    /// Its members by their load.
+    members: BTreeSet<(usize, usize)>,
+}
+
+impl Process {
+    /// Tasks per member. The bits of numbers that are not negative sort as the numbers do.
+    fn load(&self) -> u64 {
+        (self.tasks.len() as f64 / self.members.len() as f64).to_bits()
+    }
+}
+
+/// The tasks that are left for the members that are not full.
+struct Quota {
+    tasks: usize,
+    members: usize,
+}
+
+impl Quota {
+    fn per_member(&self) -> usize {
+        if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
+    }
+
+    /// A member has reached `load`.
+    fn note(&mut self, load: usize) {
+        if load == self.per_member() {
+            self.members -= 1;
+            self.tasks -= load;
+        }
+    }
+}
+
+/// The assignment so far.
+struct Loads {
+    members: Vec<Member>,
+    processes: Vec<Process>,
+    /// The processes by their load.
+    by_load: BTreeSet<(u64, usize)>,
+    active_quota: Quota,
+    total_quota: Quota,
+}
+
+impl Loads {
+    fn new(specs: &[MemberSpec<'_>], active_tasks: usize, standby_tasks: usize) -> Self {
+        let (mut indexes, mut members, mut processes) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (index, spec) in specs.iter().enumerate() {
+            let process = *indexes.entry(spec.process_id).or_insert(processes.len());
+            if process == processes.len() {
+                processes.push(Process::default());
+            }
+            processes[process].members.insert((0, index));
+            members.push(Member { process, ..Member::default() });
+        }
+        Self {
+            by_load: processes.iter().map(Process::load).zip(0..).collect(),
+            members,
+            processes,
+            active_quota: Quota { tasks: active_tasks, members: specs.len() },
+            total_quota: Quota { tasks: active_tasks.saturating_add(standby_tasks), members: specs.len() },
+        }
+    }
+
+    /// A task goes to its previous owner, else to a member with its standby, else to the process with the least load.
+    fn assign_active(&mut self, mut tasks: Vec<Task>, previous: &Previous) {
+        tasks.retain(|task| !self.offer(*task, Role::Active, previous.active.get(task).copied()));
+        tasks.retain(|task| !self.offer(*task, Role::Active, self.previous_standby(*task, previous)));
+
+        tasks.sort_unstable();
+        for task in tasks {
+            self.add_to_least_loaded(task, Role::Active);
+        }
+    }
+
+    fn assign_standby(&mut self, tasks: Vec<Task>, standbys: usize, previous: &Previous) {
+        let mut unplaced = BTreeMap::new();
+        for task in tasks {
+            let mut wanted = standbys;
+            while wanted > 0
+                && (self.offer(task, Role::Standby, previous.active.get(&task).copied())
+                    || self.offer(task, Role::Standby, self.previous_standby(task, previous)))
+            {
+                wanted -= 1;
+            }
+            unplaced.insert(task, wanted.min(self.processes.len()));
+        }
+
+        for (task, wanted) in unplaced.into_iter().rev() {
+            for _ in 0..wanted {
+                self.add_to_least_loaded(task, Role::Standby);
+            }
+        }
+    }
+
+    /// The member with the least load among those that had a standby of the task.
+    fn previous_standby(&self, task: Task, previous: &Previous) -> Option<usize> {
+        let members = previous.standby.get(&task)?.iter().copied();
+        let free = members.filter(|member| !self.process_of(*member).tasks.contains(&task));
+        free.min_by_key(|member| (self.process_of(*member).load(), self.members[*member].load()))
+    }
+
+    /// Gives the task to the member if that is below its quota. Returns whether it did.
+    fn offer(&mut self, task: Task, role: Role, member: Option<usize>) -> bool {
+        let quota = if role == Role::Active { &self.active_quota } else { &self.total_quota };
+        let has_room = |member: &usize| self.members[*member].load() < quota.per_member();
+        let member = member.filter(has_room).filter(|member| !self.process_of(*member).tasks.contains(&task));
+        member.map(|member| self.add(task, role, member)).is_some()
+    }
+
+    fn add_to_least_loaded(&mut self, task: Task, role: Role) {
+        let process =
+            self.by_load.iter().map(|(_, index)| &self.processes[*index]).find(|it| !it.tasks.contains(&task));
+        if let Some(&(_, member)) = process.and_then(|process| process.members.first()) {
+            self.add(task, role, member);
+        }
+    }
+
+    fn add(&mut self, task: Task, role: Role, index: usize) {
+        let member = &mut self.members[index];
+        let process = &mut self.processes[member.process];
+        self.by_load.remove(&(process.load(), member.process));
+        process.members.remove(&(member.load(), index));
+
+        process.tasks.insert(task);
+        if role == Role::Active {
+            member.active.insert(task);
+            self.active_quota.note(member.load());
+        } else {
+            member.standby.insert(task);
+        }
+        self.total_quota.note(member.load());
+
+        process.members.insert((member.load(), index));
+        self.by_load.insert((process.load(), member.process));
+    }
+
+    fn process_of(&self, member: usize) -> &Process {
+        &self.processes[self.members[member].process]
+    }
+}

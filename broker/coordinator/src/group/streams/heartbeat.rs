@@ -1,0 +1,372 @@
+//! StreamsGroupHeartbeat (key 88), version 0: joining, staying, leaving.
+//!
+//! Trouble with topics is a status in a successful answer. Steps and their order as in
+//! `GroupMetadataManager.streamsGroupHeartbeat`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_protocol::messages::streams_group::{
+    Assignment, KeyValue, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds, Topology,
+};
+
+use super::assignor::{self, MemberSpec, SubtopologySpec};
+use super::reconcile::{check_epoch, next_step, task_ids};
+use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
+use super::{Soft, StreamsGroup, describe, request};
+use crate::group::config::{initial_rebalance_delay_ms, standby_replicas};
+use crate::group::error::{GroupError, require};
+use crate::group::modern::{Draft, JOIN_EPOCH, Kind as _, LEAVE_EPOCH};
+use crate::group::record::GroupRecord;
+use crate::group::record::modern::{Entry, Value};
+use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, Streams, UNREVOKED_TASKS};
+use crate::group::request::GroupReply;
+use crate::group::{At, Group, GroupShard, GroupSoft, metadata_hash};
+use crate::shard::{Client, Outcome};
+use crate::weight::{Weigh as _, fits};
+
+/// The one key of the assignor's configuration in the group's record.
+const STANDBY_REPLICAS: &str = "num.standby.replicas";
+
+pub(in crate::group) fn heartbeat(
+    shard: &GroupShard,
+    at: At<'_>,
+    client: &Client,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Outcome<GroupShard> {
+    let outcome = request::check(request).and_then(|()| match request.member_epoch {
+        LEAVE_EPOCH => leave(shard, at, request),
+        _ => beat(shard, at, client, request),
+    });
+    outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
+}
+
+/// The answer to a heartbeat that changes nothing.
+pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
+    let error_message = (*error != GroupError::Malformed).then(|| error.message().into());
+    let response = StreamsGroupHeartbeatResponse { error_code: error.code().code(), error_message, ..without_status() };
+    GroupReply::StreamsGroupHeartbeat(response, Vec::new())
+}
+
+/// Time has passed: fences one late member, or ends the initial delay.
+pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<GroupShard> {
+    let mut draft = Draft::new(name, group, at);
+    if let Some(member) = draft.late_member() {
+        fence(&mut draft, &member);
+        return draft.finish(None);
+    }
+
+    if draft.soft().delayed_until.take_if(|until| *until <= at.now).is_some()
+        && let Some(configured) = group.soft.configured.as_ref().filter(|_| !group.is_empty())
+    {
+        let mut assigned = Draft::new(name, &draft.group, at);
+        update_target_assignment(&mut assigned, configured);
+        // Without room, the next heartbeat tries again and gets the error.
+        if fits(group.weight(), assigned.group.weight(), at.room) {
+            return assigned.finish(None);
+        }
+    }
+    draft.finish(None)
+}
+
+/// After a replay, sessions and the times for revocations begin anew.
+pub(in crate::group) fn loaded(
+    name: &Arc<str>,
+    group: &StreamsGroup,
+    at: At<'_>,
+) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
+    let mut draft = Draft::loaded(name, group, at);
+    for id in group.members.keys() {
+        time_revocation(&mut draft, id);
+    }
+    let Outcome { records, soft, .. } = draft.finish(None);
+    (records, soft)
+}
+
+/// Kafka's answers have an empty list, never null.
+fn without_status() -> StreamsGroupHeartbeatResponse {
+    StreamsGroupHeartbeatResponse { status: Some(Vec::new()), ..StreamsGroupHeartbeatResponse::default() }
+}
+
+fn beat(
+    shard: &GroupShard,
+    at: At<'_>,
+    client: &Client,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<Outcome<GroupShard>, GroupError> {
+    let (id, is_joining) = (&request.member_id, request.member_epoch == JOIN_EPOCH);
+    let mut draft =
+        if is_joining { join(shard, at, &request.group_id)? } else { Draft::of_member(shard, &request.group_id, at)? };
+    let before = draft.group.current_of(id);
+    if !is_joining {
+        draft.check_member(id)?;
+        check_epoch(&before, request)?;
+    }
+
+    let metadata = new_metadata(&draft.group, client, request)?;
+    let (member_topology_epoch, has_endpoint) = (metadata.topology_epoch, metadata.user_endpoint.is_some());
+    let is_member_changed = draft.set_member(id, metadata);
+    let topology = update_topology(&mut draft, request.topology.as_ref())?;
+    let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());
+    let configured = configure(&mut draft, &topology.topology)?;
+    if configured.trouble.is_none() {
+        check_tasks(&configured, request.active_tasks.iter().chain(&request.standby_tasks).flatten())?;
+    }
+    update_epoch(&mut draft, &configured, topology_epoch, is_member_changed);
+
+    let mut status = Vec::new();
+    if member_topology_epoch < topology_epoch {
+        status.push(StatusCode::StaleTopology.with(format!(
+            "The member's topology epoch {member_topology_epoch} is behind the group's topology epoch {topology_epoch}."
+        )));
+    }
+    status.extend(update_target_assignment(&mut draft, &configured));
+    reconcile(&mut draft, request)?;
+    status.extend(configured.trouble.clone());
+    note_shutdown(&mut draft, request);
+    status.extend(draft.group.soft.shutdown_by.as_ref().map(|member| {
+        StatusCode::ShutdownApplication.with(format!(
+            "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
+        ))
+    }));
+
+    let after = draft.group.current_of(id);
+    let mut response = StreamsGroupHeartbeatResponse {
+        member_id: Arc::clone(id),
+        member_epoch: after.member_epoch,
+        heartbeat_interval_ms: draft.config.heartbeat_interval_ms,
+        status: Some(status),
+        ..StreamsGroupHeartbeatResponse::default()
+    };
+    if is_joining || (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks) {
+        response.active_tasks = Some(task_ids(&after.active_tasks));
+        response.standby_tasks = Some(task_ids(&after.standby_tasks));
+        response.warmup_tasks = Some(Vec::new());
+        let epoch = &mut draft.soft().endpoint_information_epoch;
+        *epoch = epoch.wrapping_add(has_endpoint.into());
+    }
+    if draft.group.soft.endpoint_information_epoch != request.endpoint_information_epoch {
+        response.partitions_by_user_endpoint = Some(describe::endpoints(&draft.group, id, &configured, at.image));
+    }
+
+    if shard.groups.get(&draft.name).and_then(Streams::of).is_none() {
+        // Kafka keeps only the records and the timers of a group's first heartbeat, and clients can tell.
+        draft.group.soft = Soft { delayed_until: draft.group.soft.delayed_until, ..Soft::default() };
+    } else if needed_check {
+        draft.set_checked();
+    }
+    response.endpoint_information_epoch = draft.group.soft.endpoint_information_epoch;
+    Ok(draft.finish_heartbeat(Arc::clone(id), GroupReply::StreamsGroupHeartbeat(response, configured.missing.clone())))
+}
+
+/// The group that a member joins. It takes the place of an empty classic group, whose offsets stay.
+fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a, Streams>, GroupError> {
+    let is_empty_classic = match shard.groups.get(name) {
+        Some(Group::Classic(group)) => group.is_empty(),
+        Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => false,
+        None => shard.offsets.contains(name),
+    };
+    let mut draft = if is_empty_classic {
+        let mut draft = Draft::new(name, &StreamsGroup::default(), at);
+        draft.records.push(GroupRecord::GroupMetadata { group: Arc::clone(name), value: None });
+        draft
+    } else {
+        Draft::or_new(shard, name, at)?
+    };
+    draft.check_size(at.settings.group_streams_max_size)?;
+
+    let delay_ms = initial_rebalance_delay_ms(name, at);
+    if draft.group.is_empty() && delay_ms > 0 {
+        draft.soft().delayed_until.get_or_insert(at.now + i64::from(delay_ms));
+    }
+    Ok(draft)
+}
+
+/// What the member says is new; the rest is as it was.
+fn new_metadata(
+    group: &StreamsGroup,
+    client: &Client,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<Metadata, GroupError> {
+    let before = group.members.get(&request.member_id).map(|it| Metadata::clone(it)).unwrap_or_default();
+    let mut client_tags = request.client_tags.clone().unwrap_or(before.client_tags);
+    client_tags.sort_by(|one, other| one.key.cmp(&other.key));
+    if has_repeats(client_tags.iter().map(|tag| &tag.key)) {
+        return Err(GroupError::Malformed);
+    }
+
+    Ok(Metadata {
+        instance_id: before.instance_id,
+        rack_id: request.rack_id.clone().or(before.rack_id),
+        client_id: Arc::clone(&client.id),
+        client_host: Arc::clone(&client.host),
+        rebalance_timeout_ms: match request.rebalance_timeout_ms {
+            -1 => before.rebalance_timeout_ms,
+            timeout_ms => timeout_ms,
+        },
+        topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |topology| topology.epoch),
+        process_id: request.process_id.clone().unwrap_or(before.process_id),
+        user_endpoint: request.user_endpoint.clone().or(before.user_endpoint),
+        client_tags,
+    })
+}
+
+/// The group's topology, which its first member brings. Later members must bring the same one, or an older one.
+fn update_topology(
+    draft: &mut Draft<'_, Streams>,
+    brought: Option<&Topology>,
+) -> Result<Value<IndexedTopology>, GroupError> {
+    let known = draft.group.topics.clone();
+    let Some(brought) = brought else { return known.ok_or(GroupError::UnknownStreamsMemberState) };
+    if brought.epoch < 0 || has_repeats(brought.subtopologies.iter().map(|part| &part.subtopology_id)) {
+        return Err(GroupError::Malformed);
+    }
+    let Some(known) = known else {
+        let topology = Value::from(IndexedTopology::from(brought.clone()));
+        draft.push(Entry::Topics(Some(topology.clone())));
+        return Ok(topology);
+    };
+
+    let [old, new] = [&known.topology, brought].map(|topology| {
+        (topology.epoch, topology.subtopologies.iter().map(|it| (&it.subtopology_id, it)).collect::<BTreeMap<_, _>>())
+    });
+    require(new.0 < old.0 || new == old, "Topology updates are not supported yet.")?;
+    Ok(known)
+}
+
+/// The topology with the partition counts of the present metadata.
+fn configure(draft: &mut Draft<'_, Streams>, topology: &Topology) -> Result<Arc<ConfiguredTopology>, GroupError> {
+    let known = draft.group.soft.configured.clone();
+    let metadata_hash = match &known {
+        Some(known) if !draft.needs_check() => known.metadata_hash,
+        _ => metadata_hash::of_group(topology::required_topics(topology).into_iter(), draft.at.image),
+    };
+    if let Some(known) = known.filter(|known| known.metadata_hash == metadata_hash) {
+        return Ok(known);
+    }
+
+    let configured = Arc::new(topology::configure(topology, metadata_hash, draft.at.image)?);
+    draft.soft().configured = Some(Arc::clone(&configured));
+    Ok(configured)
+}
+
+/// Checks that the tasks that a member reports exist.
+fn check_tasks<'a>(
+    configured: &ConfiguredTopology,
+    owned: impl Iterator<Item = &'a TaskIds>,
+) -> Result<(), GroupError> {
+    for TaskIds { subtopology_id: id, partitions } in owned {
+        let Some(tasks) = configured.subtopologies.get(id).map(|part| part.tasks) else {
+            return Err(GroupError::InvalidValue(format!("Subtopology {id} does not exist in the topology.")));
+        };
+        if let Some(task) = partitions.iter().find(|task| !(0..tasks).contains(task)) {
+            return Err(GroupError::InvalidValue(format!(
+                "Task {task} for subtopology {id} is invalid. Number of tasks for this subtopology: {tasks}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Raises the group epoch if anything that the assignment depends on has changed.
+fn update_epoch(
+    draft: &mut Draft<'_, Streams>,
+    configured: &ConfiguredTopology,
+    topology_epoch: i32,
+    is_member_changed: bool,
+) {
+    let standbys =
+        KeyValue { key: STANDBY_REPLICAS.into(), value: standby_replicas(&draft.name, draft.at).to_string().into() };
+    let epoch = Epoch {
+        epoch: draft.group.epoch.epoch,
+        metadata_hash: configured.metadata_hash,
+        validated_topology_epoch: if configured.trouble.is_none() { topology_epoch } else { -1 },
+        last_assignment_configs: Some(vec![standbys]),
+    };
+    if is_member_changed || epoch != *draft.group.epoch {
+        raise_epoch(draft, epoch);
+    }
+}
+
+fn raise_epoch(draft: &mut Draft<'_, Streams>, epoch: Epoch) {
+    draft.push(Entry::Epoch(Some(Epoch { epoch: epoch.epoch.saturating_add(1), ..epoch }.into())));
+}
+
+/// Computes a new target assignment if the group epoch asks for one. Returns why that must wait.
+fn update_target_assignment(draft: &mut Draft<'_, Streams>, configured: &ConfiguredTopology) -> Option<Status> {
+    let group = &draft.group;
+    if group.soft.delayed_until.is_some_and(|until| draft.at.now < until) {
+        return Some(
+            StatusCode::AssignmentDelayed.with("Assignment delayed due to the configured initial rebalance delay."),
+        );
+    }
+    if group.target_epoch.assignment_epoch >= group.epoch.epoch {
+        return None;
+    }
+    if !draft.may_assign() {
+        return Some(
+            StatusCode::AssignmentDelayed.with("Assignment delayed due to the configured assignment interval."),
+        );
+    }
+
+    let ready = configured.subtopologies.iter().filter(|_| configured.trouble.is_none());
+    let subtopologies = ready.map(|(id, part)| SubtopologySpec {
+        id,
+        tasks: part.tasks,
+        is_stateful: !part.topics.state_changelog_topics.is_empty(),
+    });
+    let members = group.members.iter().map(|(id, member)| MemberSpec {
+        process_id: &member.process_id,
+        previous: group.targets.get(id).map(|target| &**target),
+    });
+    let standbys = group.epoch.last_assignment_configs.iter().flatten().find(|it| &*it.key == STANDBY_REPLICAS);
+    let standbys = standbys.and_then(|config| config.value.parse().ok()).unwrap_or(0);
+    let targets = assignor::assign(&subtopologies.collect::<Vec<_>>(), &members.collect::<Vec<_>>(), standbys);
+    draft.set_targets(group.epoch.epoch, targets);
+    None
+}
+
+fn reconcile(draft: &mut Draft<'_, Streams>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+    let (id, nothing) = (&request.member_id, Assignment::default());
+    let target = draft.group.targets.get(id).map_or(&nothing, |target| &**target);
+    if let Some(next) = next_step(&draft.group, id, target, request)? {
+        draft.push(Entry::Current(Arc::clone(id), Some(next.into())));
+        time_revocation(draft, id);
+    }
+    Ok(())
+}
+
+/// A member has its rebalance timeout to give tasks back.
+fn time_revocation(draft: &mut Draft<'_, Streams>, id: &Arc<str>) {
+    let member = draft.group.members.get(id).filter(|_| draft.group.current_of(id).state == UNREVOKED_TASKS);
+    draft.set_revocation_timeout(id, member.map(|member| member.rebalance_timeout_ms));
+}
+
+fn note_shutdown(draft: &mut Draft<'_, Streams>, request: &StreamsGroupHeartbeatRequest) {
+    if request.shutdown_application {
+        draft.soft().shutdown_by.get_or_insert_with(|| Arc::clone(&request.member_id));
+    }
+}
+
+fn leave(
+    shard: &GroupShard,
+    at: At<'_>,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<Outcome<GroupShard>, GroupError> {
+    let mut draft = Draft::existing(shard, &request.group_id, at)?;
+    draft.check_member(&request.member_id)?;
+
+    note_shutdown(&mut draft, request);
+    fence(&mut draft, &request.member_id);
+    let member_id = Arc::clone(&request.member_id);
+    let response = StreamsGroupHeartbeatResponse { member_id, member_epoch: LEAVE_EPOCH, ..without_status() };
+    Ok(draft.finish(Some(GroupReply::StreamsGroupHeartbeat(response, Vec::new()))))
+}
+
+fn fence(draft: &mut Draft<'_, Streams>, id: &Arc<str>) {
+    draft.remove(id);
+    raise_epoch(draft, Epoch::clone(&draft.group.epoch));
+    if draft.group.is_empty() {
+        draft.soft().shutdown_by = None;
+    }
+}

@@ -1,0 +1,84 @@
+//! Streams groups (KIP-1071): the coordinator derives tasks from an application's topology, and assigns them.
+//!
+//! Absent, as in Kafka 4.3.1: static members, patterns, warm-up tasks, task offsets, and changes of the topology.
+
+mod assignor;
+mod describe;
+mod heartbeat;
+mod membership;
+mod reconcile;
+mod request;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::sync::Arc;
+
+use super::Group;
+use super::config::GroupKind;
+use super::modern::{Kind, ModernGroup};
+use super::record::GroupRecord;
+use super::record::modern::Entry;
+use super::record::streams::{STABLE, Streams};
+use crate::shard::Millis;
+use topology::ConfiguredTopology;
+
+pub(super) use describe::describe;
+pub(super) use heartbeat::{expire, heartbeat, loaded, refused};
+
+/// A streams group.
+pub(super) type StreamsGroup = ModernGroup<Streams>;
+
+/// What a streams group keeps without a record.
+#[derive(Clone, Debug, Default)]
+pub struct Soft {
+    configured: Option<Arc<ConfiguredTopology>>,
+    /// The end of `streams.initial.rebalance.delay.ms`.
+    delayed_until: Option<Millis>,
+    /// The first member that asked to shut the application down. It counts until the group is empty.
+    shutdown_by: Option<Arc<str>>,
+    /// Rises when a member with an endpoint gets other tasks.
+    endpoint_information_epoch: i32,
+}
+
+impl Kind for Streams {
+    const NAME: GroupKind = GroupKind::Streams;
+    type Soft = Soft;
+
+    fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
+        GroupRecord::Streams { group, entry }
+    }
+
+    fn wrap(group: StreamsGroup) -> Group {
+        Group::Streams(Arc::new(group))
+    }
+
+    fn of(group: &Group) -> Option<&StreamsGroup> {
+        if let Group::Streams(group) = group { Some(group) } else { None }
+    }
+}
+
+impl StreamsGroup {
+    /// When something has to be done for the group.
+    pub(super) fn deadline(&self) -> Option<Millis> {
+        self.next_fencing().into_iter().chain(self.soft.delayed_until).min()
+    }
+
+    pub(super) fn state_name(&self) -> &'static str {
+        let assignment_epoch = self.target_epoch.assignment_epoch;
+        let is_reconciled = |id: &Arc<str>| {
+            self.current.get(id).is_some_and(|it| it.state == STABLE && it.member_epoch == assignment_epoch)
+        };
+        if self.is_empty() {
+            "Empty"
+        } else if self.topics.as_ref().is_none_or(|it| it.topology.epoch != self.epoch.validated_topology_epoch) {
+            "NotReady"
+        } else if self.epoch.epoch > assignment_epoch {
+            "Assigning"
+        } else if self.members.keys().all(is_reconciled) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Initializes and deletes the state of share groups: asks the share coordinator, and tells the group what came of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use milena_coordinator::group::GroupShard;
+use milena_coordinator::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
+use milena_coordinator::share_state::{SharePartitionKey, StateError};
+use tokio::sync::{mpsc, watch};
+use uuid::Uuid;
+
+use super::runtime::Runtime;
+use super::share_states::ShareStates;
+
+/// Maximum partitions of one operation that wait for the share coordinator at the same time.
+const SIDE_BY_SIDE: usize = 500;
+
+/// The partitions for which the share coordinator failed.
+type Failures = BTreeMap<(Uuid, i32), StateError>;
+
+/// The way between the groups of this broker and the share coordinators.
+#[derive(Clone)]
+pub struct ShareGroups {
+    pub(super) groups: Arc<Runtime<GroupShard>>,
+    pub(super) states: Arc<ShareStates>,
+}
+
+impl ShareGroups {
+    /// Asks a group's coordinator, which must be this broker.
+    pub async fn ask(&self, group: &Arc<str>, request: ShareStateRequest) -> Result<ShareStateStep, StateError> {
+        let asked = GroupRequest::ShareState { group: Arc::clone(group), request };
+        match self.groups.ask(group, asked).await.settled().await? {
+            GroupReply::ShareState(step) => {
+                step.map_err(|(error, message)| StateError { error, message: Some(message.into()) })
+            }
+            reply => unreachable!("{reply:?} answers another question"),
+        }
+    }
+
+    /// Sets the start offsets that an administrator has chosen. Each partition succeeds or fails by itself.
+    pub async fn alter(&self, initialization: &Initialization) -> Result<Failures, StateError> {
+        let failures = self.initialize(initialization).await;
+        let (failed, done) = initialization.start_offsets.keys().partition(|it| failures.contains_key(it));
+        self.ask(&initialization.group, ShareStateRequest::Initialized { done, failed }).await?;
+        Ok(failures)
+    }
+
+    /// Deletes the state of whole topics, whose deletion the group has begun. Returns the error of each topic that failed.
+    pub async fn delete(
+        &self,
+        group: &Arc<str>,
+        partitions: &[(Uuid, i32)],
+    ) -> Result<BTreeMap<Uuid, ResponseError>, StateError> {
+        let failures = for_each(group, partitions, |key| async move { self.states.delete(&key).await }).await;
+        let errors: BTreeMap<_, _> = failures.into_iter().map(|((topic, _), failure)| (topic, failure.error)).collect();
+
+        let deleted = partitions.iter().map(|(topic, _)| *topic).filter(|topic| !errors.contains_key(topic));
+        self.ask(group, ShareStateRequest::Deleted(deleted.collect())).await?;
+        Ok(errors)
+    }
+
+    /// Carries out what heartbeats want, each in a task of its own, until `stop` turns true. Owned by `Broker`.
+    pub(super) async fn serve(
+        self,
+        mut wanted: mpsc::UnboundedReceiver<Initialization>,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        loop {
+            let initialization = tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                initialization = wanted.recv() => initialization,
+            };
+            let Some(initialization) = initialization else { return };
+            let (this, mut stop) = (self.clone(), stop.clone());
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = stop.wait_for(|stop| *stop) => {}
+                    () = this.begin_reading(&initialization) => {}
+                }
+            });
+        }
+    }
+
+    /// All partitions succeed or none, so that a second attempt does not take the rest of a topic for added partitions.
+    async fn begin_reading(&self, initialization: &Initialization) {
+        let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
+        let report = match self.initialize(initialization).await.into_values().next() {
+            None => ShareStateRequest::Initialized { done: all, failed: Vec::new() },
+            Some(StateError { error, .. }) => {
+                tracing::warn!(
+                    target: "kafka.coordinator.group",
+                    "share group {group} cannot initialize its partitions, and tries again at its next heartbeat: {error}"
+                );
+                ShareStateRequest::Initialized { done: Vec::new(), failed: all }
+            }
+        };
+        // If the group does not hear of it, it begins again later.
+        let _ = self.ask(group, report).await;
+    }
+
+    async fn initialize(&self, Initialization { group, state_epoch, start_offsets }: &Initialization) -> Failures {
+        let partitions: Vec<_> = start_offsets.keys().copied().collect();
+        let initialize = |key: SharePartitionKey| async move {
+            self.states.initialize(&key, *state_epoch, start_offsets[&(key.topic_id, key.partition)]).await
+        };
+        for_each(group, &partitions, initialize).await
+    }
+}
+
+async fn for_each<F: Future<Output = Result<(), StateError>>>(
+    group: &Arc<str>,
+    partitions: &[(Uuid, i32)],
+    ask: impl Fn(SharePartitionKey) -> F,
+) -> Failures {
+    let mut failures = Failures::new();
+    for some in partitions.chunks(SIDE_BY_SIDE) {
+        let mut asked = Vec::with_capacity(some.len());
+        for &(topic_id, partition) in some {
+            asked.push(ask(SharePartitionKey { group: Arc::clone(group), topic_id, partition }));
+        }
+        let answers = join_all(asked).await;
+        failures.extend(some.iter().zip(answers).filter_map(|(partition, answer)| Some((*partition, answer.err()?))));
+    }
+    failures
+}

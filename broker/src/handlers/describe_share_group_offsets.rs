@@ -1,0 +1,184 @@
+//! DescribeShareGroupOffsets (key 90): the start offsets of share groups (KIP-932).
+//!
+//! Versions 0-1: v1 lag (KIP-1226). The share coordinator knows the start offset and how many later records are finished; the
+//! partition's leader knows the end offset. Only a request for all topics needs the group's coordinator.
+//! Source: `KafkaApis.handleDescribeShareGroupOffsetsRequest`, `GroupCoordinatorService.describeShareGroupOffsets`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
+use milena_coordinator::share_state::{SharePartitionKey, StateSummary};
+use milena_metadata::image::MetadataImage;
+use milena_protocol::Offset;
+use milena_protocol::messages::share_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedGroup, DescribedPartition,
+    DescribedTopic, RequestedGroup, RequestedTopic,
+};
+use uuid::Uuid;
+
+use super::ask_coordinator::side_by_side;
+use super::context::Context;
+use super::errors::default_message;
+use super::permission::{OnGroup, OnTopic};
+use super::repeated_names::TwiceAtMost;
+use crate::node::Node;
+
+/// A start offset, a count or a lag that is not known.
+const UNKNOWN: i64 = -1;
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    mut request: DescribeShareGroupOffsetsRequest,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
+) -> DescribeShareGroupOffsetsResponse {
+    let mut named = TwiceAtMost::new();
+    request.groups.retain(|group| named.lets_pass(Arc::clone(&group.group_id)));
+
+    let mut groups = Vec::with_capacity(request.groups.len());
+    for RequestedGroup { group_id, topics } in request.groups {
+        let allowed = context.node.check_share_groups().and_then(|()| describe_group.check(context, &group_id));
+        let topics = match (allowed, topics) {
+            (Err(error), _) => Err((error, None)),
+            (Ok(()), Some(topics)) => Ok(topics),
+            (Ok(()), None) => {
+                all_topics(context, &group_id, describe_topic).await.map_err(|it| (it, default_message(it)))
+            }
+        };
+        let group = DescribedGroup { group_id, ..DescribedGroup::default() };
+        groups.push(match topics {
+            Ok(topics) => {
+                DescribedGroup { topics: describe(context, &group.group_id, topics, describe_topic).await, ..group }
+            }
+            Err((error, error_message)) => DescribedGroup { error_code: error.code(), error_message, ..group },
+        });
+    }
+    DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
+}
+
+/// The initialized partitions of a group that the client may see.
+async fn all_topics(
+    context: &Context<'_>,
+    group: &Arc<str>,
+    describe: OnTopic,
+) -> Result<Vec<RequestedTopic>, ResponseError> {
+    let listed = context.node.coordinators.share_groups.ask(group, ShareStateRequest::List).await;
+    let ShareStateStep::Partitions(partitions) = listed.map_err(|failure| failure.error)? else {
+        return Ok(Vec::new());
+    };
+
+    let image = context.node.image();
+    let topics = partitions.chunk_by(|one, other| one.0 == other.0).filter_map(|partitions| {
+        let topic = image.topics.by_id(partitions[0].0).filter(|topic| describe.allows(context, &topic.name))?;
+        Some(RequestedTopic {
+            topic_name: Arc::clone(&topic.name),
+            partitions: partitions.iter().map(|it| it.1).collect(),
+        })
+    });
+    Ok(topics.collect())
+}
+
+/// Known topics come first, then unknown ones, then denied ones.
+async fn describe(
+    context: &Context<'_>,
+    group: &Arc<str>,
+    topics: Vec<RequestedTopic>,
+    describe: OnTopic,
+) -> Vec<DescribedTopic> {
+    let image = context.node.image();
+    let mut described = Vec::with_capacity(topics.len());
+    for RequestedTopic { topic_name, partitions } in topics {
+        let denial = describe.check(context, &topic_name).err();
+        let topic_id = image.topics.by_name(&topic_name).filter(|_| denial.is_none()).map(|topic| topic.id);
+        let blank = DescribedPartition { start_offset: UNKNOWN, ..denial.map(failed).unwrap_or_default() };
+        let partitions =
+            partitions.into_iter().map(|partition_index| DescribedPartition { partition_index, ..blank.clone() });
+        let topic =
+            DescribedTopic { topic_name, topic_id: topic_id.unwrap_or_default(), partitions: partitions.collect() };
+        described.push(((denial.is_some(), topic_id.is_none()), topic));
+    }
+    described.sort_by_key(|(order, _)| *order);
+    let mut topics: Vec<_> = described.into_iter().map(|(_, topic)| topic).collect();
+
+    let summaries = summaries(context.node, &image, group, &topics).await;
+    let with_lag = summaries
+        .iter()
+        .filter(|(_, it)| it.start_offset != UNKNOWN && i64::from(it.delivery_complete_count) != UNKNOWN);
+    let with_lag: Vec<_> = with_lag.map(|(partition, _)| *partition).collect();
+    let end_offsets = end_offsets(context.node, &image, with_lag).await;
+
+    for topic in &mut topics {
+        for row in &mut topic.partitions {
+            let partition = (topic.topic_id, row.partition_index);
+            let Some(summary) = summaries.get(&partition) else { continue };
+            (row.start_offset, row.leader_epoch) = (summary.start_offset, summary.leader_epoch);
+            match end_offsets.get(&partition) {
+                Some(Ok(end)) => {
+                    row.lag =
+                        end.saturating_sub(summary.start_offset).saturating_sub(summary.delivery_complete_count.into());
+                }
+                Some(Err(error)) => *row = DescribedPartition { partition_index: partition.1, ..failed(*error) },
+                None => {}
+            }
+        }
+    }
+    topics
+}
+
+fn failed(error: ResponseError) -> DescribedPartition {
+    let error_message = default_message(error);
+    DescribedPartition { error_code: error.code(), error_message, ..DescribedPartition::default() }
+}
+
+/// As in Kafka, a partition whose summary cannot be read looks like one without state.
+async fn summaries(
+    node: &Node,
+    image: &MetadataImage,
+    group: &Arc<str>,
+    topics: &[DescribedTopic],
+) -> BTreeMap<(Uuid, i32), StateSummary> {
+    let named =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row.partition_index)));
+    let mut partitions: Vec<_> =
+        named.filter(|(id, index)| image.topics.partition_by_id(*id, *index).is_some()).collect();
+    partitions.sort_unstable();
+    partitions.dedup();
+
+    let summary = |(topic_id, partition)| async move {
+        let key = SharePartitionKey { group: Arc::clone(group), topic_id, partition };
+        Some(((topic_id, partition), node.coordinators.share_states.summary(&key).await.ok()?))
+    };
+    side_by_side(partitions, summary).await.into_iter().flatten().collect()
+}
+
+/// Asks each leader once for its high watermarks.
+async fn end_offsets(
+    node: &Node,
+    image: &MetadataImage,
+    partitions: Vec<(Uuid, i32)>,
+) -> BTreeMap<(Uuid, i32), Result<Offset, ResponseError>> {
+    let mut by_leader: BTreeMap<Option<i32>, Vec<(Uuid, i32)>> = BTreeMap::new();
+    for (topic_id, index) in partitions {
+        let partition = image.topics.partition_by_id(topic_id, index).filter(|partition| partition.has_leader());
+        by_leader.entry(partition.map(|partition| partition.leader)).or_default().push((topic_id, index));
+    }
+
+    let ask = |(leader, partitions): (Option<i32>, Vec<(Uuid, i32)>)| async move {
+        let offsets = match leader {
+            None => Err(ResponseError::LeaderNotAvailable),
+            Some(leader) if leader == node.id => {
+                Ok(partitions.iter().map(|it| node.led_high_watermark(it.0, it.1)).collect())
+            }
+            Some(leader) => {
+                node.brokers.high_watermarks(leader, &partitions).await.or(Err(ResponseError::NetworkException))
+            }
+        };
+        let offset =
+            |at: usize| offsets.as_ref().map_err(|error| *error)?[at].ok_or(ResponseError::NotLeaderOrFollower);
+        partitions.into_iter().enumerate().map(|(at, partition)| (partition, offset(at))).collect::<Vec<_>>()
+    };
+    join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,68 @@
+//! StreamsGroupDescribe (key 89): streams groups with their topologies, members and tasks (KIP-1071).
+//!
+//! Version 0. Source: `KafkaApis.handleStreamsGroupDescribe`.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use milena_coordinator::group::request::{GroupReply, GroupRequest};
+use milena_protocol::messages::streams_group::{
+    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+
+use super::ask_coordinator::{ask_group, side_by_side};
+use super::context::Context;
+use super::permission::{OnGroup, OnTopic};
+use super::repeated_names::TwiceAtMost;
+
+const HIDDEN_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
+
+pub(super) async fn handle(
+    context: &Context<'_>,
+    request: StreamsGroupDescribeRequest,
+    describe_group: OnGroup,
+    describe_topic: OnTopic,
+) -> StreamsGroupDescribeResponse {
+    let with_operations = request.include_authorized_operations;
+    let row = |group: Arc<str>| async move {
+        let refused = |error: ResponseError| DescribedGroup {
+            group_id: Arc::clone(&group),
+            error_code: error.code(),
+            ..DescribedGroup::default()
+        };
+        let allowed = context.node.check_streams_groups().and_then(|()| describe_group.check(context, &group));
+        if let Some(error) = allowed.err().or(group.is_empty().then_some(ResponseError::InvalidGroupId)) {
+            return refused(error);
+        }
+
+        let asked = GroupRequest::DescribeStreamsGroup { group: Arc::clone(&group) };
+        let answer = |reply| match reply {
+            GroupReply::DescribeStreamsGroup(described) => Some(Ok(described)),
+            _ => None,
+        };
+        let mut described =
+            ask_group(context, &group, asked, answer, Err).await.settled().await.unwrap_or_else(refused);
+
+        if let Err(error) = check_topics(context, &described, describe_topic) {
+            return DescribedGroup { error_message: Some(HIDDEN_TOPICS.into()), ..refused(error) };
+        }
+        if with_operations && described.error_code == 0 {
+            described.authorized_operations = OnGroup::authorized_operations(context, &group);
+        }
+        described
+    };
+    StreamsGroupDescribeResponse {
+        throttle_time_ms: 0,
+        groups: side_by_side(TwiceAtMost::of(request.group_ids), row).await,
+    }
+}
+
+/// A group is hidden as a whole if one topic of its topology is.
+fn check_topics(context: &Context<'_>, group: &DescribedGroup, describe: OnTopic) -> Result<(), ResponseError> {
+    let parts = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    let mut topics = parts.flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal.map(|topic| &topic.name))
+    });
+    topics.try_for_each(|topic| describe.check(context, topic))
+}
