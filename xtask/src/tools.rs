@@ -19,7 +19,7 @@ use std::{
 
 use crate::shell::{Outcome, is_installed, output_of, run, say, workspace};
 
-/// The release of Apache Kafka that is the reference, and of the newest Java client.
+/// The release of Apache Kafka that is the reference.
 const KAFKA_VERSION: &str = "4.3.1";
 /// The newest Kafka that still serves what clients before 2.1 ask for: the reference of those versions.
 const KAFKA_3_VERSION: &str = "3.9.1";
@@ -27,8 +27,8 @@ const KAFKA_3_VERSION: &str = "3.9.1";
 const OLDER_KAFKAS: [&str; 2] = ["2.8.2", "3.3.2"];
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";
-/// Older Java clients that must work.
-const OLDER_CLIENTS: [&str; 6] = ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.8.2", "3.9.1"];
+/// The Java clients that must work.
+const JAVA_CLIENTS: [&str; 8] = ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.8.2", "3.9.1", KAFKA_VERSION, "4.4.0"];
 const SLF4J_VERSION: &str = "1.7.36";
 /// The newest log4j-slf4j-impl fits the slf4j-api 1.7 that Kafka's jars pull in.
 const LOG4J_VERSION: &str = "2.25.3";
@@ -125,7 +125,7 @@ impl Tools {
         tools.install_kafka_before_4(KAFKA_3_VERSION)?;
         tools.install_apps()?;
         tools.install_kafka_tests()?;
-        for version in OLDER_CLIENTS.iter().copied().chain([KAFKA_VERSION]) {
+        for version in JAVA_CLIENTS {
             let artifacts = [("org.apache.kafka", "kafka-clients", version), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
             tools.install_jars(&format!("kafka-clients-{version}"), &artifacts)?;
         }
