@@ -29,7 +29,9 @@ const SETTINGS: &str = "default.replication.factor=3\n\
     min.insync.replicas=2\n\
     offsets.topic.replication.factor=3\n\
     transaction.state.log.replication.factor=3\n\
-    transaction.state.log.min.isr=2\n";
+    transaction.state.log.min.isr=2\n\
+    share.coordinator.state.topic.replication.factor=3\n\
+    share.coordinator.state.topic.min.isr=2\n";
 
 /// With an authorizer, only super users can form a quorum. Anonymous clients must not be among them.
 const NODES_AS_SUPER_USERS: &str = "super.users=User:node\n\

@@ -98,8 +98,10 @@ impl Connection {
     {
         self.send(version, request)?;
         let mut answer = self.receive::<R>(version)?;
+        // A share session exists on one node only.
+        let has_session = [ApiKey::ShareFetch as i16, ApiKey::ShareAcknowledge as i16].contains(&R::KEY);
         for _ in 1..self.streams.len() {
-            if !is_of_the_wrong_node(&answer) {
+            if has_session || !is_of_the_wrong_node(&answer) {
                 break;
             }
             self.at = self.next();

@@ -10,6 +10,8 @@ pub(crate) mod records;
 pub(crate) mod requests;
 pub(crate) mod roles;
 pub(crate) mod route;
+pub(crate) mod share;
+pub(crate) mod streams;
 pub(crate) mod transactions;
 
 pub(crate) use batch::Batch;

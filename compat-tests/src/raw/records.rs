@@ -10,7 +10,8 @@ pub(crate) fn describe_fields(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             for (name, field) in fields {
-                match field.as_str().and_then(bytes_of) {
+                // The records of a ShareFetch are a list with one piece.
+                match field.get(0).unwrap_or(field).as_str().and_then(bytes_of) {
                     Some(bytes) if name == "records" => *field = describe(&Bytes::from(bytes)),
                     _ => describe_fields(field),
                 }

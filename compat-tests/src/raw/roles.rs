@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 pub(crate) const PARTITIONS: usize = 0;
 /// The index of the node that coordinates all groups.
 pub(crate) const GROUPS: usize = 1;
-/// The index of the node that coordinates all transactions.
+/// The index of the node that coordinates all transactions, and the state of share groups.
 pub(crate) const TRANSACTIONS: usize = 2;
 
 /// The node that must be asked; `None` if every node has to know the answer.
@@ -19,6 +19,14 @@ pub(crate) fn node_for(key: i16) -> Option<usize> {
         JoinGroup, LeaveGroup, ListGroups, ListOffsets, ListTransactions, OffsetCommit, OffsetDelete, OffsetFetch,
         OffsetForLeaderEpoch, Produce, SaslAuthenticate, SaslHandshake, SyncGroup, TxnOffsetCommit, WriteTxnMarkers,
     };
+    // `ApiKey` lacks some keys of share groups and streams groups.
+    match key {
+        78 | 79 => return Some(PARTITIONS),
+        76 | 77 | 88..=92 => return Some(GROUPS),
+        83..=87 => return Some(TRANSACTIONS),
+        _ => {}
+    }
+
     match ApiKey::try_from(key).ok()? {
         Produce
         | Fetch

@@ -19,6 +19,7 @@ mod connect;
 pub(crate) mod disk;
 mod features;
 mod fetch;
+mod group_kinds;
 pub(crate) mod groups;
 mod java_clients;
 mod kcat;
@@ -38,8 +39,10 @@ mod restart;
 mod retention;
 mod sasl;
 mod security;
+mod share;
 mod shippers;
 mod streams;
+mod streams_groups;
 mod tls;
 mod tools;
 mod topics;
@@ -141,6 +144,15 @@ pub(crate) fn all() -> Vec<Scenario> {
         groups::classic::SCENARIOS,
         groups::admin::SCENARIOS,
         groups::consumer::SCENARIOS,
+        share::members::SCENARIOS,
+        share::sessions::SCENARIOS,
+        share::delivery::SCENARIOS,
+        share::offsets::SCENARIOS,
+        share::state::SCENARIOS,
+        share::clients::SCENARIOS,
+        streams_groups::members::SCENARIOS,
+        streams_groups::topologies::SCENARIOS,
+        group_kinds::SCENARIOS,
         transactions::coordinator::SCENARIOS,
         transactions::offsets::SCENARIOS,
         transactions::markers::SCENARIOS,

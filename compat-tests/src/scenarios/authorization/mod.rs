@@ -8,6 +8,7 @@ mod matrix;
 mod old_versions;
 mod partitions;
 mod rules;
+mod share_and_streams;
 mod users;
 
 use std::net::Ipv4Addr;
@@ -32,12 +33,16 @@ use self::{
     old_versions::guard_old_versions,
     partitions::guard_partitions,
     rules::{acl_apis, acl_patterns, hidden_topics, mixed_requests},
+    share_and_streams::{guard_share_groups, guard_share_state, guard_streams_groups},
     users::{DENY_BY_DEFAULT, guard_users},
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     with("authorization/partitions", AUTHORIZER, guard_partitions),
     with("authorization/groups", AUTHORIZER, guard_groups),
+    with("authorization/share-groups", AUTHORIZER, guard_share_groups),
+    with("authorization/share-state", AUTHORIZER, guard_share_state),
+    with("authorization/streams-groups", AUTHORIZER, guard_streams_groups),
     with("authorization/transactions", AUTHORIZER, guard_transactions),
     with("authorization/topics", AUTHORIZER, guard_topics),
     with("authorization/configs", AUTHORIZER, guard_configs).about_one_node(),

@@ -7,6 +7,7 @@ pub(crate) mod consumer;
 pub(crate) mod limits;
 pub(crate) mod offsets;
 pub(crate) mod old_versions;
+pub(crate) mod settings;
 pub(crate) mod tools;
 
 use kafka_protocol::messages::HeartbeatRequest;

@@ -31,6 +31,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("quotas/produce", LONG_WINDOWS, throttling::producer_byte_rate),
     with("quotas/precedence", LONG_WINDOWS, throttling::quota_precedence),
     with("quotas/fetch", LONG_WINDOWS, throttling::consumer_byte_rate),
+    with("quotas/share-fetch", LONG_WINDOWS, throttling::share_consumer_byte_rate),
     with("quotas/request-time", LONG_WINDOWS, throttling::request_percentage),
     with("quotas/mutations", LONG_WINDOWS, throttling::controller_mutation_rate),
     with("scram_credentials/alter-and-describe", LONG_WINDOWS, credentials::scram_credentials),

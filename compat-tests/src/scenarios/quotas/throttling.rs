@@ -18,9 +18,13 @@ use crate::{
     raw::{
         Answer, Batch, Connection, records,
         requests::{Topic, fetch, from_offset, list_offsets, metadata, produce},
+        share::{acknowledged, share_fetch},
         topic_name,
     },
-    scenarios::produce::run_time,
+    scenarios::{
+        produce::run_time,
+        share::{FROM_THE_START, ShareQueue},
+    },
 };
 
 fn producing_bytes(version: i16, topic: Topic<'_>, bytes: usize) -> ProduceRequest {
@@ -125,6 +129,25 @@ pub(super) fn consumer_byte_rate(context: &mut Context<'_>) -> Outcome {
     }
     record_muted(context, "next-request", connection)?;
     set_quotas(context, &[("client-id=reader", "consumer_byte_rate")])
+}
+
+pub(super) fn share_consumer_byte_rate(context: &mut Context<'_>) -> Outcome {
+    set_quotas(context, &[("client-id=sharer", "consumer_byte_rate=10")])?;
+    for version in 1..=2 {
+        let queue = ShareQueue::joined(context, &format!("quota-share-v{version}"), 1, FROM_THE_START)?;
+        let fetching = |epoch| share_fetch(&queue.group, "member", epoch, vec![acknowledged(queue.id, 0, &[])]);
+        let mut connection = first_node_as(context, "sharer")?;
+
+        // An hour allows 36,000 bytes.
+        for (epoch, bytes) in [(0, 100), (1, 72_000)] {
+            context.demand(9, &producing_bytes(9, queue.topic(), bytes))?;
+            let mut answer = connection.call(version, &fetching(epoch))?.to_json();
+            answer["throttle_time_ms"] = in_rough_minutes(&answer["throttle_time_ms"]);
+            context.record(format!("v{version}:{bytes}-bytes:in-minutes"), answer);
+        }
+        record_muted(context, &format!("v{version}:next-request"), connection)?;
+    }
+    set_quotas(context, &[("client-id=sharer", "consumer_byte_rate")])
 }
 
 pub(super) fn request_percentage(context: &mut Context<'_>) -> Outcome {
