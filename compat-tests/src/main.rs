@@ -121,6 +121,8 @@ enum Task {
     Soak(cluster_faults::soak::Options),
     /// Two exactly-once copiers with librdkafka's defaults, while the internal topics move and brokers are killed.
     Copiers(cluster_faults::copiers::Options),
+    /// A Streams application in a streams group gives exact results through the kill of its coordinator and of an instance.
+    StreamsFailover,
     /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
     FullCluster {
         /// Only the cures with this in their names.
@@ -250,6 +252,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
         Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
         Task::Copiers(options) => Ok(cluster_faults::copiers::run(&options, &tools)),
+        Task::StreamsFailover => Ok(cluster_faults::streams::run(&tools)),
         Task::FullCluster { only } => Ok(cluster_faults::full::run(&tools, only.as_deref())),
         Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),

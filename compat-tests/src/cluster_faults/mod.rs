@@ -23,6 +23,7 @@ mod quorum;
 mod records;
 mod scratch;
 pub(crate) mod soak;
+pub(crate) mod streams;
 mod tables;
 pub(crate) mod upgrade;
 
