@@ -21,6 +21,7 @@ use super::record::GroupRecord;
 use super::record::modern::Entry;
 use super::record::streams::{STABLE, Streams};
 use crate::shard::Millis;
+use crate::small_map::SmallMap;
 use topology::ConfiguredTopology;
 
 pub(super) use describe::describe;
@@ -39,6 +40,8 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member with an endpoint gets other tasks.
     endpoint_information_epoch: i32,
+    /// The members that only the previous coordinator has answered. Its last answer may be lost.
+    inherited: SmallMap<Arc<str>, ()>,
 }
 
 impl Kind for Streams {

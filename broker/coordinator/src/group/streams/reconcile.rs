@@ -90,6 +90,16 @@ pub(super) fn next_step(
     Ok(Some(next).filter(|next| *next != *member))
 }
 
+/// Whether a request reports tasks, and these are not the member's.
+pub(super) fn reports_other_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
+    let differs = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {
+        let mut assigned = held(assigned, member.member_epoch);
+        owned.is_some_and(|owned| each(owned).any(|task| assigned.remove(&task).is_none()) || !assigned.is_empty())
+    };
+    differs(request.active_tasks.as_deref(), &member.active_tasks)
+        || differs(request.standby_tasks.as_deref(), &member.standby_tasks)
+}
+
 /// The tasks as messages have them.
 pub(super) fn task_ids(tasks: &[HeldTasks]) -> Vec<TaskIds> {
     let ids =

@@ -222,6 +222,19 @@ fn an_active_task_moves_after_its_owner_has_given_it_back_or_is_fenced() {
     }
 }
 
+/// Kafka sends tasks only with the change, so they would not run.
+#[test]
+fn a_new_coordinator_repeats_the_tasks_of_an_answer_that_was_lost() {
+    let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
+    settle(&mut groups, &mut threads);
+    threads[1].leave(&mut groups);
+    threads[0].clone().beat(&mut groups);
+
+    groups.reload();
+    threads[0].beat(&mut groups);
+    assert_eq!(indexes(&threads[0].active), [0, 1, 2, 3]);
+}
+
 #[test]
 fn standbys_follow_the_groups_configuration_and_take_over_their_tasks() {
     let (mut groups, mut threads) = (ready(), ["p", "q", "r"].map(|id| Thread::new(id, id)));
