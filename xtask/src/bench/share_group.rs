@@ -21,7 +21,7 @@ use crate::{
 
 const TOPIC: &str = "w36";
 /// The records that are not measured, and those of a round.
-const RECORDS: (u64, u64) = (1_200_000, 250_000);
+const RECORDS: (u64, u64) = (900_000, 150_000);
 const QUICK_RECORDS: (u64, u64) = (2_000, 20_000);
 
 /// A consumer takes one batch at a time.
