@@ -78,4 +78,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The lag of {{ $labels.consumergroup }} on {{ $labels.topic }} is {{ $value }} and grows."
-          action: "milena consumer-groups --describe shows whether the group has members. Start or add consumers before retention deletes the records."
+          action: "milena consumer-groups --describe (or share-groups, or streams-groups) shows whether the group has members. Start or add consumers before retention deletes the records."

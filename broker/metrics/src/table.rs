@@ -324,6 +324,32 @@ metrics! {
         "Groups that this broker coordinates.";
     GROUP_STATES: Gauge "milena_groups" [state]
         "The same groups by state.";
+    SHARE_GROUP_COUNT: Gauge "kafka_server_group_coordinator_metrics_share_group_count" [state]
+        ("kafka.server:type=group-coordinator-metrics" "share-group-count")
+        "Share groups that this broker coordinates.";
+    STREAMS_GROUP_COUNT: Gauge "kafka_server_group_coordinator_metrics_streams_group_count" [state]
+        ("kafka.server:type=group-coordinator-metrics" "streams-group-count")
+        "Streams groups that this broker coordinates.";
+
+    // Share groups at the leaders of their partitions.
+    SHARE_SESSIONS: Gauge "kafka_server_sharesessioncache_sharesessionscount" []
+        ("kafka.server:type=ShareSessionCache,name=ShareSessionsCount" "Value")
+        "Open sessions of share consumers.";
+    SHARE_SESSION_PARTITIONS: Gauge "kafka_server_sharesessioncache_sharepartitionscount" []
+        ("kafka.server:type=ShareSessionCache,name=SharePartitionsCount" "Value")
+        "Partitions in these sessions.";
+    SHARE_ACKNOWLEDGEMENTS: Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" [ackType]
+        ("kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec" "Count")
+        "Records that share consumers have acknowledged: Accept, Release, Reject or Renew.";
+    SHARE_LOCK_TIMEOUTS: Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total" []
+        ("kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec" "Count")
+        "Records whose lock has expired, in all share groups.";
+    SHARE_IN_FLIGHT: Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" [group topic partition]
+        ("kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount" "Value")
+        "Offsets from the start offset of a share group to the last one that was delivered.";
+    SHARE_IN_FLIGHT_RANGES: Gauge "kafka_server_sharepartitionmetrics_inflightbatchcount" [group topic partition]
+        ("kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount" "Value")
+        "Ranges in which the leader keeps the states of these offsets.";
 
     // The metrics of kafka_exporter. Exactly one node reports each series.
     BROKERS: Gauge "kafka_brokers" []
@@ -349,7 +375,7 @@ metrics! {
     GROUP_MEMBERS: Gauge "kafka_consumergroup_members" [consumergroup]
         "Members of a group.";
     GROUP_OFFSET: Gauge "kafka_consumergroup_current_offset" [consumergroup topic partition]
-        "A committed offset.";
+        "A committed offset. For a share group: its start offset plus the finished records above it.";
     GROUP_LAG: Gauge "kafka_consumergroup_lag" [consumergroup topic partition]
         "Offsets from there to the high watermark; absent if unknown.";
     GROUP_LAG_SUM: Gauge "kafka_consumergroup_lag_sum" [consumergroup topic]

@@ -93,6 +93,10 @@ fn tick(node: &Node, interval: Duration) -> Sample {
     counters.clients.open().iter().flat_map(|it| [&it.requests, &it.bytes_in, &it.bytes_out]).for_each(tick);
     [&traffic.replication_bytes_in, &traffic.replication_bytes_out].into_iter().for_each(tick);
     [&counters.isr_shrinks, &counters.isr_expands, &counters.unclean_elections].into_iter().for_each(tick);
+    let shares = &node.shares.counts;
+    [&shares.accepted, &shares.released, &shares.rejected, &shares.renewed, &shares.lock_timeouts]
+        .into_iter()
+        .for_each(tick);
 
     let [messages_in, bytes_in, bytes_out] = [Counted::MessagesIn, Counted::BytesIn, Counted::BytesOut]
         .map(|counted| traffic.total.of(counted).rates().last);

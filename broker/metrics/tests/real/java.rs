@@ -3,29 +3,19 @@
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Child;
 
 use milena_test_nodes::{Nodes, Voters, free_port, milena, until};
 
-use crate::{get, produce, scrape};
-
-struct Node(Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
-}
+use crate::{Running, get, produce, scrape};
 
 /// Starts the stopped node with a Java agent option, and returns the node and its log.
-fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Node, String) {
+fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Running, String) {
     let log = nodes.dir().join("with-agent.log");
     let option =
         format!("-Xmx1g -javaagent:/missing/jmx_prometheus_javaagent-1.0.1.jar=127.0.0.1:{port}:{}", rules.display());
     let mut command = milena();
     command.arg(nodes.log_dir(1).with_extension("properties")).env("KAFKA_OPTS", option);
-    let node = Node(command.stdout(File::create(&log).expect("the log opens")).spawn().expect("the node starts"));
+    let node = Running(command.stdout(File::create(&log).expect("the log opens")).spawn().expect("the node starts"));
     (node, until("the node serves", || fs::read_to_string(&log).ok().filter(|log| log.contains("Ready."))))
 }
 
