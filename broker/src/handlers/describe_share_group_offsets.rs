@@ -43,6 +43,11 @@ pub(super) async fn handle(
         let allowed = context.node.check_share_groups().and_then(|()| describe_group.check(context, &group_id));
         let topics = match (allowed, topics) {
             (Err(error), _) => Err((error, None)),
+            (Ok(()), Some(topics))
+                if topics.iter().any(|topic| is_malformed(context, &group_id, topic, describe_topic)) =>
+            {
+                Err((ResponseError::UnknownServerError, default_message(ResponseError::UnknownServerError)))
+            }
             (Ok(()), Some(topics)) => Ok(topics),
             (Ok(()), None) => {
                 all_topics(context, &group_id, describe_topic).await.map_err(|it| (it, default_message(it)))
@@ -57,6 +62,13 @@ pub(super) async fn handle(
         });
     }
     DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
+}
+
+/// Whether Kafka's client of the share coordinator refuses to ask for this topic. Then the whole group fails.
+fn is_malformed(context: &Context<'_>, group: &str, topic: &RequestedTopic, describe: OnTopic) -> bool {
+    (group.is_empty() || topic.partitions.is_empty() || topic.partitions.iter().any(|index| *index < 0))
+        && context.node.image().topics.by_name(&topic.topic_name).is_some()
+        && describe.allows(context, &topic.topic_name)
 }
 
 /// The initialized partitions of a group that the client may see.

@@ -24,6 +24,7 @@ pub(super) const HIDDEN_TOPICS: &str =
 pub(super) fn default_message(error: ResponseError) -> Option<Arc<str>> {
     let message = match error {
         ResponseError::TopicAuthorizationFailed | ResponseError::GroupAuthorizationFailed => denial_message(error),
+        ResponseError::UnknownServerError => "The server experienced an unexpected error when processing the request.",
         ResponseError::UnsupportedVersion => "The version of API is not supported.",
         ResponseError::InvalidGroupId => "The group id is invalid.",
         ResponseError::RequestTimedOut => "The request timed out.",
