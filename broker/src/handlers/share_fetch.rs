@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
@@ -45,12 +44,13 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: On
         request.max_wait_ms = request.max_wait_ms.min(MANY_ROWS_WAIT_MS);
     }
 
-    let response = match Box::pin(serve(context, &request, read_group, read_topic)).await {
+    let wait = Wait::from_now(request.max_wait_ms);
+    let response = match Box::pin(serve(context, &request, wait, read_group, read_topic)).await {
         Ok(response) => response,
         Err(error) => {
             // The member would otherwise ask again at once.
-            if error == ResponseError::ShareSessionLimitReached {
-                tokio::time::sleep(Duration::from_millis(request.max_wait_ms.max(0) as u64)).await;
+            if let (ResponseError::ShareSessionLimitReached, Some(deadline)) = (error, wait.deadline) {
+                tokio::time::sleep_until(deadline).await;
             }
             ShareFetchResponse { error_code: error.code(), ..Default::default() }
         }
@@ -66,6 +66,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, read_group: On
 async fn serve(
     context: &Context<'_>,
     request: &ShareFetchRequest,
+    wait: Wait,
     read_group: OnGroup,
     read_topic: OnTopic,
 ) -> Result<ShareFetchResponse, ResponseError> {
@@ -80,7 +81,7 @@ async fn serve(
     if has_acknowledgements && request.share_session_epoch == 0 {
         return Err(ResponseError::InvalidRequest);
     }
-    let partitions = session(context, &member, request)?;
+    let partitions = session(context, &member, request, wait).await?;
 
     let shares = &context.node.shares;
     let config = shares.config(&member.group);
@@ -90,7 +91,7 @@ async fn serve(
         shares.end_session(&member);
     }
     let partitions = if request.is_renew_ack { Vec::new() } else { partitions };
-    let (rows, throttle_time_ms) = match fetch(context, read_topic, &member, &config, request, partitions).await {
+    let (rows, throttle_time_ms) = match fetch(context, read_topic, &member, &config, request, wait, partitions).await {
         Ok(rows) => (rows, 0),
         Err(throttle_time_ms) => (Vec::new(), throttle_time_ms),
     };
@@ -129,16 +130,16 @@ async fn serve(
 }
 
 /// Opens or continues the session, and returns the partitions to fetch.
-fn session(
+async fn session(
     context: &Context<'_>,
     member: &Member,
     request: &ShareFetchRequest,
+    wait: Wait,
 ) -> Result<Vec<PartitionId>, ResponseError> {
     let (shares, epoch) = (&context.node.shares, request.share_session_epoch);
     if epoch == 0 {
         let owner = context.connection.state.share_sessions.get_or_init(|| shares.session_owner());
-        let sessions_max = context.node.settings().share.max_share_sessions as usize;
-        shares.sessions().open(member, owner.id, sessions_max)?;
+        shares.open_session(member, owner, wait.deadline).await?;
     } else {
         shares.sessions().proceed(member, epoch)?;
     }
@@ -163,6 +164,7 @@ async fn fetch(
     member: &Member,
     config: &ShareConfig,
     request: &ShareFetchRequest,
+    wait: Wait,
     mut partitions: Vec<PartitionId>,
 ) -> Result<Rows, i32> {
     let (image, mut rows) = (context.node.image(), Rows::new());
@@ -185,7 +187,7 @@ async fn fetch(
         batch_size: request.batch_size.into(),
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
     };
-    let (shares, group, wait) = (&context.node.shares, &member.group, Wait::from_now(request.max_wait_ms));
+    let (shares, group) = (&context.node.shares, &member.group);
     let fetch = Fetch { shares, group, config, ask, min_bytes: request.min_bytes.min(max_bytes), max_bytes, wait };
 
     let mut outcomes = Vec::new();

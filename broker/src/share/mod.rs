@@ -16,13 +16,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kafka_protocol::ResponseError;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metrics::Meter;
 use milena_protocol::LeaderEpoch;
 use milena_share::{Member, Millis, PartitionId, Sessions, ShareConfig};
 use milena_storage::env::Clock;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use crate::config::LiveConfig;
@@ -44,6 +46,7 @@ pub struct Shares {
     /// Taken before the lock of a window.
     tables: Mutex<Tables>,
     last_connection: AtomicU64,
+    session_ended: Notify,
     has_stopped: watch::Sender<bool>,
 }
 
@@ -93,7 +96,7 @@ pub struct WindowSummary {
 pub struct SessionOwner {
     shares: Arc<Shares>,
     /// Names the connection in [`Sessions`].
-    pub id: u64,
+    id: u64,
 }
 
 impl Drop for SessionOwner {
@@ -127,6 +130,7 @@ impl Shares {
             clock: Arc::clone(clock),
             tables: Mutex::default(),
             last_connection: AtomicU64::new(0),
+            session_ended: Notify::new(),
             has_stopped: watch::Sender::new(false),
         })
     }
@@ -143,7 +147,7 @@ impl Shares {
         ShareConfig::of(group, &self.replicas.image(), &self.live.settings().share)
     }
 
-    /// The sessions. End one with [`Shares::end_session`].
+    /// The sessions. Use [`Shares::open_session`] and [`Shares::end_session`] to open and end one.
     pub fn sessions(&self) -> MappedMutexGuard<'_, Sessions> {
         MutexGuard::map(self.tables.lock(), |tables| &mut tables.sessions)
     }
@@ -151,6 +155,23 @@ impl Shares {
     /// The owner for the sessions of a connection.
     pub fn session_owner(self: &Arc<Self>) -> SessionOwner {
         SessionOwner { shares: Arc::clone(self), id: self.last_connection.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// Opens or replaces a member's session. If all sessions are taken, it waits for one to end.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED at the deadline.
+    pub async fn open_session(
+        &self,
+        member: &Member,
+        owner: &SessionOwner,
+        deadline: Option<Instant>,
+    ) -> Result<(), ResponseError> {
+        let sessions_max = self.live.settings().share.max_share_sessions as usize;
+        loop {
+            let Err(error) = self.sessions().open(member, owner.id, sessions_max) else { return Ok(()) };
+            timeout_at(deadline.ok_or(error)?, self.session_ended.notified()).await.map_err(|_| error)?;
+        }
     }
 
     /// Ends a member's session and releases its records.
@@ -179,6 +200,7 @@ impl Shares {
 
     fn end_in(&self, tables: &mut Tables, member: &Member) {
         tables.sessions.end(member);
+        self.session_ended.notify_one();
         let (limit, is_last) =
             (self.config(&member.group).delivery_count_limit, !tables.sessions.has_group(&member.group));
         let first = SharePartitionKey { group: Arc::clone(&member.group), topic_id: Uuid::nil(), partition: i32::MIN };
