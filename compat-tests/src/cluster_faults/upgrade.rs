@@ -1,5 +1,5 @@
 //! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
-//! it raises `milena.version`, and the earlier binary must be refused.
+//! it raises `milena.version`, `share.version` and `streams.version`, and the earlier binary must be refused.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use crate::{
     side_by_side,
 };
 
-const LEVEL: &str = "milena.version";
+const FEATURES: [&str; 3] = ["milena.version", "share.version", "streams.version"];
 
 /// What the command line says.
 #[derive(Args)]
@@ -68,15 +68,17 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
             topics += 1;
             nodes.create_topic(&format!("topic-{topics}"), 2)?;
             if is_upgrade && id < NODES && raise_level(nodes).is_ok() {
-                return Err(format!("{LEVEL} rose while node {NODES} ran the earlier release").into());
+                return Err(format!("the levels rose while node {NODES} ran the earlier release").into());
             }
         }
     }
     until("the level rises", || raise_level(nodes))?;
 
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
-    // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it.
-    let names_reason = |log: String| ["in-use-by-milena", "Upgrade that node"].iter().any(|text| log.contains(text));
+    // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it. Release 0.4.0 reads
+    // the guard, and cannot register.
+    let reasons = ["in-use-by-milena", "Upgrade that node", "could not be registered: UnsupportedVersion"];
+    let names_reason = |log: String| reasons.iter().any(|text| log.contains(text));
     if restart(nodes, NODES, earlier).is_ok() || !names_reason(nodes.node(NODES).log()) {
         return Err("the earlier release was not refused, or not with the reason".into());
     }
@@ -85,15 +87,17 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
     nodes.start_together(&[NODES])
 }
 
-/// Asks for the highest level that node 1 supports.
+/// Asks for the highest levels that node 1 supports.
 fn raise_level(nodes: &Nodes<'_>) -> Outcome {
     let request =
         ApiVersionsRequest::default().with_client_software_name(text("compat")).with_client_software_version(text("1"));
     let features = nodes.ask(1, 4, &request)?.supported_features;
-    let highest = features.iter().find(|feature| &*feature.name == LEVEL).ok_or("no such feature")?.max_version;
+    let update = |name| {
+        let highest = features.iter().find(|feature| &*feature.name == name).ok_or("no such feature")?.max_version;
+        Ok(FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(highest).with_upgrade_type(1))
+    };
 
-    let update =
-        FeatureUpdateKey::default().with_feature(text(LEVEL)).with_max_version_level(highest).with_upgrade_type(1);
-    let response = nodes.ask(1, 1, &UpdateFeaturesRequest::default().with_feature_updates(vec![update]))?;
+    let updates = FEATURES.into_iter().map(update).collect::<Outcome<_>>()?;
+    let response = nodes.ask(1, 1, &UpdateFeaturesRequest::default().with_feature_updates(updates))?;
     if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}").into()) }
 }
