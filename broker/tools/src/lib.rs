@@ -14,6 +14,7 @@ pub mod feature_versions;
 mod internal_records;
 mod java;
 mod json_file;
+mod offsets_file;
 mod options;
 mod progress;
 mod shell;

@@ -3,7 +3,6 @@
 //! What brokers refuse is told on standard output, and the exit code stays 0, as with Kafka's tool.
 
 mod describe;
-mod offsets_file;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};

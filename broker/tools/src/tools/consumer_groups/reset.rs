@@ -12,9 +12,9 @@ use milena_client::{
 };
 use regex::Regex;
 
-use super::{chosen, error_text, failed, offsets_file};
+use super::{chosen, error_text, failed};
 use crate::{
-    java,
+    java, offsets_file,
     options::Options,
     shell::{End, Shell},
 };

@@ -10,20 +10,20 @@ use crate::{
 };
 
 /// Offsets by group and partition.
-pub(super) type Plan = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
+pub(crate) type Plan = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
 /// A row of the file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Row {
+pub(crate) struct Row {
     /// The file and the line, for messages.
-    pub(super) place: String,
-    pub(super) group: String,
-    pub(super) partition: TopicPartition,
-    pub(super) offset: i64,
+    pub(crate) place: String,
+    pub(crate) group: String,
+    pub(crate) partition: TopicPartition,
+    pub(crate) offset: i64,
 }
 
 /// Lines `topic,partition,offset`, or `group,topic,partition,offset` if there are several groups.
-pub(super) fn export(plan: &Plan, is_of_one_group: bool) -> String {
+pub(crate) fn export(plan: &Plan, is_of_one_group: bool) -> String {
     let rows = plan.iter().flat_map(|(group, offsets)| {
         offsets.iter().map(move |(TopicPartition { topic, partition }, offset)| {
             let group = if is_of_one_group { String::new() } else { quoted(group) + "," };
@@ -34,7 +34,7 @@ pub(super) fn export(plan: &Plan, is_of_one_group: bool) -> String {
 }
 
 /// A warning for each exported group name that other programs misread. Any client can choose such a name.
-pub(super) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
+pub(crate) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     plan.iter().filter(|(_, offsets)| !offsets.is_empty()).filter_map(|(group, _)| {
         let risk = if csv::is_formula(group) {
             "a spreadsheet runs it as a formula"
@@ -46,7 +46,7 @@ pub(super) fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
 }
 
 /// Reads a file. Rows without a group are allowed if `groups` has only one.
-pub(super) fn read(path: &str, groups: &[String]) -> Result<Vec<Row>, End> {
+pub(crate) fn read(path: &str, groups: &[String]) -> Result<Vec<Row>, End> {
     let bytes = fs::read(path).map_err(|error| End::failed(format!("{path}: {error}")))?;
     parse(path, &String::from_utf8_lossy(&bytes), groups)
 }
