@@ -12,6 +12,7 @@ mod docker;
 mod health;
 mod provision;
 mod repair;
+mod run_class;
 mod serve;
 mod signals;
 mod stop;
@@ -132,6 +133,9 @@ pub fn run(
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     if let Some((tool, arguments)) = tools::meant(&arguments) {
         return tools::run(tool, &arguments);
+    }
+    if let Some(arguments) = run_class::meant(&arguments) {
+        return run_class::run(arguments);
     }
     let mut arguments = normalized(arguments);
     if is_storage(&arguments) {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
-        ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
-        OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+        ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest,
+        ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
         consumer_group_describe_response::Assignment,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -16,10 +16,63 @@ use kafka_protocol::{
 };
 use milena_protocol::guard;
 
-use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name};
+use crate::{
+    client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name},
+    share_groups, streams_groups,
+};
 
 /// Types of groups, as tools show them.
 pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
+
+/// The kinds of groups that have requests and a tool of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupKind {
+    /// A group of the classic protocol or of KIP-848.
+    Consumer,
+    /// A share group (KIP-932).
+    Share,
+    /// A streams group (KIP-1071).
+    Streams,
+}
+
+impl GroupKind {
+    /// The kind of a listed group.
+    pub fn of(group: &ListedGroup) -> Self {
+        let is_named = |kind: &Self| group.group_type.eq_ignore_ascii_case(kind.name());
+        [Self::Share, Self::Streams].into_iter().find(is_named).unwrap_or(Self::Consumer)
+    }
+
+    /// The word before "group" in messages, and in the name of the tool.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+
+    /// Describes a group of this kind.
+    pub async fn describe(self, client: &mut Client, id: &str) -> Result<Group, Error> {
+        match self {
+            Self::Consumer => describe(client, id).await,
+            Self::Share => share_groups::describe(client, id).await,
+            Self::Streams => Ok(streams_groups::describe(client, id).await?.to_group()),
+        }
+    }
+
+    /// Sets where a group without members continues.
+    pub async fn set_offsets(
+        self,
+        client: &mut Client,
+        id: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), Error> {
+        match self {
+            Self::Consumer | Self::Streams => commit(client, id, offsets).await,
+            Self::Share => share_groups::set_start_offsets(client, id, offsets).await,
+        }
+    }
+}
 
 /// The groups of all brokers, by id; only those in one of these states and of one of these types, if any are named.
 pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
@@ -56,7 +109,7 @@ fn check_filters(version: i16, states: &[&str], types: &[&str]) -> Result<(), Er
     Err(Error::local("UnsupportedVersionException", message))
 }
 
-/// A consumer group of the classic or the new protocol.
+/// A group of any kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Group {
     /// `group.id`
@@ -67,7 +120,7 @@ pub struct Group {
     pub state: String,
     /// Empty if the group has none.
     pub assignor: String,
-    /// Only of the new protocol.
+    /// `None` with the classic protocol.
     pub epochs: Option<Epochs>,
     /// All present members.
     pub members: Vec<Member>,
@@ -82,7 +135,7 @@ pub struct Epochs {
     pub target_assignment: i32,
 }
 
-/// A member of a consumer group.
+/// A member of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     /// The member id.
@@ -95,10 +148,14 @@ pub struct Member {
     pub host: String,
     /// The partitions that the member owns now.
     pub partitions: Vec<TopicPartition>,
-    /// Its epoch and what it is to own; only of the new protocol.
+    /// Its epoch and what it is to own; `None` with the classic protocol.
     pub target: Option<(i32, Vec<TopicPartition>)>,
     /// Whether it speaks the new protocol, in a group of the new protocol.
     pub is_upgraded: Option<bool>,
+    /// The tasks that a member of a streams group runs, such as `0_1`.
+    pub active_tasks: Vec<String>,
+    /// The tasks whose state it copies.
+    pub standby_tasks: Vec<String>,
 }
 
 /// Describes a consumer group of either protocol.
@@ -131,6 +188,7 @@ async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result
         partitions: partitions(&member.assignment),
         target: Some((member.member_epoch, partitions(&member.target_assignment))),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
+        ..Member::default()
     };
     Ok(Group {
         id: id.to_owned(),
@@ -158,8 +216,7 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
         partitions: assigned(member.member_assignment.clone()).unwrap_or_default(),
-        target: None,
-        is_upgraded: None,
+        ..Member::default()
     };
     Ok(Group {
         id: id.to_owned(),
@@ -169,6 +226,14 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
         epochs: None,
         members: row.members.iter().map(member).collect(),
     })
+}
+
+/// Deletes a group of any kind that has no members.
+pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    answer.results.iter().try_for_each(|row| check(row.error_code, None))
 }
 
 /// The partitions in an assignment as consumers of the classic protocol exchange it.

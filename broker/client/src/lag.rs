@@ -1,4 +1,4 @@
-//! How far a consumer group has read each of its partitions.
+//! How far a group has read each of its partitions.
 
 use std::{
     cmp::Reverse,
@@ -7,8 +7,46 @@ use std::{
 
 use crate::{
     client::{Client, Error, TopicPartition, timestamp},
-    groups::{Committed, Group, Member, Positions, committed},
+    groups::{Committed, Group, GroupKind, Member, Positions, committed},
+    share_groups,
 };
+
+/// Where a group of any kind continues.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The committed offsets, or the start offsets of a share group.
+    pub positions: Positions,
+    /// The lags that the broker reports for a share group. They leave out finished records after the start offset.
+    share_lags: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+impl Standing {
+    /// Asks the coordinator of a group.
+    pub async fn read(client: &mut Client, kind: GroupKind, id: &str) -> Result<Self, Error> {
+        if kind != GroupKind::Share {
+            return Ok(Self { positions: committed(client, id).await?, share_lags: None });
+        }
+
+        let rows = share_groups::positions(client, id).await?;
+        let positions = rows.iter().filter_map(|(partition, row)| Some((partition.clone(), row.start?))).collect();
+        let lags = rows.into_iter().filter_map(|(partition, row)| Some((partition, row.lag?))).collect();
+        Ok(Self { positions, share_lags: Some(lags) })
+    }
+
+    /// The number of offsets that the group has not finished, given the high watermarks.
+    pub fn lag(&self, partition: &TopicPartition, ends: &BTreeMap<TopicPartition, i64>) -> Option<i64> {
+        match &self.share_lags {
+            Some(lags) => lags.get(partition).copied(),
+            None => Some(ends.get(partition)?.saturating_sub(self.positions.get(partition)?.offset).max(0)),
+        }
+    }
+
+    /// The sum of all lags. `None` if the group has no position, or if a lag is unknown.
+    pub fn total_lag(&self, ends: &BTreeMap<TopicPartition, i64>) -> Option<i64> {
+        let mut lags = self.positions.keys().map(|partition| self.lag(partition, ends));
+        lags.try_fold(0_i64, |sum, lag| Some(sum.saturating_add(lag?))).filter(|_| !self.positions.is_empty())
+    }
+}
 
 /// A partition that a group owns or has an offset for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +68,7 @@ impl Progress<'_> {
     }
 }
 
-/// Asks for the committed offsets of a group, and for the ends of its partitions.
+/// Asks for the committed offsets of a consumer group or streams group, and for the ends of its partitions.
 pub async fn of_group<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Progress<'a>>, Error> {
     let committed = committed(client, &group.id).await?;
     let owned = group.members.iter().flat_map(|member| &member.partitions);

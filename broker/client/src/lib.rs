@@ -17,6 +17,8 @@ pub mod properties;
 pub mod quorum;
 pub mod reassignments;
 pub mod records;
+pub mod share_groups;
+pub mod streams_groups;
 pub mod throttles;
 pub mod transactions;
 

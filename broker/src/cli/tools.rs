@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ffi::OsString, fs, io, os::unix::fs::symlink, p
 
 use milena_tools::{PropertyRules, TOOLS, tool_named};
 
-use super::{fail, say};
+use super::{fail, run_class, say};
 use crate::config::{properties, providers};
 
 /// Scripts that are commands of their own, with these commands.
@@ -55,9 +55,12 @@ pub(super) fn client_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>
 
 /// The part of `milena help` about tools.
 pub(super) fn help() -> String {
-    let of_servers =
-        [("server-start", "Start a broker, as milena without a command"), ("server-stop", "The same as milena stop")];
-    let lines = TOOLS.iter().chain(&of_servers).map(|(name, purpose)| format!("  {name:<20} {purpose}\n"));
+    let others = [
+        ("server-start", "Start a broker, as milena without a command"),
+        ("server-stop", "The same as milena stop"),
+        (run_class::NAME, "Run one of these by the name of its Java class"),
+    ];
+    let lines = TOOLS.iter().chain(&others).map(|(name, purpose)| format!("  {name:<26} {purpose}\n"));
     format!("Kafka's tools, as kafka-<name>.sh (milena help <name> shows the options):\n{}", lines.collect::<String>())
 }
 
@@ -68,7 +71,7 @@ pub(super) fn install_scripts(dir: &Path) -> ExitCode {
         fs::create_dir_all(dir)?;
         // Links beside the binary stay right when the folder is moved, as into a package.
         let binary = binary.strip_prefix(fs::canonicalize(dir)?).unwrap_or(&binary);
-        let tools = TOOLS.iter().map(|(name, _)| format!("kafka-{name}"));
+        let tools = TOOLS.iter().map(|(name, _)| *name).chain([run_class::NAME]).map(|name| format!("kafka-{name}"));
         let others = OTHER_SCRIPTS.iter().map(|(name, _)| (*name).to_owned());
         let names: Vec<String> = tools.chain(others).flat_map(|name| [format!("{name}.sh"), name]).collect();
         for name in &names {

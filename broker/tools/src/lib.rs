@@ -11,6 +11,7 @@
 mod accepted;
 mod csv;
 pub mod feature_versions;
+mod group_tools;
 mod internal_records;
 mod java;
 mod json_file;
@@ -21,6 +22,7 @@ mod shell;
 mod signals;
 mod table;
 mod tools;
+mod topic_changes;
 mod topic_filter;
 
 use std::process::ExitCode;
@@ -39,6 +41,17 @@ pub fn tool_named(name: &str) -> Option<&'static str> {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let name = name.strip_prefix("kafka-").unwrap_or(name);
     TOOLS.iter().map(|(tool, _)| *tool).find(|tool| *tool == name)
+}
+
+/// The name of the tool that stands for one of Kafka's Java classes. Their packages have changed between releases.
+pub fn tool_of_class(class: &str) -> Option<&'static str> {
+    let (_, name) = class
+        .strip_prefix("org.apache.")
+        .unwrap_or(class)
+        .strip_prefix("kafka")?
+        .strip_prefix('.')?
+        .rsplit_once('.')?;
+    tools::CLASSES.iter().find(|(known, _)| *known == name).map(|(_, tool)| *tool)
 }
 
 /// Runs a tool of [`TOOLS`] and returns the exit code of the process.
@@ -63,5 +76,13 @@ mod tests {
             assert_eq!(tool_named(name), Some("topics"));
         }
         assert_eq!(tool_named("server.properties"), None);
+    }
+
+    #[test]
+    fn a_class_is_found_in_every_package_of_kafka() {
+        for class in ["kafka.admin.TopicCommand", "org.apache.kafka.tools.TopicCommand"] {
+            assert_eq!(tool_of_class(class), Some("topics"));
+        }
+        assert_eq!(["com.example.TopicCommand", "kafka.tools.JmxTool", "kafka"].map(tool_of_class), [None; 3]);
     }
 }

@@ -5,6 +5,37 @@ pub(crate) fn padded(value: &str, width: usize) -> String {
     format!("{value}{}", " ".repeat(width.saturating_sub(value.chars().count())))
 }
 
+/// Rows below their headers, with a blank between columns. Each header has the least width of its column, and the last
+/// column is not filled up.
+pub(crate) fn columns(headers: &[(&str, usize)], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let header = headers.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
+    let width = |(column, (_, least)): (usize, &(&str, usize))| {
+        let widest =
+            rows.iter().filter_map(|row| row.get(column)).map(|value| value.chars().count()).fold(*least, usize::max);
+        if column + 1 == headers.len() { 0 } else { widest }
+    };
+
+    let widths: Vec<usize> = headers.iter().enumerate().map(width).collect();
+    let line = |row: &Vec<String>| {
+        row.iter().zip(&widths).map(|(value, width)| padded(value, *width)).collect::<Vec<_>>().join(" ")
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// The columns of `headers` and `rows` whose headers are not in `hidden`.
+pub(crate) fn columns_without(
+    hidden: &[&str],
+    headers: &[(&str, usize)],
+    rows: impl IntoIterator<Item = Vec<String>>,
+) -> String {
+    let is_shown = |(name, _): &&(&str, usize)| !hidden.contains(name);
+    let shown = |row: Vec<String>| {
+        row.into_iter().zip(headers).filter(|(_, header)| is_shown(header)).map(|(value, _)| value).collect()
+    };
+    columns(&headers.iter().filter(is_shown).copied().collect::<Vec<_>>(), rows.into_iter().map(shown))
+}
+
 /// Rows below their headers, each column as wide as its widest value and followed by a tab (`ToolsUtils.prettyPrintTable`).
 pub(crate) fn tabbed(headers: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|value| value.chars().count()).max();
@@ -36,6 +67,13 @@ mod tests {
     #[test]
     fn a_column_may_be_very_wide() {
         assert_eq!(padded("a", 70_000).len(), 70_000);
+    }
+
+    #[test]
+    fn a_column_has_a_least_width_and_may_be_hidden() {
+        let rows = [["long-one", "b", "c", "d"].map(str::to_owned).to_vec()];
+        let text = columns_without(&["B"], &[("A", 3), ("B", 3), ("C", 3), ("D", 3)], rows);
+        assert_eq!(text, "A        C   D\nlong-one c   d");
     }
 
     #[test]

@@ -120,7 +120,12 @@ impl std::error::Error for Error {}
 
 /// `Ok` for code 0, otherwise the error.
 pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Error> {
-    if code == 0 { Ok(()) } else { Err(Error::new(code, message.map(|message| &**message))) }
+    check_text(code, message.map(|message| &**message))
+}
+
+/// As [`check`], for the messages of `milena-protocol`.
+pub(crate) fn check_text(code: i16, message: Option<&str>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(Error::new(code, message)) }
 }
 
 #[cfg(test)]

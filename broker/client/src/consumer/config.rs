@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo, Timestamp, Unit};
+use milena_protocol::iso_duration;
 
 use super::assignor::Assignor;
 use crate::{
@@ -91,8 +92,26 @@ impl GroupConfig {
     }
 }
 
-/// The time that lies an ISO 8601 duration back, in milliseconds since 1970.
+/// The time that lies a duration back, in milliseconds since 1970.
 pub fn time_before(duration: &str) -> Option<i64> {
-    let ago = duration.parse::<Span>().ok()?.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours())).ok()?;
-    Some((Timestamp::now().as_millisecond() - ago as i64).max(0))
+    Some(Timestamp::now().as_millisecond().saturating_sub(duration_ms(duration)?).max(0))
+}
+
+/// Reads what Java reads, and also the other forms of ISO 8601 and those like `90m`.
+fn duration_ms(text: &str) -> Option<i64> {
+    iso_duration::parse_ms(text).or_else(|| {
+        let span: Span = text.parse().ok()?;
+        Some(span.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours())).ok()? as i64)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_has_the_forms_of_java_and_some_more() {
+        assert_eq!(["PT2H-30M", "PT1.5H", "90m"].map(duration_ms), [Some(5_400_000); 3]);
+        assert_eq!(duration_ms("soon"), None);
+    }
 }

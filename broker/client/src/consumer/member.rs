@@ -9,7 +9,9 @@ use std::{
 };
 
 use kafka_protocol::protocol::{Request, StrBytes};
+use milena_protocol::kafka_uuid;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::config::GroupConfig;
 use crate::{
@@ -18,11 +20,11 @@ use crate::{
 };
 
 const ILLEGAL_GENERATION: i16 = 22;
-const UNKNOWN_MEMBER_ID: i16 = 25;
+pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
 const REBALANCE_IN_PROGRESS: i16 = 27;
-const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+pub(super) const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 const MEMBER_ID_REQUIRED: i16 = 79;
-const FENCED_MEMBER_EPOCH: i16 = 110;
+pub(super) const FENCED_MEMBER_EPOCH: i16 = 110;
 
 /// The partitions of a member.
 pub(super) type Assignment = BTreeSet<TopicPartition>;
@@ -49,7 +51,7 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(config: GroupConfig) -> Self {
         Self {
-            id: if config.is_classic { StrBytes::new() } else { incremental::new_member_id() },
+            id: if config.is_classic { StrBytes::new() } else { new_member_id() },
             config,
             coordinator: None,
             epoch: 0,
@@ -184,4 +186,9 @@ impl Member {
     fn instance_id(&self) -> Option<StrBytes> {
         self.config.instance_id.as_deref().map(text)
     }
+}
+
+/// Members choose their own ids (KIP-1082).
+pub(super) fn new_member_id() -> StrBytes {
+    text(&kafka_uuid::encode(Uuid::from_u128(rand::random())))
 }

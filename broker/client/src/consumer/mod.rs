@@ -1,4 +1,5 @@
-//! A consumer with Kafka's settings: a member of a group of either protocol, or the reader of one partition.
+//! A consumer with Kafka's settings: a member of a group of either protocol, or the reader of some partitions.
+//! [`ShareConsumer`] is the member of a share group.
 //!
 //! Everything happens within [`Consumer::poll`], heartbeats too. One Fetch request is under way to each leader. A position
 //! moves when the caller gets the record, so a commit never covers records that were only fetched.
@@ -9,6 +10,7 @@ mod assignor;
 mod config;
 mod fetch;
 mod member;
+mod share;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +22,7 @@ use futures_util::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 
 pub use config::time_before;
+pub use share::{Acknowledge, Delivery, ShareConsumer};
 
 use crate::{
     client::{Client, Error, Leader, Link, TopicPartition, Topics, check, error::code, timestamp},
@@ -41,8 +44,8 @@ pub enum Subscription {
     Topic(String),
     /// All topics whose names match, as a member of a group.
     Matching(Box<Pattern>),
-    /// One partition without a group, from an offset, `timestamp::EARLIEST` or `timestamp::LATEST`.
-    Partition(TopicPartition, i64),
+    /// Partitions of one topic without a group, each from an offset, `timestamp::EARLIEST` or `timestamp::LATEST`.
+    Partitions(String, BTreeMap<i32, i64>),
 }
 
 /// Reads the records of a [`Subscription`].
@@ -76,13 +79,13 @@ impl Consumer {
     /// Reads the keys of Kafka's `ConsumerConfig`. It connects at the first poll.
     pub fn new(mut client: Client, subscription: Subscription, properties: &Properties) -> Result<Self, Error> {
         client.set_operation_timeout(COMMIT_TIMEOUT_MS);
-        let (mut member, mut resetting, mut positions) = (None, BTreeMap::new(), Positions::new());
-        match &subscription {
-            Subscription::Partition(partition, time @ ..0) => resetting = [(partition.clone(), *time)].into(),
-            Subscription::Partition(partition, offset) => {
-                positions = [(partition.clone(), Committed::at(*offset))].into();
-            }
-            _ => member = Some(Member::new(GroupConfig::read(properties)?)),
+        let (mut member, mut resetting, mut positions) = (None, BTreeMap::<_, i64>::new(), Positions::new());
+        if let Subscription::Partitions(topic, starts) = &subscription {
+            resetting.extend(starts.iter().map(|(index, start)| (TopicPartition::new(topic, *index), *start)));
+            let offsets = resetting.extract_if(.., |_, start| *start >= 0);
+            positions.extend(offsets.map(|(partition, offset)| (partition, Committed::at(offset))));
+        } else {
+            member = Some(Member::new(GroupConfig::read(properties)?));
         }
         Ok(Self {
             client,
@@ -175,7 +178,7 @@ impl Consumer {
 
     async fn refresh(&mut self) -> Result<(), Error> {
         self.topics = match &self.subscription {
-            Subscription::Topic(topic) | Subscription::Partition(TopicPartition { topic, .. }, _) => {
+            Subscription::Topic(topic) | Subscription::Partitions(topic, _) => {
                 self.client.topics(Some(&[topic]), self.config.creates_topics).await?
             }
             Subscription::Matching(pattern) => {

@@ -5,27 +5,20 @@
 mod describe;
 mod reset;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, OffsetDeleteRequest,
-    list_groups_response::ListedGroup,
-    offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
-};
+use kafka_protocol::messages::list_groups_response::ListedGroup;
 use milena_client::{
-    Client, Coordinated, Error, To, TopicPartition, by_topic, check,
-    groups::{GROUP_TYPES, list},
-    text, topic_name,
+    Client, Error,
+    groups::{GROUP_TYPES, GroupKind},
 };
 use regex::Regex;
 
 use crate::{
-    java,
+    group_tools::{self, deletion, known, reset::{OPTIONS as PLACE_OPTIONS, TO_CURRENT}},
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, NEW_CONSUMER, Opt, Options, flag, optional, value},
     shell::{End, Shell},
 };
 
-const OPTIONS: [Opt; 30] = [
+const OPTIONS: [Opt; 22] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     NEW_CONSUMER,
@@ -52,25 +45,16 @@ const OPTIONS: [Opt; 30] = [
     flag(&["dry-run"], "reset-offsets: only show the new offsets (the default)."),
     flag(&["execute"], "reset-offsets: change the offsets."),
     flag(&["export"], "reset-offsets: print the new offsets as CSV."),
-    value(&["to-offset"], "offset", "Reset to this offset."),
-    value(&["from-file"], "file", "Reset to the offsets in this CSV file."),
-    value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset since this time (UTC)."),
-    value(&["by-duration"], "PnDTnHnMnS", "Reset to the first offset since so long ago."),
-    flag(&["to-earliest"], "Reset to the first offset."),
-    flag(&["to-latest"], "Reset to the end."),
-    flag(&["to-current"], "Keep the committed offsets; those that lack one get the end."),
-    value(&["shift-by"], "number", "Move the committed offsets by so many records, back if negative."),
 ];
 
-/// Stands for the partitions of a topic that cannot be described.
-const WHOLE_TOPIC: i32 = -1;
+const KIND: GroupKind = GroupKind::Consumer;
 
 const ACTIONS: [&str; 6] = ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or \
                    reset consumer group offsets.";
-    let options = Options::parse(purpose, &OPTIONS, arguments)?;
+    let options = Options::parse(purpose, &[&OPTIONS, PLACE_OPTIONS, &[TO_CURRENT]].concat(), arguments)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = ACTIONS.map(|action| format!("--{action}")).join(", ");
         return Err(options.usage(format!("Command must include exactly one action: {actions}")));
@@ -84,14 +68,17 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     }
     options.required("bootstrap-server")?;
     check_options(&options, action)?;
-    let mut client = shell.client(&options)?;
-    client.set_operation_timeout(options.parsed("timeout")?.unwrap_or(30_000));
+    let mut client = group_tools::client(&options, shell)?;
     match action {
         "list" => list_groups(&mut client, &options, shell).await,
         "describe" => describe::run(&mut client, &options, shell).await,
-        "delete" => delete(&mut client, &options, shell).await,
+        "delete" => {
+            let groups = group_tools::chosen(&mut client, KIND, &options).await?;
+            shell.say(deletion::summary(KIND, &deletion::delete(&mut client, KIND, groups).await?));
+            Ok(())
+        }
         "reset-offsets" => reset::run(&mut client, &options, shell).await,
-        _ => delete_offsets(&mut client, &options, shell).await,
+        _ => deletion::delete_offsets(&mut client, KIND, options.required("group")?, &options.values("topic"), shell).await,
     }
 }
 
@@ -100,16 +87,7 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
     if ["describe", "delete", "reset-offsets"].contains(&action) && !has_groups {
         return Err(options.usage(format!("Option [{action}] takes one of these options: [group], [all-groups]")));
     }
-    if action == "describe" {
-        let views = ["members", "offsets", "state"].into_iter().filter(|view| options.has(view)).count();
-        if views > 1 {
-            let message = "Option [describe] takes at most one of these options: [members], [offsets], [state]";
-            return Err(options.usage(message));
-        }
-        if options.value("state")?.is_some() {
-            return Err(options.usage("Option [describe] does not take a value for [state]"));
-        }
-    }
+    group_tools::check_views(options)?;
     if action == "delete" && options.has("topic") {
         let message = "The consumer does not support topic-specific offset deletion from a consumer group.";
         return Err(options.usage(message));
@@ -121,39 +99,18 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
     options.excludes("topic", &["list", "describe"])
 }
 
-/// What Kafka's tool prints for an error of a broker, before it ends well.
 fn failed(error: Error) -> End {
-    End::said(error_text(&format!("Executing consumer group command failed due to {}", error.with_class())))
-}
-
-fn error_text(message: &str) -> String {
-    format!("\nError: {message}")
+    group_tools::failed(KIND, &error.with_class())
 }
 
 /// States of consumer groups.
 const STATES: [&str; 7] =
     ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
 
-/// The groups of `--group` or `--all-groups`.
-async fn chosen(client: &mut Client, options: &Options) -> Result<Vec<String>, End> {
-    if !options.has("all-groups") {
-        return Ok(options.values("group").into_iter().map(str::to_owned).collect());
-    }
-    let groups = client.operation("listGroups", async |client| consumer_groups(client, &[], &[]).await).await;
-    Ok(groups.map_err(failed)?.into_iter().map(|group| group.group_id.to_string()).collect())
-}
-
-async fn consumer_groups(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
-    let mut groups = list(client, states, types).await?;
-    groups.retain(|group| ["", "consumer"].contains(&&*group.protocol_type));
-    Ok(groups)
-}
-
 async fn list_groups(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let states = known(options, "state", &STATES)?;
     let types = known(options, "type", &GROUP_TYPES[..2])?;
-    let groups = client.operation("listGroups", async |client| consumer_groups(client, &states, &types).await);
-    let groups = groups.await.map_err(failed)?;
+    let groups = group_tools::list(client, KIND, &states, &types).await?;
     let (with_type, with_state) = (options.has("type"), options.has("state"));
     if with_type || with_state {
         shell.say(table(&groups, with_type, with_state));
@@ -163,16 +120,6 @@ async fn list_groups(client: &mut Client, options: &Options, shell: &mut Shell) 
         }
     }
     Ok(())
-}
-
-/// The values of a list, spelled as brokers do.
-fn known<'a>(options: &Options, option: &str, valid: &[&'a str]) -> Result<Vec<&'a str>, End> {
-    let Some(list) = options.value(option)?.filter(|list| !list.is_empty()) else { return Ok(Vec::new()) };
-    let known = |word: &str| valid.iter().find(|valid| valid.eq_ignore_ascii_case(word.trim())).copied();
-    java::split(list, ',').map(known).collect::<Option<_>>().ok_or_else(|| {
-        let what = if option == "type" { "types" } else { option };
-        options.usage(format!("Invalid {what} list '{list}'. Valid {what} are: {}", valid.join(", ")))
-    })
 }
 
 fn table(groups: &[ListedGroup], with_type: bool, with_state: bool) -> String {
@@ -190,125 +137,11 @@ fn table(groups: &[ListedGroup], with_type: bool, with_state: bool) -> String {
     std::iter::once(line("GROUP", "TYPE", "STATE")).chain(rows).collect::<Vec<_>>().join("\n")
 }
 
-async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    let mut outcomes = BTreeMap::new();
-    for group in BTreeSet::from_iter(chosen(client, options).await?) {
-        let deleted = client.operation("deleteConsumerGroups", async |client| {
-            let coordinator = client.coordinator(Coordinated::Group, &group).await?;
-            let request = DeleteGroupsRequest::default().with_groups_names(vec![text(&group).into()]);
-            let answer = client.ask(To::Node(coordinator), |_| request).await?;
-            answer.results.iter().try_for_each(|row| check(row.error_code, None))
-        });
-        let deleted = deleted.await;
-        outcomes.insert(group, deleted);
-    }
-    shell.say(deletion(&outcomes));
-    Ok(())
-}
-
-fn deletion(outcomes: &BTreeMap<String, Result<(), Error>>) -> String {
-    let deleted = outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(group, _)| format!("'{group}'"));
-    let deleted = deleted.collect::<Vec<_>>().join(", ");
-    let error = |(group, outcome): (&String, &Result<(), Error>)| {
-        let error = outcome.as_ref().err()?;
-        Some(format!("* Group '{group}' could not be deleted due to: {}", error.with_class()))
-    };
-    let errors: Vec<String> = outcomes.iter().filter_map(error).collect();
-    if errors.is_empty() {
-        return format!("Deletion of requested consumer groups ({deleted}) was successful.");
-    }
-    let rest = if deleted.is_empty() {
-        String::new()
-    } else {
-        format!("\n\nThese consumer groups were deleted successfully: {deleted}")
-    };
-    format!("{}\n{}{rest}", error_text("Deletion of some consumer groups failed:"), errors.join("\n"))
-}
-
-async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    let group = options.required("group")?;
-    let (mut partitions, mut unknown) = (BTreeSet::new(), Vec::new());
-    for topic in options.values("topic") {
-        if let Some(listed) = reset::listed(topic) {
-            partitions.extend(listed.map_err(failed)?);
-            continue;
-        }
-        match client.operation("describeTopics", async |client| reset::partitions(client, &[topic]).await).await {
-            Ok(all) => partitions.extend(all),
-            Err(error) => unknown.push((TopicPartition::new(topic, WHOLE_TOPIC), Err(error))),
-        }
-    }
-    let answer = client.operation("deleteConsumerGroupOffsets", async |client| {
-        let coordinator = client.coordinator(Coordinated::Group, group).await?;
-        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let row = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
-            let partitions = partitions.into_iter().map(row).collect();
-            OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
-        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-        let request = OffsetDeleteRequest::default()
-            .with_group_id(text(group).into())
-            .with_topics(topics.into_iter().map(topic).collect());
-        let answer = client.ask(To::Node(coordinator), |_| request).await?;
-        check(answer.error_code, None)?;
-        let rows = answer.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|row| (TopicPartition::new(&topic.name, row.partition_index), check(row.error_code, None)))
-        });
-        Ok(rows.collect::<BTreeMap<_, _>>())
-    });
-    let (mut outcomes, refused) = match answer.await {
-        Ok(outcomes) => (outcomes, None),
-        Err(error) => (partitions.iter().map(|it| (it.clone(), Err(error.clone()))).collect(), Some(error)),
-    };
-    outcomes.extend(unknown);
-    shell.say(offset_deletion(group, &outcomes, refused.as_ref()));
-    Ok(())
-}
-
-fn offset_deletion(
-    group: &str,
-    outcomes: &BTreeMap<TopicPartition, Result<(), Error>>,
-    refused: Option<&Error>,
-) -> String {
-    let head = match refused {
-        Some(error) => error_text(&error.message),
-        None if outcomes.iter().all(|(row, outcome)| outcome.is_ok() || row.partition == WHOLE_TOPIC) => {
-            format!("Request succeeded for deleting offsets from group {group}.")
-        }
-        None => error_text("Encountered some partition-level error, see the follow-up details."),
-    };
-    let width = outcomes.keys().map(|partition| partition.topic.len()).max().unwrap_or_default().max(15);
-    let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
-    let rows = outcomes.iter().map(|(partition, outcome)| {
-        let status = outcome
-            .as_ref()
-            .map_or_else(|error| format!("Error: {}", error.with_class()), |()| "Successful".to_owned());
-        let index = if partition.partition == WHOLE_TOPIC { "-".to_owned() } else { partition.partition.to_string() };
-        line(&partition.topic, &index, &status)
-    });
-    format!("{head}\n{}{}", line("TOPIC", "PARTITION", "STATUS"), rows.collect::<String>())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use milena_client::text;
 
-    #[test]
-    fn deletion_names_what_failed_and_what_did_not() {
-        let mut outcomes = BTreeMap::from([("a".to_owned(), Ok(()))]);
-        assert_eq!(deletion(&outcomes), "Deletion of requested consumer groups ('a') was successful.");
-        outcomes.insert("b".to_owned(), Err(Error::new(68, None)));
-        assert_eq!(
-            deletion(&outcomes),
-            "\nError: Deletion of some consumer groups failed:\n\
-             * Group 'b' could not be deleted due to: \
-             org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.\n\n\
-             These consumer groups were deleted successfully: 'a'"
-        );
-    }
+    use super::*;
 
     #[test]
     fn groups_are_listed_with_type_and_state() {
@@ -318,16 +151,6 @@ mod tests {
             table(&groups, true, true),
             "GROUP                     TYPE                 STATE               \n\
              a                         Classic              Stable              "
-        );
-    }
-
-    #[test]
-    fn offsets_that_were_deleted_are_listed() {
-        let outcomes = BTreeMap::from([(TopicPartition::new("a", 1), Ok(()))]);
-        assert_eq!(
-            offset_deletion("g", &outcomes, None),
-            "Request succeeded for deleting offsets from group g.\n\n\
-             TOPIC           PARTITION  STATUS         \na               1          Successful     "
         );
     }
 

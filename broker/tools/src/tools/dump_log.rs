@@ -32,7 +32,7 @@ const OPTIONS: &[Opt] = &[
     optional(&["value-decoder-class"], "class", "As --key-decoder-class, for values."),
     flag(&["offsets-decoder"], "Show records of __consumer_offsets."),
     flag(&["transaction-log-decoder"], "Show records of __transaction_state."),
-    flag(&["share-group-state-decoder"], "Show records of Kafka's __share_group_state."),
+    flag(&["share-group-state-decoder"], "Show records of __share_group_state."),
     flag(&["cluster-metadata-decoder"], "Show records of Kafka's __cluster_metadata."),
 ];
 

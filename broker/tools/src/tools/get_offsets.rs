@@ -11,7 +11,7 @@ use crate::{
     topic_filter::{TopicFilter, is_internal},
 };
 
-const OPTIONS: [Opt; 7] = [
+const OPTIONS: [Opt; 8] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     value(
@@ -28,6 +28,7 @@ const OPTIONS: [Opt; 7] = [
          earliest-pending-upload (-6), or milliseconds since 1970.",
     ),
     flag(&["exclude-internal-topics"], "Leave out the topics that Kafka itself writes."),
+    value(&["offsets", "max-wait-ms"], "number", "Has no effect; accepted for old scripts."),
 ];
 
 const TIMES: [(&str, i64); 6] = [

@@ -3,13 +3,17 @@
 
 use crate::shell::{End, Shell};
 
-/// A line for each tool: its name, which is that of Kafka's script without `kafka-`, its module, and what it does.
+/// A line for each tool: its name, which is that of Kafka's script without `kafka-`, its module, Kafka's class, and
+/// what it does.
 macro_rules! tools {
-    ($($name:literal => $module:ident, $purpose:literal;)*) => {
+    ($($name:literal => $module:ident, $class:ident, $purpose:literal;)*) => {
         $(mod $module;)*
 
         /// Names and purposes of all tools.
         pub const TOOLS: &[(&str, &str)] = &[$(($name, $purpose)),*];
+
+        /// Kafka's classes without their packages, and the names of their tools.
+        pub(crate) const CLASSES: &[(&str, &str)] = &[$((stringify!($class), $name)),*];
 
         /// Runs the tool of this name.
         pub(crate) async fn start(name: &str, arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -22,26 +26,32 @@ macro_rules! tools {
 }
 
 tools! {
-    "topics" => topics, "List, describe, create, alter and delete topics";
-    "configs" => configs, "Describe and change configs of topics, brokers, groups and others";
-    "console-producer" => console_producer, "Send the lines of standard input to a topic";
-    "console-consumer" => console_consumer, "Print the records of topics as they arrive";
-    "client-metrics" => client_metrics, "List, describe, change and delete subscriptions to the metrics of clients";
-    "delegation-tokens" => delegation_tokens, "Create, renew, expire and describe delegation tokens";
-    "get-offsets" => get_offsets, "Show the first, the last or other offsets of partitions";
-    "consumer-groups" => consumer_groups, "List, describe and delete consumer groups, and reset their offsets";
-    "groups" => groups, "List groups of all types";
-    "acls" => acls, "List, add and remove ACLs";
-    "cluster" => cluster, "Show the cluster's id and its nodes; unregister a broker";
-    "features" => features, "Describe, upgrade and downgrade feature levels";
-    "metadata-quorum" => metadata_quorum, "Describe the quorum of controllers; add and remove controllers";
-    "broker-api-versions" => broker_api_versions, "Show which versions of which requests brokers serve";
-    "log-dirs" => log_dirs, "Show how large partitions are, and in which directories";
-    "leader-election" => leader_election, "Elect preferred leaders, or replicas that are not in sync";
-    "reassign-partitions" => reassign_partitions, "Move replicas between brokers and between log dirs";
-    "transactions" => transactions, "List, describe and abort transactions, and find those that hang";
-    "delete-records" => delete_records, "Delete the records before an offset";
-    "dump-log" => dump_log, "Print segments, indexes and producer snapshots";
-    "producer-perf-test" => producer_perf_test, "Measure throughput and latency of a producer";
-    "consumer-perf-test" => consumer_perf_test, "Measure the throughput of a consumer";
+    "topics" => topics, TopicCommand, "List, describe, create, alter and delete topics";
+    "configs" => configs, ConfigCommand, "Describe and change configs of topics, brokers, groups and others";
+    "console-producer" => console_producer, ConsoleProducer, "Send the lines of standard input to a topic";
+    "console-consumer" => console_consumer, ConsoleConsumer, "Print the records of topics as they arrive";
+    "console-share-consumer" => console_share_consumer, ConsoleShareConsumer, "Print records as a member of a share group";
+    "client-metrics" => client_metrics, ClientMetricsCommand, "List, describe, change and delete subscriptions to the metrics of clients";
+    "delegation-tokens" => delegation_tokens, DelegationTokenCommand, "Create, renew, expire and describe delegation tokens";
+    "get-offsets" => get_offsets, GetOffsetShell, "Show the first, the last or other offsets of partitions";
+    "consumer-groups" => consumer_groups, ConsumerGroupCommand, "List, describe and delete consumer groups, and reset their offsets";
+    "share-groups" => share_groups, ShareGroupCommand, "List, describe and delete share groups, and reset their offsets";
+    "streams-groups" => streams_groups, StreamsGroupCommand, "List, describe and delete streams groups, and reset their offsets";
+    "streams-application-reset" => streams_application_reset, StreamsResetter, "Make a Kafka Streams application begin again";
+    "groups" => groups, GroupsCommand, "List groups of all types";
+    "acls" => acls, AclCommand, "List, add and remove ACLs";
+    "cluster" => cluster, ClusterTool, "Show the cluster's id and its nodes; unregister a broker";
+    "features" => features, FeatureCommand, "Describe, upgrade and downgrade feature levels";
+    "metadata-quorum" => metadata_quorum, MetadataQuorumCommand, "Describe the quorum of controllers; add and remove controllers";
+    "broker-api-versions" => broker_api_versions, BrokerApiVersionsCommand, "Show which versions of which requests brokers serve";
+    "log-dirs" => log_dirs, LogDirsCommand, "Show how large partitions are, and in which directories";
+    "leader-election" => leader_election, LeaderElectionCommand, "Elect preferred leaders, or replicas that are not in sync";
+    "reassign-partitions" => reassign_partitions, ReassignPartitionsCommand, "Move replicas between brokers and between log dirs";
+    "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
+    "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find those that hang";
+    "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";
+    "dump-log" => dump_log, DumpLogSegments, "Print segments, indexes and producer snapshots";
+    "e2e-latency" => e2e_latency, EndToEndLatency, "Measure the time from a producer to a consumer";
+    "producer-perf-test" => producer_perf_test, ProducerPerformance, "Measure throughput and latency of a producer";
+    "consumer-perf-test" => consumer_perf_test, ConsumerPerformance, "Measure the throughput of a consumer";
 }

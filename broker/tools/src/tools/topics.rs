@@ -3,17 +3,17 @@
 mod describe;
 
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    CreatePartitionsRequest,
     create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
-    delete_topics_request::DeleteTopicState,
 };
-use milena_client::{Client, Error, To, check, error::code, text, topic_name};
+use milena_client::{Client, To, check, error::code, text, topic_name};
 
 use crate::{
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
+    topic_changes::{self, CHANGE_TIMEOUT_MS, unless_moved},
     topic_filter::{TopicFilter, is_internal},
 };
 
@@ -48,8 +48,6 @@ const ACTIONS: [&str; 5] = ["list", "describe", "create", "alter", "delete"];
 const REPORTS: [&str; 4] =
     ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
 
-/// How long the controller may take for a change.
-const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to create, delete, describe, or change a topic.";
@@ -175,23 +173,12 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
              To avoid issues it is best to use either, but not both.",
         );
     }
-    let created = client.operation("createTopics", async |client| {
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![topic.clone()]).with_timeout_ms(CHANGE_TIMEOUT_MS);
-        let answer = client.ask(To::Controller, |_| request).await?;
-        answer.topics.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(unless_moved)
-    });
-    match created.await {
+    match topic_changes::create(client, &topic).await {
         Ok(()) => shell.say(format_args!("Created topic {name}.")),
         Err(error) if error.is(code::TOPIC_ALREADY_EXISTS) && options.has("if-not-exists") => {}
         Err(error) => return Err(error.into()),
     }
     Ok(())
-}
-
-/// Kafka's client repeats a change only if the controller has moved.
-fn unless_moved(error: Error) -> Error {
-    if error.is(code::NOT_CONTROLLER) { error } else { error.at_once() }
 }
 
 fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
@@ -289,22 +276,7 @@ fn new_partition(brokers: &[i32]) -> CreatePartitionsAssignment {
 
 async fn delete(client: &mut Client, options: &Options) -> Result<(), End> {
     let names = existing(client, options).await?;
-    client
-        .operation("deleteTopics", async |client| {
-            let request = |version| {
-                let request = DeleteTopicsRequest::default().with_timeout_ms(CHANGE_TIMEOUT_MS);
-                let names = names.iter().map(|name| topic_name(name));
-                if version < 6 {
-                    return request.with_topic_names(names.collect());
-                }
-                request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())
-            };
-            let answer = client.ask(To::Controller, request).await?;
-            let rows = answer.responses.iter().map(|row| check(row.error_code, row.error_message.as_ref()));
-            rows.collect::<Result<(), Error>>().map_err(unless_moved)
-        })
-        .await?;
-    Ok(())
+    Ok(topic_changes::delete(client, &names).await?)
 }
 
 #[cfg(test)]

@@ -5,11 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::{
-    messages::{ConsumerGroupHeartbeatRequest, consumer_group_heartbeat_request::TopicPartitions},
-    protocol::StrBytes,
-};
-use milena_protocol::kafka_uuid;
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_heartbeat_request::TopicPartitions};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -26,11 +22,6 @@ const LEAVES_FOR_A_WHILE: i32 = -2;
 
 /// Partitions as heartbeats name them.
 pub(super) type ByTopicId = BTreeMap<Uuid, BTreeSet<i32>>;
-
-/// Members choose their own ids (KIP-1082).
-pub(super) fn new_member_id() -> StrBytes {
-    text(&kafka_uuid::encode(Uuid::from_u128(rand::random())))
-}
 
 impl Member {
     pub(super) async fn tend_incremental(

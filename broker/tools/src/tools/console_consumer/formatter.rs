@@ -9,6 +9,14 @@ use crate::{
     java::decimal,
 };
 
+/// What a record does not say about itself.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) partition: i32,
+    /// Only in a share group.
+    pub(super) delivery_count: Option<i16>,
+}
+
 pub(super) enum Formatter {
     /// `DefaultMessageFormatter`
     Columns(Box<Columns>),
@@ -28,15 +36,17 @@ impl Formatter {
             Some("NoOpMessageFormatter") => Ok(Self::Nothing),
             Some("OffsetsMessageFormatter") => Ok(Self::Internal(InternalTopic::Offsets, 0..=1)),
             Some("GroupMetadataMessageFormatter") => Ok(Self::Internal(InternalTopic::Offsets, 2..=2)),
+            Some("ShareGroupMessageFormatter") => Ok(Self::Internal(InternalTopic::Offsets, 10..=15)),
+            Some("ShareGroupStateMessageFormatter") => Ok(Self::Internal(InternalTopic::ShareState, 0..=1)),
             Some("TransactionLogMessageFormatter") => Ok(Self::Internal(InternalTopic::Transactions, 0..=0)),
             Some(_) => Err(unknown_class(class.unwrap_or_default())),
         }
     }
 
     /// Appends the text of a record to `line`.
-    pub(super) fn format(&self, partition: i32, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn format(&self, origin: Origin, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
         match self {
-            Self::Columns(columns) => columns.format(partition, record, line),
+            Self::Columns(columns) => columns.format(origin, record, line),
             Self::Nothing => Ok(()),
             Self::Internal(topic, types) => match record
                 .key
@@ -64,6 +74,7 @@ enum Column {
     Timestamp,
     Partition,
     Offset,
+    Delivery,
     Fixed(&'static str),
     Headers(Deserializer),
     Key(Deserializer),
@@ -85,8 +96,8 @@ impl Columns {
             ("print.timestamp", Column::Timestamp),
             ("print.partition", Column::Partition),
             ("print.offset", Column::Offset),
-            // Kafka's console consumer gives its formatter neither of these two.
-            ("print.delivery", Column::Fixed("Delivery:NOT_PRESENT")),
+            ("print.delivery", Column::Delivery),
+            // Kafka's console consumers do not give their formatter the leader epoch.
             ("print.epoch", Column::Fixed("Epoch:NOT_PRESENT")),
             ("print.headers", Column::Headers(named("headers.deserializer")?)),
             ("print.key", Column::Key(named("key.deserializer")?)),
@@ -102,7 +113,7 @@ impl Columns {
         })
     }
 
-    fn format(&self, partition: i32, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
+    fn format(&self, origin: Origin, record: &Record<'_>, line: &mut Vec<u8>) -> Result<(), Error> {
         let null = self.null_literal.as_bytes();
         for (place, column) in (1..).zip(&self.shown) {
             match column {
@@ -110,8 +121,12 @@ impl Columns {
                     Some(kind) => line.extend(format!("{kind:?}:{}", record.timestamp).bytes()),
                     None => line.extend(b"NO_TIMESTAMP"),
                 },
-                Column::Partition => line.extend(format!("Partition:{partition}").bytes()),
+                Column::Partition => line.extend(format!("Partition:{}", origin.partition).bytes()),
                 Column::Offset => line.extend(format!("Offset:{}", record.offset).bytes()),
+                Column::Delivery => match origin.delivery_count {
+                    Some(count) => line.extend(format!("Delivery:{count}").bytes()),
+                    None => line.extend(b"Delivery:NOT_PRESENT"),
+                },
                 Column::Fixed(text) => line.extend(text.bytes()),
                 Column::Headers(_) if record.headers().next().is_none() => line.extend(b"NO_HEADERS"),
                 Column::Headers(show) => {

@@ -1,26 +1,25 @@
 //! `kafka-consumer-groups.sh --describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use milena_client::{
     Client, Node, TopicPartition,
-    groups::{Group, describe},
+    groups::Group,
     lag::{self, Progress},
 };
 
-use super::{chosen, error_text, failed};
+use super::{KIND, failed};
 use crate::{
+    group_tools::{self, MISSING, assignment, error_text, or_missing},
     options::Options,
     shell::{End, Shell},
     table::padded,
 };
 
-const MISSING: &str = "-";
-
 pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let mut groups = BTreeMap::new();
-    for id in chosen(client, options).await? {
-        let group = client.operation("describeConsumerGroups", async |client| describe(client, &id).await).await;
+    for id in group_tools::chosen(client, KIND, options).await? {
+        let group = group_tools::describe(client, KIND, &id).await;
         groups.insert(id, group.map_err(failed)?);
     }
     let verbose = options.has("verbose");
@@ -30,9 +29,8 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
             shell.say(members(group, verbose));
         } else if options.has("state") {
             if note(group, shell) {
-                let nodes =
-                    client.operation("describeCluster", async |client| Ok(client.cluster().await?.nodes.clone()));
-                shell.say(state(group, nodes.await.map_err(failed)?.get(&group.coordinator), verbose));
+                let coordinator = group_tools::node(client, group.coordinator).await.map_err(failed)?;
+                shell.say(state(group, coordinator.as_ref(), verbose));
             }
         } else {
             let rows = client.operation("listOffsets", async |client| lag::of_group(client, group).await).await;
@@ -60,10 +58,6 @@ fn note(group: &Group, shell: &mut Shell) -> bool {
         _ => {}
     }
     true
-}
-
-fn or_missing(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
 /// Member id, host and client id.
@@ -97,18 +91,8 @@ fn offsets(group: &str, rows: &[Progress<'_>], verbose: bool) -> String {
     text
 }
 
-/// Partitions as `a:0,1;b:0`.
-fn assignment(partitions: &[TopicPartition]) -> String {
-    let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics.entry(&partition.topic).or_default().insert(partition.partition);
-    }
-    let topic = |(topic, partitions): (&str, BTreeSet<i32>)| {
-        let partitions = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        format!("{topic}:{partitions}")
-    };
-    let text = topics.into_iter().map(topic).collect::<Vec<_>>().join(";");
-    if text.is_empty() { MISSING.to_owned() } else { text }
+fn assigned(partitions: &[TopicPartition]) -> String {
+    or_missing(Some(assignment(partitions)).filter(|text| !text.is_empty()))
 }
 
 fn members(group: &Group, verbose: bool) -> String {
@@ -133,9 +117,9 @@ fn members(group: &Group, verbose: bool) -> String {
             ],
             [
                 epoch,
-                assignment(&member.partitions),
+                assigned(&member.partitions),
                 or_missing(group.epochs.map(|epochs| epochs.target_assignment)),
-                target.map_or_else(|| MISSING.to_owned(), |(_, partitions)| assignment(partitions)),
+                target.map_or_else(|| MISSING.to_owned(), |(_, partitions)| assigned(partitions)),
                 or_missing(member.is_upgraded),
             ],
         )
@@ -163,10 +147,7 @@ fn members(group: &Group, verbose: bool) -> String {
 }
 
 fn state(group: &Group, coordinator: Option<&Node>, verbose: bool) -> String {
-    let coordinator = coordinator.map_or_else(
-        || format!("({})", group.coordinator),
-        |node| format!("{}:{}  ({})", node.address.host, node.address.port, node.id),
-    );
+    let coordinator = group_tools::coordinator(group, coordinator, "  ");
     let (id_width, coordinator_width) = (group.id.len().max(15), coordinator.len().max(25));
     let line = |id: &str, coordinator: &str, assignor: &str, state: &str, epochs: [&str; 2], members: &str| {
         let epochs = if verbose { format!("{:<15} {:<25} ", epochs[0], epochs[1]) } else { String::new() };

@@ -1,0 +1,302 @@
+//! A member of a share group (KIP-932) that reads one topic.
+//!
+//! Everything happens within [`ShareConsumer::poll`], heartbeats too. The caller decides about each record as it gets it,
+//! and the next request to the leader carries the decision. If that request fails, the records are delivered again.
+//!
+//! Absent: the renewal of locks.
+
+mod acquired;
+mod session;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    time::Duration,
+};
+
+use futures_util::{
+    StreamExt,
+    future::{LocalBoxFuture, join_all},
+    stream::FuturesUnordered,
+};
+use kafka_protocol::messages::ShareGroupHeartbeatRequest;
+use tokio::time::{Instant, sleep_until};
+
+pub use acquired::{Acknowledge, Delivery};
+
+use super::{
+    config::Config,
+    member::{FENCED_MEMBER_EPOCH, GROUP_AUTHORIZATION_FAILED, UNKNOWN_MEMBER_ID, new_member_id},
+};
+use crate::{
+    client::{
+        Client, Coordinated, Error, To, Topic, check,
+        error::{check_text, code},
+        text, topic_name,
+    },
+    properties::{Properties, config_error},
+};
+use session::{Fetched, Partitions, Session, Terms};
+
+/// Keys of consumers that a share group sets in its own configs, or does not have.
+const REFUSED_KEYS: [&str; 10] = [
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "isolation.level",
+    "partition.assignment.strategy",
+    "interceptor.classes",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "group.protocol",
+    "group.remote.assignor",
+];
+
+/// The member epoch with which a member leaves.
+const LEAVES: i32 = -1;
+/// The longest pause between heartbeats without partitions. A new group gets them only with a later heartbeat.
+const UNASSIGNED_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// Reads the records of a topic together with the other members of a share group.
+pub struct ShareConsumer {
+    client: Client,
+    terms: Terms,
+    topic_name: String,
+    topic: Option<Topic>,
+    next_refresh: Instant,
+    coordinator: Option<i32>,
+    /// 0 outside the group.
+    member_epoch: i32,
+    next_heartbeat: Instant,
+    assignment: Partitions,
+    /// By node; `None` while a request is under way.
+    sessions: BTreeMap<i32, Option<Session>>,
+    /// Nodes that are not asked before the next refresh, because they failed.
+    paused: BTreeSet<i32>,
+    fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
+}
+
+impl ShareConsumer {
+    /// Reads the keys of Kafka's `ShareConsumerConfig`. It connects at the first poll.
+    pub fn new(client: Client, topic: &str, properties: &Properties) -> Result<Self, Error> {
+        let refused: Vec<&str> = REFUSED_KEYS.into_iter().filter(|key| properties.get(key).is_some()).collect();
+        if !refused.is_empty() {
+            return Err(config_error(format!("{} cannot be set when using a share group.", refused.join(", "))));
+        }
+
+        let modes = [("batch_optimized", 0), ("record_limit", 1)];
+        let terms = Terms {
+            group_id: properties.text("group.id", "").into(),
+            member_id: new_member_id().as_str().into(),
+            config: Config::read(properties)?,
+            records_max: properties.number("max.poll.records", 500)?,
+            acquire_mode: properties.choice("share.acquire.mode", &modes)?.unwrap_or(0),
+        };
+        Ok(Self {
+            client,
+            terms,
+            topic_name: topic.to_owned(),
+            topic: None,
+            next_refresh: Instant::now(),
+            coordinator: None,
+            member_epoch: 0,
+            next_heartbeat: Instant::now(),
+            assignment: Partitions::new(),
+            sessions: BTreeMap::new(),
+            paused: BTreeSet::new(),
+            fetches: FuturesUnordered::new(),
+        })
+    }
+
+    /// Does what is due, and gives `take` the records of at most one answer. If it breaks, the other records are released.
+    /// Errors that may pass are retried by later calls. After a cancelled call only [`ShareConsumer::close`] may follow.
+    pub async fn poll(
+        &mut self,
+        take: impl FnMut(&Delivery<'_>) -> ControlFlow<Acknowledge, Acknowledge>,
+    ) -> Result<(), Error> {
+        if Instant::now() >= self.next_refresh {
+            let refreshed = Box::pin(self.refresh()).await;
+            self.tolerate(refreshed)?;
+        }
+        if Instant::now() >= self.next_heartbeat {
+            let beaten = Box::pin(self.heartbeat()).await;
+            self.tolerate(beaten)?;
+        }
+        Box::pin(self.start_fetches()).await?;
+
+        tokio::select! {
+            Some(fetched) = self.fetches.next() => self.deliver(fetched, take),
+            () = sleep_until(self.next_heartbeat.min(self.next_refresh)) => Ok(()),
+        }
+    }
+
+    /// Sends the last acknowledgements, releases all other records and leaves the group.
+    pub async fn close(mut self) {
+        // A session belongs to its connection, so a request that is under way must end first.
+        while let Some(fetched) = self.fetches.next().await {
+            self.sessions.insert(fetched.node, Some(fetched.session));
+        }
+        let closings = self.sessions.values_mut().flatten().map(|session| Box::pin(session.close()));
+        for error in join_all(closings).await.into_iter().filter_map(Result::err) {
+            self.warn_of_acknowledgement(&error);
+        }
+
+        if let Some(coordinator) = self.coordinator {
+            let request = self.heartbeat_request(LEAVES);
+            // If this fails, the session times out.
+            let _ = Box::pin(self.client.ask(To::Node(coordinator), |_| request)).await;
+        }
+    }
+
+    /// Turns an error that may pass into a look at the metadata soon.
+    fn tolerate<T>(&mut self, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+        match outcome {
+            Err(error) if error.is_retriable => {
+                if error.code.is_none() {
+                    self.client.warn_once(&error.message);
+                }
+                self.refresh_soon();
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    fn refresh_soon(&mut self) {
+        self.next_refresh = self.next_refresh.min(Instant::now() + self.client.settings().retry_backoff);
+    }
+
+    async fn refresh(&mut self) -> Result<(), Error> {
+        let (name, config) = (&self.topic_name, &self.terms.config);
+        self.next_refresh = Instant::now() + config.metadata_age_max.max(self.client.settings().retry_backoff);
+        let topic = self.client.topics(Some(&[name]), config.creates_topics).await?.remove(name).transpose();
+        if let Some(error) = topic.as_ref().err().filter(|error| error.is_retriable) {
+            self.client.warn_once(&format!("Waiting for topic {name}: {error}"));
+        }
+
+        self.topic = topic?;
+        self.paused.clear();
+        Ok(())
+    }
+
+    async fn heartbeat(&mut self) -> Result<(), Error> {
+        self.next_heartbeat = Instant::now() + self.client.settings().retry_backoff;
+        let Err(error) = self.try_heartbeat().await else { return Ok(()) };
+
+        let with = |message: String| Err(Error { message, ..error.clone() });
+        match error.code {
+            Some(UNKNOWN_MEMBER_ID | FENCED_MEMBER_EPOCH) => {
+                (self.member_epoch, self.assignment) = Default::default();
+                Ok(())
+            }
+            Some(GROUP_AUTHORIZATION_FAILED) => with(format!("Not authorized to access group: {}", self.terms.group_id)),
+            Some(code::UNSUPPORTED_VERSION) => with(
+                "The cluster does not support the share group protocol. To use share groups, the cluster must have the \
+                 share group protocol enabled."
+                    .to_owned(),
+            ),
+            _ => {
+                self.coordinator = None;
+                Err(error)
+            }
+        }
+    }
+
+    async fn try_heartbeat(&mut self) -> Result<(), Error> {
+        let coordinator = match self.coordinator {
+            Some(node) => node,
+            None => *self.coordinator.insert(self.client.coordinator(Coordinated::Group, &self.terms.group_id).await?),
+        };
+        // Every heartbeat is a full one, so a lost answer needs no special care.
+        let request = self
+            .heartbeat_request(self.member_epoch)
+            .with_subscribed_topic_names(Some(vec![topic_name(&self.topic_name)]));
+        let answer = self.client.ask(To::Node(coordinator), |_| request).await?;
+        check(answer.error_code, answer.error_message.as_ref())?;
+
+        self.member_epoch = answer.member_epoch;
+        if let Some(assignment) = answer.assignment {
+            let topics = assignment.topic_partitions.iter();
+            self.assignment = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
+        }
+        let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
+        self.next_heartbeat =
+            Instant::now() + if self.assignment.is_empty() { interval.min(UNASSIGNED_PAUSE_MAX) } else { interval };
+        Ok(())
+    }
+
+    fn heartbeat_request(&self, member_epoch: i32) -> ShareGroupHeartbeatRequest {
+        ShareGroupHeartbeatRequest::default()
+            .with_group_id(text(&self.terms.group_id).into())
+            .with_member_id(text(&self.terms.member_id))
+            .with_member_epoch(member_epoch)
+    }
+
+    async fn start_fetches(&mut self) -> Result<(), Error> {
+        // A session whose node leads no partition any more still has to be closed.
+        let open = self.sessions.iter().filter(|(_, session)| session.as_ref().is_some_and(Session::is_open));
+        let mut by_leader: BTreeMap<i32, Partitions> = open.map(|(node, _)| (*node, Partitions::new())).collect();
+        for (topic_id, index) in self.assignment.clone() {
+            let topic = self.topic.as_ref().filter(|topic| topic.id == topic_id);
+            match topic.and_then(|topic| *topic.leaders.get(index as usize)?) {
+                Some(leader) => _ = by_leader.entry(leader.node).or_default().insert((topic_id, index)),
+                None => self.refresh_soon(),
+            }
+        }
+
+        by_leader.retain(|node, _| !self.paused.contains(node));
+        for (node, wanted) in by_leader {
+            let session = if let Some(session) = self.sessions.get_mut(&node) {
+                session.take()
+            } else {
+                let link = self.client.link(node).await;
+                self.tolerate(link)?.map(|link| Session::new(link, self.terms.clone()))
+            };
+            if let Some(session) = session {
+                self.sessions.insert(node, None);
+                self.fetches.push(Box::pin(session.fetch(node, wanted)));
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver(
+        &mut self,
+        Fetched { node, session, answer }: Fetched,
+        mut take: impl FnMut(&Delivery<'_>) -> ControlFlow<Acknowledge, Acknowledge>,
+    ) -> Result<(), Error> {
+        self.sessions.remove(&node);
+        let Some(answer) = self.tolerate(answer)? else {
+            self.paused.insert(node);
+            return Ok(());
+        };
+
+        let session = self.sessions.entry(node).or_default().insert(session);
+        let (mut refusals, mut errors) = (Vec::new(), Vec::new());
+        let mut flow = Ok(ControlFlow::Continue(()));
+        for (topic_id, row) in answer.responses.iter().flat_map(|it| it.partitions.iter().map(|row| (it.topic_id, row)))
+        {
+            refusals.extend(check_text(row.acknowledge_error_code, row.acknowledge_error_message.as_deref()).err());
+            errors.extend(check_text(row.error_code, row.error_message.as_deref()).err());
+
+            let mut acquired = acquired::Acquired::of(row);
+            if flow == Ok(ControlFlow::Continue(())) {
+                flow = acquired.deliver(self.terms.config.checks_crcs, &mut take);
+            }
+            session.acknowledge((topic_id, row.partition_index), acquired.finish());
+        }
+
+        for refusal in refusals {
+            self.warn_of_acknowledgement(&refusal);
+        }
+        for error in errors {
+            self.tolerate::<()>(Err(error.about_topic(&self.topic_name)))?;
+            self.paused.insert(node);
+        }
+        flow.map(drop)
+    }
+
+    fn warn_of_acknowledgement(&mut self, error: &Error) {
+        self.client.warn_once(&format!("An acknowledgement failed, so its records may be delivered again: {error}"));
+    }
+}

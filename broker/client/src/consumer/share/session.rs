@@ -1,0 +1,143 @@
+//! The share session with one leader. It has a fixed set of partitions: another set gets a new session.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
+
+use milena_protocol::messages::share_fetch::{
+    AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareAcknowledgeRequest, ShareFetchRequest,
+    ShareFetchResponse,
+};
+use uuid::Uuid;
+
+use crate::{
+    client::{Error, Link, error::check_text},
+    consumer::config::Config,
+};
+
+/// The session epoch that ends a session and releases its records.
+const CLOSES: i32 = -1;
+
+/// Topic ids with indexes of partitions.
+pub(super) type Partitions = BTreeSet<(Uuid, i32)>;
+
+/// What all requests of a member have in common.
+#[derive(Clone)]
+pub(super) struct Terms {
+    pub(super) group_id: Arc<str>,
+    pub(super) member_id: Arc<str>,
+    pub(super) config: Config,
+    pub(super) records_max: i32,
+    pub(super) acquire_mode: i8,
+}
+
+/// A finished request.
+pub(super) struct Fetched {
+    pub(super) node: i32,
+    pub(super) session: Session,
+    pub(super) answer: Result<ShareFetchResponse, Error>,
+}
+
+pub(super) struct Session {
+    link: Link,
+    terms: Terms,
+    /// The epoch of the next request; 0 while the broker has no session.
+    epoch: i32,
+    partitions: Partitions,
+    unsent: BTreeMap<(Uuid, i32), Vec<AcknowledgementBatch>>,
+}
+
+impl Session {
+    pub(super) fn new(link: Link, terms: Terms) -> Self {
+        Self { link, terms, epoch: 0, partitions: Partitions::new(), unsent: BTreeMap::new() }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.epoch > 0
+    }
+
+    /// Keeps acknowledgements for the next request.
+    pub(super) fn acknowledge(&mut self, partition: (Uuid, i32), batches: Vec<AcknowledgementBatch>) {
+        self.unsent.entry(partition).or_default().extend(batches);
+    }
+
+    /// Sends the acknowledgements and asks for records of `wanted`. Without partitions it only closes the session.
+    pub(super) async fn fetch(mut self, node: i32, wanted: Partitions) -> Fetched {
+        let answer = self.try_fetch(wanted).await;
+        Fetched { node, session: self, answer }
+    }
+
+    async fn try_fetch(&mut self, wanted: Partitions) -> Result<ShareFetchResponse, Error> {
+        if wanted != self.partitions {
+            self.close().await?;
+            self.partitions = wanted;
+        }
+        if self.partitions.is_empty() {
+            return Ok(ShareFetchResponse::default());
+        }
+
+        let (topics, epoch) = (self.take_topics(), mem::take(&mut self.epoch));
+        let Terms { group_id, member_id, config, records_max, acquire_mode } = self.terms.clone();
+        let request = ShareFetchRequest {
+            group_id: Some(group_id),
+            member_id: Some(member_id),
+            share_session_epoch: epoch,
+            max_wait_ms: config.fetch_wait.as_millis() as i32,
+            min_bytes: config.fetch_bytes_min,
+            max_bytes: config.fetch_bytes_max,
+            max_records: records_max,
+            batch_size: records_max,
+            share_acquire_mode: acquire_mode,
+            topics,
+            ..ShareFetchRequest::default()
+        };
+        let answer = self.link.ask(i16::MAX, config.fetch_wait, |_| request).await?;
+        check_text(answer.error_code, answer.error_message.as_deref())?;
+
+        self.epoch = epoch.checked_add(1).unwrap_or(1);
+        Ok(answer)
+    }
+
+    /// Sends the acknowledgements and ends the session.
+    pub(super) async fn close(&mut self) -> Result<(), Error> {
+        let mut topics = self.take_topics();
+        if mem::take(&mut self.epoch) == 0 {
+            return Ok(());
+        }
+
+        topics.retain_mut(|topic| {
+            topic.partitions.retain(|row| !row.acknowledgement_batches.is_empty());
+            !topic.partitions.is_empty()
+        });
+        let request = ShareAcknowledgeRequest {
+            group_id: Some(Arc::clone(&self.terms.group_id)),
+            member_id: Some(Arc::clone(&self.terms.member_id)),
+            share_session_epoch: CLOSES,
+            is_renew_ack: false,
+            topics,
+        };
+        let answer = self.link.ask(i16::MAX, Duration::ZERO, |_| request).await?;
+        check_text(answer.error_code, answer.error_message.as_deref())?;
+
+        // The records of a refused acknowledgement come again, so the consumer can go on.
+        let mut rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let acknowledged = rows.try_for_each(|row| check_text(row.error_code, row.error_message.as_deref()));
+        acknowledged.map_err(|error| Error { is_retriable: true, ..error })
+    }
+
+    /// All partitions of the session, each with its unsent acknowledgements.
+    fn take_topics(&mut self) -> Vec<RequestedTopic> {
+        let (mut unsent, mut topics) = (mem::take(&mut self.unsent), BTreeMap::<Uuid, Vec<_>>::new());
+        for partition @ (topic_id, index) in &self.partitions {
+            let acknowledgement_batches = unsent.remove(partition).unwrap_or_default();
+            topics
+                .entry(*topic_id)
+                .or_default()
+                .push(RequestedPartition { partition_index: *index, acknowledgement_batches });
+        }
+        topics.into_iter().map(|(topic_id, partitions)| RequestedTopic { topic_id, partitions }).collect()
+    }
+}

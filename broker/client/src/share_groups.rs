@@ -1,0 +1,124 @@
+//! What tools ask about share groups (KIP-932), and what they do to them.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic},
+    delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+    share_group_describe_response,
+};
+use milena_protocol::messages::share_offsets::{DescribeShareGroupOffsetsRequest, RequestedGroup};
+
+use crate::{
+    client::{
+        Client, Coordinated, Error, To, TopicPartition, by_topic, check,
+        error::{check_text, code},
+        text, topic_name,
+    },
+    groups::{Committed, Epochs, Group, Member},
+};
+
+/// How far a share group has come in one partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SharePosition {
+    /// The first offset that is not finished. `None` before the first fetch.
+    pub start: Option<Committed>,
+    /// The number of unfinished offsets. Kafka reports it since 4.2.
+    pub lag: Option<i64>,
+}
+
+/// Describes a share group. Several members may have the same partition.
+pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let row = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    check(row.error_code, row.error_message.as_ref())?;
+
+    let member = |member: &share_group_describe_response::Member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let partitions: Vec<_> = topics
+            .flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.topic_name, *it)))
+            .collect();
+        Member {
+            id: member.member_id.to_string(),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            target: Some((member.member_epoch, partitions.clone())),
+            partitions,
+            ..Member::default()
+        }
+    };
+    Ok(Group {
+        id: id.to_owned(),
+        coordinator,
+        state: row.group_state.to_string(),
+        assignor: row.assignor_name.to_string(),
+        epochs: Some(Epochs { group: row.group_epoch, target_assignment: row.assignment_epoch }),
+        members: row.members.iter().map(member).collect(),
+    })
+}
+
+/// The positions of a group. A partition for which the broker reports an error is left out, as in Kafka's client.
+pub async fn positions(client: &mut Client, id: &str) -> Result<BTreeMap<TopicPartition, SharePosition>, Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request =
+        DescribeShareGroupOffsetsRequest { groups: vec![RequestedGroup { group_id: id.into(), topics: None }] };
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+
+    let mut positions = BTreeMap::new();
+    for group in answer.groups {
+        check_text(group.error_code, group.error_message.as_deref())?;
+        for topic in group.topics {
+            for row in topic.partitions.iter().filter(|row| row.error_code == 0) {
+                let leader_epoch = Some(row.leader_epoch).filter(|epoch| *epoch >= 0);
+                let start = (row.start_offset >= 0).then_some(Committed { offset: row.start_offset, leader_epoch });
+                let position = SharePosition { start, lag: start.and(Some(row.lag)).filter(|lag| *lag >= 0) };
+                positions.insert(TopicPartition::new(&topic.topic_name, row.partition_index), position);
+            }
+        }
+    }
+    Ok(positions)
+}
+
+/// Sets start offsets of a group without members, and creates the group if it is missing.
+pub async fn set_start_offsets(
+    client: &mut Client,
+    id: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), Error> {
+    let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
+        let row = |(index, offset): (i32, &i64)| {
+            AlterShareGroupOffsetsRequestPartition::default().with_partition_index(index).with_start_offset(*offset)
+        };
+        let partitions = partitions.into_iter().map(row).collect();
+        AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name)).with_partitions(partitions)
+    };
+    let topics = by_topic(offsets).into_iter().map(topic).collect();
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(id).into()).with_topics(topics);
+
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let mut rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    rows.try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(Error::at_once)
+}
+
+/// Deletes the state of these topics in a group without members. Returns the outcome of each topic.
+pub async fn delete_offsets(
+    client: &mut Client,
+    id: &str,
+    topics: &[&str],
+) -> Result<BTreeMap<String, Result<(), Error>>, Error> {
+    let topic = |name: &&str| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name));
+    let request = DeleteShareGroupOffsetsRequest::default()
+        .with_group_id(text(id).into())
+        .with_topics(topics.iter().map(topic).collect());
+
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let rows = answer.responses.iter();
+    Ok(rows.map(|row| (row.topic_name.to_string(), check(row.error_code, row.error_message.as_ref()))).collect())
+}

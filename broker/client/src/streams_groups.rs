@@ -1,0 +1,127 @@
+//! What tools ask about streams groups (KIP-1071). Their offsets are those of [`groups`](crate::groups).
+
+use std::collections::BTreeSet;
+
+use milena_protocol::messages::streams_group::{
+    DescribedGroup, DescribedMember, DescribedSubtopology, StreamsGroupDescribeRequest, TaskIds,
+};
+
+use crate::{
+    client::{
+        Client, Coordinated, Error, To, TopicPartition,
+        error::{check_text, code},
+    },
+    groups::{Epochs, Group, Member},
+};
+
+/// A streams group with its topology.
+#[derive(Debug, Clone)]
+pub struct StreamsGroup {
+    /// The coordinator's node id.
+    pub coordinator: i32,
+    /// The coordinator's answer.
+    pub described: DescribedGroup,
+}
+
+/// Describes a streams group.
+pub async fn describe(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request = StreamsGroupDescribeRequest { group_ids: vec![id.into()], include_authorized_operations: false };
+    let answer = client.ask(To::Node(coordinator), |_| request).await?;
+    let described = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    check_text(described.error_code, described.error_message.as_deref())?;
+    Ok(StreamsGroup { coordinator, described })
+}
+
+impl StreamsGroup {
+    /// The topics that the application reads and does not own.
+    pub fn input_topics(&self) -> BTreeSet<&str> {
+        self.subtopologies().flat_map(|it| &it.source_topics).map(|name| &**name).collect()
+    }
+
+    /// The repartition and changelog topics. An input topic that serves as a changelog is not among them.
+    pub fn internal_topics(&self) -> BTreeSet<&str> {
+        let topics =
+            self.subtopologies().flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
+        &topics.map(|topic| &*topic.name).collect::<BTreeSet<_>>() - &self.input_topics()
+    }
+
+    /// The group in the form of a consumer group: a member owns the partitions that its active tasks read.
+    pub fn to_group(&self) -> Group {
+        let names = |tasks: &[TaskIds]| {
+            let names =
+                tasks.iter().flat_map(|it| it.partitions.iter().map(|index| format!("{}_{index}", it.subtopology_id)));
+            names.collect::<Vec<_>>()
+        };
+        let member = |member: &DescribedMember| Member {
+            id: member.member_id.to_string(),
+            instance_id: member.instance_id.as_deref().map(str::to_owned),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: self.partitions_of(&member.assignment.active_tasks),
+            target: Some((member.member_epoch, self.partitions_of(&member.target_assignment.active_tasks))),
+            is_upgraded: Some(!member.is_classic),
+            active_tasks: names(&member.assignment.active_tasks),
+            standby_tasks: names(&member.assignment.standby_tasks),
+        };
+
+        let group = &self.described;
+        Group {
+            id: group.group_id.to_string(),
+            coordinator: self.coordinator,
+            state: group.group_state.to_string(),
+            assignor: String::new(),
+            epochs: Some(Epochs { group: group.group_epoch, target_assignment: group.assignment_epoch }),
+            members: group.members.iter().map(member).collect(),
+        }
+    }
+
+    fn partitions_of(&self, tasks: &[TaskIds]) -> Vec<TopicPartition> {
+        let mut partitions = Vec::new();
+        for tasks in tasks {
+            let Some(part) = self.subtopologies().find(|it| it.subtopology_id == tasks.subtopology_id) else {
+                continue;
+            };
+            for topic in part.source_topics.iter().chain(part.repartition_source_topics.iter().map(|it| &it.name)) {
+                partitions.extend(tasks.partitions.iter().map(|index| TopicPartition::new(topic, *index)));
+            }
+        }
+        partitions
+    }
+
+    fn subtopologies(&self) -> impl Iterator<Item = &DescribedSubtopology> {
+        self.described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::messages::streams_group::{Assignment, DescribedTopology, TopicInfo};
+
+    use super::*;
+
+    #[test]
+    fn the_topology_gives_the_internal_topics_and_the_partitions_of_active_tasks() {
+        let topic = |name: &str| TopicInfo { name: name.into(), ..TopicInfo::default() };
+        let subtopology = DescribedSubtopology {
+            subtopology_id: "7".into(),
+            source_topics: vec!["table".into()],
+            repartition_source_topics: vec![topic("a-repartition")],
+            state_changelog_topics: vec![topic("table"), topic("a-changelog")],
+            ..DescribedSubtopology::default()
+        };
+        let task = |index| vec![TaskIds { subtopology_id: "7".into(), partitions: vec![index] }];
+        let assignment = Assignment { active_tasks: task(1), standby_tasks: task(0), ..Assignment::default() };
+        let described = DescribedGroup {
+            topology: Some(DescribedTopology { epoch: 0, subtopologies: Some(vec![subtopology]) }),
+            members: vec![DescribedMember { assignment, ..DescribedMember::default() }],
+            ..DescribedGroup::default()
+        };
+
+        let group = StreamsGroup { coordinator: 1, described };
+        assert_eq!(group.internal_topics(), ["a-changelog", "a-repartition"].into());
+        let member = group.to_group().members.remove(0);
+        assert_eq!(member.partitions, [TopicPartition::new("table", 1), TopicPartition::new("a-repartition", 1)]);
+        assert_eq!([member.active_tasks, member.standby_tasks], [["7_1"], ["7_0"]]);
+    }
+}

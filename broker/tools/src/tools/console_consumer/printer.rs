@@ -1,0 +1,191 @@
+//! Prints the records of a consumer or a share consumer until a limit, an error or a signal ends it.
+
+use std::{io::Write, ops::ControlFlow, time::Duration};
+
+use milena_client::{
+    Error,
+    consumer::{Acknowledge, Consumer, ShareConsumer},
+    records::Record,
+};
+use tokio::time::{Instant, timeout};
+
+use super::formatter::{Formatter, Origin};
+use crate::{
+    options::{Opt, Options, flag, value},
+    shell::{End, Shell},
+    signals::{impatience, interruption},
+};
+
+/// The options of both console consumers.
+pub(crate) const OPTIONS: &[Opt] = &[
+    value(&["max-messages"], "number", "End after so many records."),
+    value(&["timeout-ms"], "ms", "End when no record arrives for so long."),
+    value(&["formatter"], "class", "One of Kafka's own formatters."),
+    value(
+        &["formatter-property"],
+        "key=value",
+        "How records are printed: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, \
+         print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
+         value.deserializer, headers.deserializer.",
+    ),
+    value(&["formatter-config"], "file", "Properties file with the keys of --formatter-property."),
+    value(&["key-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for keys."),
+    value(&["value-deserializer"], "class", "A deserializer of org.apache.kafka.common.serialization, for values."),
+    flag(&["enable-systest-events"], "Print shutdown_complete at the end."),
+    value(&["property"], "key=value", "Deprecated: use --formatter-property."),
+    value(&["consumer-property"], "key=value", "Deprecated: use --command-property."),
+];
+
+/// Where records come from.
+pub(crate) enum Reader {
+    Consumer(Box<Consumer>),
+    /// With the acknowledgement for a printed record.
+    Share(Box<ShareConsumer>, Acknowledge),
+}
+
+impl Reader {
+    /// `take` returns what became of the record, and whether it wants another one.
+    async fn poll(&mut self, mut take: impl FnMut(Origin, &Record<'_>) -> (Fate, bool)) -> Result<(), Error> {
+        match self {
+            Self::Consumer(consumer) => {
+                let polling = consumer.poll(|partition, record| {
+                    let (_, wants_more) = take(Origin { partition: partition.partition, delivery_count: None }, record);
+                    if wants_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                });
+                polling.await
+            }
+            Self::Share(consumer, of_printed) => {
+                let polling = consumer.poll(|it| {
+                    let (fate, wants_more) = take(Origin { partition: it.partition, delivery_count: Some(it.delivery_count) }, it.record);
+                    let acknowledge = match fate {
+                        Fate::Printed => *of_printed,
+                        Fate::Skipped => Acknowledge::Reject,
+                        Fate::Failed => Acknowledge::Release,
+                    };
+                    if wants_more { ControlFlow::Continue(acknowledge) } else { ControlFlow::Break(acknowledge) }
+                });
+                polling.await
+            }
+        }
+    }
+
+    async fn close(self) {
+        match self {
+            Self::Consumer(consumer) => Box::pin(consumer.close()).await,
+            Self::Share(consumer, _) => Box::pin(consumer.close()).await,
+        }
+    }
+}
+
+/// What became of a record.
+#[derive(Clone, Copy)]
+enum Fate {
+    Printed,
+    /// It cannot be formatted, and the tool goes on.
+    Skipped,
+    /// The tool ends.
+    Failed,
+}
+
+/// Prints records and counts them.
+pub(crate) struct Printer {
+    formatter: Formatter,
+    skips_errors: bool,
+    /// Write each record at once: a commit must not cover records that are still in a buffer when the reader goes away.
+    is_unbuffered: bool,
+    count: i64,
+    count_max: i64,
+    silence_max: Duration,
+    line: Vec<u8>,
+}
+
+impl Printer {
+    /// The option `skip_option` makes it go on after a record that cannot be formatted.
+    pub(crate) fn new(options: &Options, skip_option: &str, shell: &Shell) -> Result<Self, End> {
+        let mut properties = shell.file_of(options, "formatter-config")?;
+        for (option, key) in [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")] {
+            if let Some(class) = options.value(option)? {
+                properties.set(key, class);
+            }
+        }
+        properties.set_pairs(options.values("formatter-property"));
+        let timeout_ms = options.parsed::<i64>("timeout-ms")?.and_then(|ms| u64::try_from(ms).ok());
+        Ok(Self {
+            formatter: Formatter::new(options.value("formatter")?, &properties)?,
+            skips_errors: options.has(skip_option),
+            is_unbuffered: false,
+            count: 0,
+            count_max: options.parsed("max-messages")?.filter(|count| *count != -1).unwrap_or(i64::MAX),
+            silence_max: timeout_ms.map_or(Duration::MAX, Duration::from_millis),
+            line: Vec::new(),
+        })
+    }
+
+    /// Prints records, closes the reader, and reports their number.
+    pub(crate) async fn run(mut self, mut reader: Reader, options: &Options, shell: &mut Shell) -> Result<(), End> {
+        let ended = tokio::select! {
+            ended = self.print_all(&mut reader, shell) => ended,
+            end = interruption()? => Err(end),
+        };
+        // A second Ctrl-C does not wait for a coordinator that is gone.
+        tokio::select! {
+            () = reader.close() => {}
+            Ok(_) = impatience() => {}
+        }
+
+        shell.complain(format_args!("Processed a total of {} messages", self.count));
+        if options.has("enable-systest-events") {
+            shell.say("shutdown_complete");
+        }
+        ended
+    }
+
+    async fn print_all(&mut self, reader: &mut Reader, shell: &mut Shell) -> Result<(), End> {
+        self.is_unbuffered = !matches!(reader, Reader::Consumer(consumer) if !consumer.commits());
+        let mut last_record = Instant::now();
+        while self.count < self.count_max {
+            let (count_before, time_left) = (self.count, self.silence_max.saturating_sub(last_record.elapsed()));
+            let mut printed = Ok(Fate::Printed);
+            let polling = reader.poll(|origin, record| {
+                printed = self.print(origin, record, shell);
+                (*printed.as_ref().unwrap_or(&Fate::Failed), printed.is_ok() && self.count < self.count_max)
+            });
+            let error = match timeout(time_left, polling).await {
+                Ok(polled) => polled.err().map(|error| error.with_class()),
+                Err(_) => Some("org.apache.kafka.common.errors.TimeoutException".to_owned()),
+            };
+            printed?;
+            shell.output().flush().map_err(|_| output_closed(shell))?;
+            if let Some(error) = error {
+                shell.complain(format_args!("ERROR Error processing message, terminating consumer process: {error}"));
+                break;
+            }
+            if self.count > count_before {
+                last_record = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    fn print(&mut self, origin: Origin, record: &Record<'_>, shell: &mut Shell) -> Result<Fate, End> {
+        self.count += 1;
+        self.line.clear();
+        match self.formatter.format(origin, record, &mut self.line).map_err(|error| error.with_class()) {
+            Ok(()) => shell.output().write_all(&self.line).map_err(|_| output_closed(shell))?,
+            Err(error) if self.skips_errors => {
+                shell.complain(format_args!("ERROR Error processing message, skipping this message: {error}"));
+                return Ok(Fate::Skipped);
+            }
+            Err(error) => return Err(End::failed(format!("ERROR Unknown error when running consumer: {error}"))),
+        }
+        if self.is_unbuffered {
+ shell.output().flush().map_err(|_| output_closed(shell))?;
+}
+Ok(Fate::Printed)
+    }
+}
+
+fn output_closed(shell: &mut Shell) -> End {
+    shell.complain("Unable to write to standard out, closing consumer.");
+    End::said("")
+}

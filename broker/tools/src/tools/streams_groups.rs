@@ -1,0 +1,260 @@
+//! `kafka-streams-groups.sh` (`org.apache.kafka.tools.streams.StreamsGroupCommand`).
+//!
+//! What brokers refuse is told on standard output.
+
+mod describe;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::{
+    Client, Error, TopicPartition,
+    error::code,
+    groups::GroupKind,
+    streams_groups::{self, StreamsGroup},
+};
+
+use super::streams_application_reset::is_named_as_internal;
+use crate::{
+    group_tools::{
+        self, deletion, error_text, requires_one_of,
+        reset::{self, Offsets, PLACES, Place, Reset},
+    },
+    offsets_file::Plan,
+    options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
+    shell::{End, Shell},
+    topic_changes,
+};
+
+const OPTIONS: &[Opt] = &[
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    flag(&["list"], "List all streams groups."),
+    flag(&["describe"], "Show the lag of a running group; or its members, or its state."),
+    flag(&["delete"], "Delete groups without members, with their offsets."),
+    flag(&["delete-offsets"], "Delete a group's offsets of some input topics."),
+    flag(&["reset-offsets"], "Set a group's offsets. It needs --dry-run or --execute."),
+    value(&["group"], "group", "The group. May be repeated, except to delete offsets."),
+    flag(&["all-groups"], "All streams groups."),
+    value(&["input-topic"], "topic", "A topic, or some of its partitions as in topic1:0,1,2. May be repeated."),
+    flag(&["all-input-topics"], "All source topics that the group has offsets for."),
+    value(&["timeout"], "ms", "How long an operation may take; 30000 by default."),
+    flag(&["members"], "describe: the members of the group, and their tasks."),
+    flag(&["offsets"], "describe: the lag (the default)."),
+    optional(&["state"], "state,…", "describe: the state of the group. list: show states, or only groups in these states."),
+    flag(&["verbose"], "describe: show more."),
+    flag(&["dry-run"], "reset-offsets: only show the new offsets."),
+    flag(&["execute"], "reset-offsets: change the offsets."),
+    flag(&["export"], "reset-offsets: print the new offsets as CSV."),
+    value(&["delete-internal-topic"], "topic", "reset-offsets: also delete this topic. May be repeated."),
+    flag(&["delete-all-internal-topics"], "reset-offsets, delete: also delete the repartition and changelog topics."),
+];
+
+const KIND: GroupKind = GroupKind::Streams;
+const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
+
+pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
+    let known = [OPTIONS, reset::OPTIONS, &[reset::TO_CURRENT]].concat();
+    let options = Options::parse("This tool helps to list, or describe streams groups.", &known, arguments)?;
+    check_options(&options)?;
+    let Some(action) = options.only_one_of(&ACTIONS) else {
+        let actions = "--list, --describe, --delete, --reset-offsets, or --delete-offsets";
+        return Err(options.usage(format!("Command must include exactly one action: {actions}.")));
+    };
+
+    let client = &mut group_tools::client(&options, shell)?;
+    match action {
+        "list" => group_tools::print_list(client, KIND, &STATES, &options, shell).await,
+        "describe" => describe::run(client, &options, shell).await,
+        "delete" => delete(client, &options, shell).await,
+        "reset-offsets" => Box::pin(reset_offsets(client, &options, shell)).await,
+        _ => delete_offsets(client, &options, shell).await,
+    }
+}
+
+fn check_options(options: &Options) -> Result<(), End> {
+    group_tools::check_available(options)?;
+    options.required("bootstrap-server")?;
+    for action in ["describe", "delete", "reset-offsets"] {
+        requires_one_of(options, action, &["all-groups", "group"])?;
+    }
+    group_tools::check_views(options)?;
+    requires_one_of(options, "delete-all-internal-topics", &["delete", "reset-offsets"])?;
+
+    let has = |name| options.has(name);
+    let (has_topics, resets, executes) = (has("input-topic") || has("all-input-topics"), has("reset-offsets"), has("execute"));
+    let groups = options.values("group");
+    let several = format!("Option [delete-offsets] supports only one [group] at a time, but found: [{}]", groups.join(", "));
+    for (is_wrong, rule) in [
+        (has("delete") && has_topics, "Kafka Streams does not support topic-specific offset deletion from a streams group."),
+        (
+            has("delete-offsets") && (groups.is_empty() || !has_topics),
+            "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]",
+        ),
+        (has("delete-offsets") && groups.len() > 1, &several),
+        (resets && executes && has("dry-run"), reset::EXECUTE_AND_DRY_RUN),
+        (resets && !executes && !has("dry-run"), "Option [reset-offsets] takes the option: [execute] or [dry-run]"),
+        (
+            has("delete-all-internal-topics") && resets && !executes,
+            "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
+        ),
+        (
+            has("delete-internal-topic") && !(resets && executes),
+            "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+        ),
+        (!resets && (executes || has("dry-run")), "Only Option [reset-offsets] accepts [execute] or [dry-run]"),
+    ] {
+        if is_wrong {
+            return Err(options.usage(rule));
+        }
+    }
+
+    reset::check_places(options, &PLACES)?;
+    options.excludes("group", &["all-groups", "list"])?;
+    options.excludes("input-topic", &["list", "describe"])
+}
+
+fn failed(error: Error) -> End {
+    group_tools::failed(KIND, &error.with_class())
+}
+
+async fn described(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
+    client.operation("describeStreamsGroups", async |client| streams_groups::describe(client, id).await).await
+}
+
+/// The partitions of input topics among `present`.
+async fn input_partitions(client: &mut Client, id: &str, present: &Offsets) -> Result<BTreeSet<TopicPartition>, End> {
+    let group = described(client, id).await.map_err(failed)?;
+    let topics = group.input_topics();
+    Ok(present.keys().filter(|partition| topics.contains(&*partition.topic)).cloned().collect())
+}
+
+/// The internal topics of a group that may be deleted: those with a name that Kafka Streams gives.
+async fn internal_topics(client: &mut Client, id: &str, shell: &mut Shell) -> Result<Vec<String>, Error> {
+    let group = described(client, id).await?;
+    let (named, others): (Vec<_>, Vec<_>) = group.internal_topics().into_iter().partition(|topic| is_named_as_internal(topic, id));
+    for topic in others {
+        shell.say(error_text(&format!(
+            "The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
+        )));
+    }
+    Ok(named.into_iter().map(str::to_owned).collect())
+}
+
+async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
+    let groups = group_tools::chosen(client, KIND, options).await?;
+    let mut topics = BTreeMap::new();
+    for id in groups.iter().filter(|_| options.has("delete-all-internal-topics")) {
+        match internal_topics(client, id, shell).await {
+            Ok(names) => _ = topics.insert(id.clone(), names),
+            Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
+            Err(error) => shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class()))),
+        }
+    }
+
+    let outcomes = deletion::delete(client, KIND, groups).await?;
+    topics.retain(|id, names| !names.is_empty() && outcomes.get(id).is_some_and(Result::is_ok));
+    let mut failures = Vec::new();
+    for (id, names) in &topics {
+        let mut first_error = None;
+        for name in names {
+            if let Err(error) = topic_changes::delete(client, &[name]).await {
+                shell.say(format_args!("Failed to delete internal topic: {name}"));
+                first_error.get_or_insert(error.with_class());
+            }
+        }
+        failures.extend(first_error.map(|error| format!("* Internal topics of the streams group '{id}' could not be deleted due to: {error}")));
+    }
+
+    shell.say(deletion::summary(KIND, &outcomes));
+    if !failures.is_empty() {
+        shell.say(format_args!("Deletion of some associated internal topics failed:\n{}", failures.join("\n")));
+    } else if !topics.is_empty() {
+        let ids = topics.into_keys().collect::<Vec<_>>().join("', '");
+        shell.say(format_args!("Deletion of associated internal topics of the streams groups ('{ids}') was successful."));
+    }
+    Ok(())
+}
+
+async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
+    let id = options.required("group")?;
+    if !options.has("all-input-topics") {
+        return deletion::delete_offsets(client, KIND, id, &options.values("input-topic"), shell).await;
+    }
+
+    let present = reset::committed(client, id).await.map_err(failed)?;
+    let partitions = input_partitions(client, id, &present).await?;
+    let named: Vec<String> = partitions.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
+    deletion::delete_offsets(client, KIND, id, &named.iter().map(String::as_str).collect::<Vec<_>>(), shell).await
+}
+
+async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
+    let groups = group_tools::chosen(client, KIND, options).await?;
+    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &groups)? };
+    let mut plan = Plan::new();
+    for id in groups {
+        let is_inactive = reset.is_inactive(client, &id, shell).await?;
+        let offsets = if is_inactive { reset_group(client, &reset, &id, shell).await? } else { Offsets::new() };
+        // An application that loses its state and keeps its offsets computes wrong results.
+        if options.has("execute") && !offsets.is_empty() {
+            delete_topics_after_reset(client, options, &id, shell).await;
+        }
+        plan.insert(id, offsets);
+    }
+
+    if options.has("export") {
+        reset::export(&plan, options, shell);
+    } else {
+        shell.say(table(&plan));
+    }
+    Ok(())
+}
+
+async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &mut Shell) -> Result<Offsets, End> {
+    let (present, topics) = (reset::committed(client, id).await.map_err(failed)?, reset.options.values("input-topic"));
+    let wanted = if matches!(reset.place, Place::These(_)) {
+        BTreeSet::new()
+    } else if reset.options.has("all-input-topics") {
+        input_partitions(client, id, &present).await?
+    } else if topics.is_empty() {
+        return Err(reset.options.usage(reset::NO_SCOPE));
+    } else {
+        reset::partitions(client, &topics).await.map_err(|error| group_tools::failed(KIND, &error.message))?
+    };
+
+    if !wanted.iter().all(|partition| present.contains_key(partition)) {
+        shell.say(error_text(&format!("One or more topics are not part of the group '{id}'.")));
+        return Ok(Offsets::new());
+    }
+    reset.apply(client, id, wanted, &present, shell).await
+}
+
+async fn delete_topics_after_reset(client: &mut Client, options: &Options, id: &str, shell: &mut Shell) {
+    let names = if options.has("delete-all-internal-topics") {
+        internal_topics(client, id, shell).await
+    } else {
+        Ok(options.values("delete-internal-topic").into_iter().map(str::to_owned).collect())
+    };
+    let deleted = match names {
+        Ok(names) if !names.is_empty() => topic_changes::delete(client, &names).await,
+        names => names.map(drop),
+    };
+
+    let reason = match deleted {
+        Ok(()) => return,
+        Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => "because the topics do not exist.".to_owned(),
+        Err(error) => format!("due to {}", error.with_class()),
+    };
+    shell.say(error_text(&format!("Deleting internal topics for group '{id}' failed {reason}")));
+}
+
+fn table(plan: &Plan) -> String {
+    let line = |group: &str, topic: &str, partition: &str, offset: &str| format!("\n{group:<30} {topic:<30} {partition:<10} {offset:<15}");
+    let mut text = if plan.is_empty() { String::new() } else { line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET") };
+    for (group, offsets) in plan {
+        for (TopicPartition { topic, partition }, offset) in offsets {
+            text += &line(group, topic, &partition.to_string(), &offset.to_string());
+        }
+    }
+    text
+}
