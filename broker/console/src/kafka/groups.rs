@@ -10,11 +10,12 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest, list_groups_response::ListedGroup};
+use kafka_protocol::messages::{ListGroupsRequest, list_groups_response::ListedGroup};
 use milena_client::{
-    Client, Coordinated, Error, To, TopicPartition, by_topic, check,
-    groups::{self, Positions},
-    text, timestamp,
+    Client, Error, To, TopicPartition, by_topic, check,
+    groups::{Group, GroupKind},
+    lag::Standing,
+    timestamp,
 };
 
 use super::{
@@ -58,12 +59,12 @@ pub(crate) async fn find(pool: &Pool, id: &str) -> Result<ListedGroup, Error> {
     found.ok_or_else(|| failures.pop().map_or_else(absent, |(_, error)| error))
 }
 
-pub(crate) async fn committed(pool: &Pool, group: &ListedGroup) -> Result<Positions, Error> {
-    pool.read(async |client| groups::committed(client, &group.group_id).await).await
+pub(crate) async fn standing(pool: &Pool, group: &ListedGroup) -> Result<Standing, Error> {
+    pool.read(async |client| Box::pin(Standing::read(client, GroupKind::of(group), &group.group_id)).await).await
 }
 
-pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<groups::Group, Error> {
-    pool.read(async |client| groups::describe(client, &group.group_id).await).await
+pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<Group, Error> {
+    pool.read(async |client| Box::pin(GroupKind::of(group).describe(client, &group.group_id)).await).await
 }
 
 /// The columns of a group in the list of groups.
@@ -77,30 +78,24 @@ pub(crate) struct Summary {
 /// Returns a summary of each group whose coordinator answers in time.
 pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<String, Summary> {
     let one = async |group: &&ListedGroup| {
-        let committed = committed(pool, group).await.ok()?;
+        let standing = standing(pool, group).await.ok()?;
         let members = describe(pool, group).await.ok().map(|group| group.members.len());
-        Some((group.group_id.to_string(), members, committed))
+        Some((group.group_id.to_string(), members, standing))
     };
     let time_is_over = tokio::time::sleep(Duration::from_secs(6));
     let found: Vec<_> = stream::iter(groups).map(one).buffer_unordered(4).take_until(time_is_over).collect().await;
 
     let partitions: BTreeSet<_> =
-        found.iter().flatten().flat_map(|(.., committed)| committed.keys().cloned()).collect();
+        found.iter().flatten().flat_map(|(.., standing)| standing.positions.keys().cloned()).collect();
     let ends = match Layout::around(pool, &partitions).await {
         Ok(layout) => layout.offsets(pool, &partitions, timestamp::LATEST).await,
         Err(_) => Offsets::new(),
     };
-    let summary = |(id, members, committed): (String, Option<usize>, Positions)| {
-        let topics = by_topic(&committed).into_keys().map(str::to_owned).collect();
-        (id, Summary { members, topics, lag: lag(&committed, &ends) })
+    let summary = |(id, members, standing): (String, Option<usize>, Standing)| {
+        let topics = by_topic(&standing.positions).into_keys().map(str::to_owned).collect();
+        (id, Summary { members, topics, lag: standing.total_lag(&ends) })
     };
     found.into_iter().flatten().map(summary).collect()
-}
-
-/// Sums the lag of all partitions that have a committed offset.
-pub(crate) fn lag(committed: &Positions, ends: &Offsets) -> Option<i64> {
-    let mut lags = committed.iter().map(|(it, position)| Some(ends.get(it)?.saturating_sub(position.offset).max(0)));
-    lags.try_fold(0_i64, |sum, lag| Some(sum.saturating_add(lag?))).filter(|_| !committed.is_empty())
 }
 
 /// The unread part of a partition.
@@ -142,11 +137,4 @@ pub(crate) async fn unread(
     };
     _ = tokio::time::timeout(Duration::from_secs(3), read).await;
     found
-}
-
-pub(crate) async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
-    let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(id).into()]);
-    let answer = client.ask(To::Node(coordinator), |_| request).await?;
-    answer.results.iter().try_for_each(|row| check(row.error_code, None))
 }

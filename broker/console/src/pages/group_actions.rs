@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join;
 use jiff::Timestamp;
 use maud::{Markup, html};
-use milena_client::{TopicPartition, by_topic, groups::commit, timestamp};
+use milena_client::{
+    TopicPartition, by_topic,
+    groups::{self as requests, GroupKind},
+    timestamp,
+};
 
 use super::Outcome;
 use crate::{
@@ -28,18 +32,21 @@ const TARGETS: [(&str, &str); 5] = [
     ("--to-offset", "An offset"),
     ("--shift-by", "Shift by a number"),
 ];
+/// The tool for share groups has only the first targets.
+const SHARE_TARGETS: usize = 3;
 const ACTIVE: &str = "The group has members. Stop its consumers first.";
 
 pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let (pool, id) = (visit.pool(), visit.text("id"));
     let group = groups::find(pool, id).await?;
-    let committed = groups::committed(pool, &group).await?;
+    let (kind, committed) = (GroupKind::of(&group), groups::standing(pool, &group).await?.positions);
     let back = link("group", &[("id", id)]);
 
     let mut form = Form::new(visit, format!("Reset the offsets of {id}"), &back);
     let topics = by_topic(&committed).into_keys().map(|topic| (topic, topic));
     let topic = form.choice("topic", "Topic", [("", "All of the group")].into_iter().chain(topics));
-    let target = form.choice("target", "Reset to", TARGETS);
+    let targets = TARGETS.into_iter().take(if kind == GroupKind::Share { SHARE_TARGETS } else { TARGETS.len() });
+    let target = form.choice("target", "Reset to", targets);
     let text = form.line("at", "Time, offset or number", "");
     let (number, problem) = match target.as_str() {
         "--to-datetime" => (parse_time(&text, now_ms()), TIME_FORMS),
@@ -98,17 +105,22 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
 
     let time = Timestamp::from_millisecond(number).unwrap_or_default().strftime("%Y-%m-%dT%H:%M:%S.%3f").to_string();
     let (number, mut arguments) = (number.to_string(), vec!["--reset-offsets", "--execute", "--group", id]);
-    arguments.extend(if topic.is_empty() { vec!["--all-topics"] } else { vec!["--topic", &topic] });
+    match kind {
+        // --all-input-topics would leave out the repartition topics.
+        GroupKind::Streams => arguments.extend(by_topic(&new).into_keys().flat_map(|topic| ["--input-topic", topic])),
+        _ if topic.is_empty() => arguments.push("--all-topics"),
+        _ => arguments.extend(["--topic", &topic]),
+    }
     arguments.extend(match target.as_str() {
         "--to-datetime" => vec![target.as_str(), &time],
         "--to-offset" | "--shift-by" => vec![target.as_str(), &number],
         _ => vec![target.as_str()],
     });
-    form.command("consumer-groups", &arguments);
+    form.command(&tool(kind), &arguments);
 
     if form.is_ready() {
         let action = format!("reset {} offsets of group {id}", new.len());
-        match visit.change(&action, async |client| commit(client, id, &new).await).await {
+        match visit.change(&action, async |client| kind.set_offsets(client, id, &new).await).await {
             Ok(()) => return Ok(form.done(&back)),
             Err(error) => form.refuse("", &error),
         }
@@ -119,26 +131,34 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
 pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     let (pool, id) = (visit.pool(), visit.text("id"));
     let group = groups::find(pool, id).await?;
-    let offsets = groups::committed(pool, &group).await?.len();
+    let (kind, offsets) = (GroupKind::of(&group), groups::standing(pool, &group).await?.positions.len());
+    let (noun, key) = match kind {
+        GroupKind::Share => ("start offset", "share.auto.offset.reset"),
+        _ => ("committed offset", "auto.offset.reset"),
+    };
 
     let mut form = Form::new(visit, format!("Delete {id}"), link("group", &[("id", id)]));
     form.require("", !is_active(&group.group_state), ACTIVE);
     form.effect(html! {
         p.notice.bad {
-            "This deletes " (counted(offsets, "committed offset")) ". "
-            "Consumers of this group will start where auto.offset.reset says."
+            "This deletes " (counted(offsets, noun)) ". "
+            "Consumers of this group will start where " (key) " says."
         }
     });
     form.confirm(id);
-    form.command("consumer-groups", &["--delete", "--group", id]);
+    form.command(&tool(kind), &["--delete", "--group", id]);
 
     if form.is_ready() {
-        match visit.change(&format!("delete group {id}"), async |client| groups::delete(client, id).await).await {
+        match visit.change(&format!("delete group {id}"), async |client| requests::delete(client, id).await).await {
             Ok(()) => return Ok(form.done("./groups")),
             Err(error) => form.refuse("", &error),
         }
     }
     Ok(form.show("Delete group"))
+}
+
+fn tool(kind: GroupKind) -> String {
+    format!("{}-groups", kind.name())
 }
 
 /// Returns whether a group has members. An old broker reports no state, and refuses the change itself.

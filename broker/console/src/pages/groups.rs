@@ -6,7 +6,7 @@ use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::{
     TopicPartition, by_topic,
-    groups::{Group, Member},
+    groups::{Group, GroupKind, Member},
     lag, timestamp,
 };
 
@@ -68,19 +68,21 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let (pool, id) = (visit.pool(), visit.text("id"));
     let listed = groups::find(pool, id).await?;
-    let (described, committed) = join(groups::describe(pool, &listed), groups::committed(pool, &listed)).await;
-    let committed = committed?;
+    let (described, standing) = join(groups::describe(pool, &listed), groups::standing(pool, &listed)).await;
+    let (kind, standing) = (GroupKind::of(&listed), standing?);
     // The members of other group types, such as Connect's, cannot be described.
     let group = described.as_ref().ok().cloned().unwrap_or_default();
 
     let owned = group.members.iter().flat_map(|member| &member.partitions);
-    let partitions: BTreeSet<TopicPartition> = owned.chain(committed.keys()).cloned().collect();
+    let partitions: BTreeSet<TopicPartition> = owned.chain(standing.positions.keys()).cloned().collect();
     let layout = Layout::around(pool, &partitions).await?;
     let offsets =
         async |time| if visit.wants_all() { layout.offsets(pool, &partitions, time).await } else { Offsets::new() };
     let (starts, ends) = Box::pin(join(offsets(timestamp::EARLIEST), offsets(timestamp::LATEST))).await;
-    let mut progress = lag::combine(&group, &committed, &ends);
+    let mut progress = lag::combine(&group, &standing.positions, &ends);
     progress.sort_by(|one, other| one.partition.cmp(&other.partition));
+    // Members of a share group have partitions in common.
+    progress.dedup_by(|one, other| one.partition == other.partition);
 
     let (shown, pager) = view::paged(visit, &progress);
     let unread = shown.iter().filter_map(|it| {
@@ -91,6 +93,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         @for it in shown { tr {
             @let (topic, partition) = (&it.partition.topic, it.partition.partition.to_string());
+            @let lag = standing.lag(&it.partition, &ends);
             td.wrap { (topic_links(std::slice::from_ref(topic))) }
             td.number { (partition) }
             td.number { @if let Some(position) = it.committed {
@@ -99,24 +102,25 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
                 a href=(link("topic", &place)) { (count(position.offset)) }
             } }
             td.number { (cell(visit, it.end.map(count))) }
-            td.number { (cell(visit, it.lag().map(|lag| count(lag.max(0))))) }
+            td.number { (cell(visit, lag.map(count))) }
             td.number { (cell(visit, match unread.get(&it.partition) {
                 Some(Unread::Since(time)) => Some(*time).filter(|time| *time >= 0).map(age),
                 Some(Unread::Markers) => Some("only markers".to_owned()),
-                None => it.lag().filter(|lag| *lag <= 0).map(|_| "0 s".to_owned()),
+                None => lag.filter(|lag| *lag == 0).map(|_| "0 s".to_owned()),
             })) }
-            td.wrap { @if let Some(owner) = it.owner { (Text(&owner.client_id)) } }
+            td.wrap { (Text(&consumers(&group, &it.partition))) }
         } }
     };
 
     let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
-    let total = groups::lag(&committed, &ends);
+    let total = standing.total_lag(&ends);
     let to = |route| link(route, &[("id", id)]);
     let actions = html! {
         (action(visit, "risky", "Delete group", &to("delete-group")))
         (action(visit, "primary", "Reset offsets", &to("reset-offsets")))
     };
-    let columns = ["Topic", ">Partition", ">Committed", ">End", ">Lag", ">Oldest unread", "Consumer"];
+    let position = if kind == GroupKind::Share { ">Start offset" } else { ">Committed" };
+    let columns = ["Topic", ">Partition", position, ">End", ">Lag", ">Oldest unread", "Consumer"];
     let table = view::table(&columns, rows, view::empty("No offsets", "The group has committed none."));
     let content = html! {
         (heading(Some(("./groups", "Groups")), html! { (Text(id)) " " (state(&listed.group_state)) }, actions))
@@ -129,7 +133,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         }
         (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount))
         (view::card("Partitions", html! { (table) (pager) }))
-        (view::card("Members", described.as_ref().map_or_else(view::failure, members)))
+        (view::card("Members", described.as_ref().map_or_else(view::failure, |group| members(group, kind))))
     };
     Ok(live(visit, id, content))
 }
@@ -149,7 +153,18 @@ fn history(visit: &Visit<'_>, id: &str, lag: Option<i64>) -> Vec<(i64, f64)> {
     samples.iter().copied().collect()
 }
 
-fn members(group: &Group) -> Markup {
+/// The client id of the member that reads a partition, or the number of members if there are several.
+fn consumers(group: &Group, partition: &TopicPartition) -> String {
+    let readers: Vec<&Member> = group.members.iter().filter(|member| member.partitions.contains(partition)).collect();
+    match readers[..] {
+        [] => String::new(),
+        [member] => member.client_id.clone(),
+        _ => counted(readers.len(), "member"),
+    }
+}
+
+fn members(group: &Group, kind: GroupKind) -> Markup {
+    let has_tasks = kind == GroupKind::Streams;
     let assignment = |member: &Member| {
         let topics = by_topic(member.partitions.iter().map(|partition| (partition, ())));
         let lines = topics.into_iter().map(|(topic, partitions)| {
@@ -167,10 +182,15 @@ fn members(group: &Group) -> Markup {
             td { code { (Text(member.host.trim_start_matches('/'))) } }
             td.wrap { code { (Text(member.instance_id.as_ref().unwrap_or(&member.id))) } }
             td.wrap { (Text(&assignment(member))) }
+            @if has_tasks {
+                td.wrap { (Text(&member.active_tasks.join(", "))) }
+                td.wrap { (Text(&member.standby_tasks.join(", "))) }
+            }
         } }
     };
     let none = view::empty("No members", "No consumer of this group is running.");
-    html! { (view::table(&["Client id", "Host", "Member", "Assignment"], rows, none)) (more) }
+    let columns = ["Client id", "Host", "Member", "Assignment", "Active tasks", "Standby tasks"];
+    html! { (view::table(&columns[..if has_tasks { 6 } else { 4 }], rows, none)) (more) }
 }
 
 fn topic_links(topics: &[String]) -> Markup {

@@ -7,6 +7,7 @@
 
 mod browser;
 mod clicks;
+mod groups;
 mod http;
 mod reading;
 mod safety;

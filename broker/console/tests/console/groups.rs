@@ -1,0 +1,75 @@
+//! Tests the pages and actions of share groups and streams groups.
+
+use std::collections::BTreeMap;
+
+use milena_client::{Client, Coordinated, Servers, Settings, To, addresses};
+use milena_protocol::messages::streams_group::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
+use milena_test_nodes::{Nodes, until};
+
+use crate::{
+    http::Http,
+    setup::{keys, open_console, produce, until_output},
+};
+
+const SETTINGS: &str = "share.coordinator.state.topic.num.partitions=1
+    share.coordinator.state.topic.replication.factor=1
+    share.coordinator.state.topic.min.isr=1
+    group.streams.initial.rebalance.delay.ms=0";
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn share_groups_and_streams_groups_are_shown_reset_and_deleted() {
+    let nodes = Nodes::started(1, SETTINGS);
+    nodes.run("topics --create --topic jobs --partitions 1");
+    produce(&nodes, "-t jobs", "key:job\n".repeat(77).as_bytes());
+    let console = open_console(&nodes, &keys());
+    let http = Http::to(&console);
+
+    nodes.run("share-groups --reset-offsets --group workers --topic jobs --to-earliest --execute");
+    nodes.run("console-share-consumer --group workers --topic jobs --max-messages 11");
+    until("the list has the lag", || http.get("groups?all=1").body.contains(">66<").then_some(()));
+    http.get("group?id=workers&all=1").expect(200, "Start offset");
+    assert!(!http.get("reset-offsets?id=workers").body.contains("--shift-by"));
+    http.act("reset-offsets?id=workers&target=--to-latest", &[("confirm", "workers")]).expect(303, "");
+    until_output(&nodes, "share-groups --describe --group workers", " 77 ", true);
+
+    heartbeat(&nodes, 0);
+    http.get("group?id=app&all=1").expect(200, ">7_0<");
+    http.get("delete-group?id=app").expect(200, "streams-groups");
+    heartbeat(&nodes, -1);
+    nodes.run("consumer-groups --reset-offsets --group app --topic jobs --to-offset 22 --execute");
+    http.get("group?id=app&all=1").expect(200, ">55<");
+    http.act("reset-offsets?id=app&target=--shift-by&at=11", &[("confirm", "app")]).expect(303, "");
+    http.get("group?id=app&all=1").expect(200, ">44<");
+
+    for id in ["workers", "app"] {
+        http.act(&format!("delete-group?id={id}"), &[("confirm", id)]).expect(303, "");
+    }
+    http.get("groups").expect(200, "No groups yet");
+}
+
+/// Joins the streams group `app` with epoch 0, or leaves it with epoch -1.
+fn heartbeat(nodes: &Nodes, member_epoch: i32) {
+    let subtopology =
+        Subtopology { subtopology_id: "7".into(), source_topics: vec!["jobs".into()], ..Subtopology::default() };
+    let request = StreamsGroupHeartbeatRequest {
+        group_id: "app".into(),
+        member_id: "member".into(),
+        member_epoch,
+        rebalance_timeout_ms: 60_000,
+        topology: (member_epoch == 0).then(|| Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        ..StreamsGroupHeartbeatRequest::default()
+    };
+
+    let (settings, servers) = (Settings::read(&BTreeMap::new()).unwrap(), addresses(&nodes.bootstrap()).unwrap());
+    let mut client = Client::new(settings, servers, Servers::Brokers, |_| ());
+    let sent = client.operation("heartbeat", async |client| {
+        let coordinator = client.coordinator(Coordinated::Group, "app").await?;
+        milena_client::check(client.ask(To::Node(coordinator), |_| request.clone()).await?.error_code, None)
+    });
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(sent).unwrap();
+}
