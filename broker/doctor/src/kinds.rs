@@ -196,7 +196,7 @@ kinds! {
     }
     INTERNAL_TOPIC_ONE_REPLICA "internal-topic-one-replica" Warning {
         title: "An internal topic has only one replica",
-        consequence: "While one broker is down, some consumer groups or transactions stop. If its disk is lost, so is \
+        consequence: "While one broker is down, some groups or transactions stop. If its disk is lost, so is \
             their state.",
         cure: "Add replicas.",
     }
@@ -215,6 +215,12 @@ kinds! {
         consequence: "Transactional producers wait for ever, with COORDINATOR_NOT_AVAILABLE.",
         cure: "Start more brokers, or lower transaction.state.log.replication.factor and \
             transaction.state.log.min.isr and restart the broker.",
+    }
+    SHARE_GROUPS_IMPOSSIBLE "share-groups-impossible" Error {
+        title: "The cluster has too few brokers to create __share_group_state",
+        consequence: "Share consumers join their group, and get no partitions.",
+        cure: "Start more brokers, or lower share.coordinator.state.topic.replication.factor and \
+            share.coordinator.state.topic.min.isr and restart the broker.",
     }
     MIN_ISR_ONE "min-isr-one" Warning {
         title: "Topics accept writes with only one replica in sync",

@@ -8,7 +8,9 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResult,
 };
 use milena_client::{
-    Client, Error, To, check, text,
+    Client, Error, To, check,
+    groups::{self, GroupKind},
+    text,
     throttles::{FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS},
 };
 
@@ -30,10 +32,12 @@ const BROKER: i8 = 4;
 const DYNAMIC_DEFAULT: i8 = 3;
 
 const MIN_ISR: &str = "min.insync.replicas";
+const SHARE_STATE: &str = "__share_group_state";
 /// The internal topics that brokers create on demand, with the config key of their replication factor.
-const ON_DEMAND: [(&str, &str, &Kind); 2] = [
+const ON_DEMAND: [(&str, &str, &Kind); 3] = [
     ("__consumer_offsets", "offsets.topic.replication.factor", &kinds::GROUPS_IMPOSSIBLE),
     ("__transaction_state", "transaction.state.log.replication.factor", &kinds::TRANSACTIONS_IMPOSSIBLE),
+    (SHARE_STATE, "share.coordinator.state.topic.replication.factor", &kinds::SHARE_GROUPS_IMPOSSIBLE),
 ];
 
 /// The configs of one broker or topic, by key.
@@ -48,7 +52,7 @@ struct Value {
 
 pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
     let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
-        let keys = [LEADER_RATE, FOLLOWER_RATE, ON_DEMAND[0].1, ON_DEMAND[1].1];
+        let keys = [LEADER_RATE, FOLLOWER_RATE, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
         let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
         rows.first().map_or(Ok(Configs::new()), configs)
     })
@@ -68,7 +72,21 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
             (Err(error), _) => gaps.push(format!("topic {}: {error}", row.resource_name)),
         }
     }
-    report.add("configs", seen.findings(), gaps);
+
+    // Most files for one node leave the factor of this topic at 3, which does no harm without share groups.
+    let mut findings = seen.findings();
+    if let Some(index) = findings.iter().position(|finding| finding.id == kinds::SHARE_GROUPS_IMPOSSIBLE.id) {
+        let is_used = within(SHORT, has_share_groups(client, layout)).await;
+        if !is_used.inspect_err(|error| gaps.push(format!("share groups: {error}"))).unwrap_or(false) {
+            findings.remove(index);
+        }
+    }
+    report.add("configs", findings, gaps);
+}
+
+async fn has_share_groups(client: &mut Client, layout: &Layout) -> Result<bool, Error> {
+    layout.require_all_brokers()?;
+    Ok(groups::list(client, &[], &[]).await?.iter().any(|group| GroupKind::of(group) == GroupKind::Share))
 }
 
 async fn describe(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_client::{
     Client, Error, ListedOffset, TopicPartition,
-    groups::{self, Positions},
+    groups::{self, GroupKind, Positions},
     timestamp,
 };
 
@@ -14,7 +14,8 @@ use crate::{
     report::{Observations, Report, tool, word},
 };
 
-/// The protocol types of groups that commit offsets. A group without members may have an empty type.
+/// The protocol types of groups that commit offsets. A group without members may have an empty type. Share groups
+/// commit none: the broker moves their start offset with the log start offset.
 const PROTOCOLS: [&str; 3] = ["", "consumer", "streams"];
 
 type Starts = BTreeMap<TopicPartition, ListedOffset>;
@@ -44,16 +45,16 @@ async fn examine_groups(
     let starts = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::EARLIEST)).collect()).await?;
     gaps.extend(starts.iter().filter_map(|(partition, start)| Some(format!("{partition}: {}", start.as_ref().err()?))));
 
-    for group in groups.iter().map(|group| group.group_id.as_str()) {
+    for (kind, group) in groups.iter().map(|group| (GroupKind::of(group), group.group_id.as_str())) {
         match groups::committed(client, group).await {
-            Ok(committed) => judge(seen, group, &committed, &starts),
+            Ok(committed) => judge(seen, kind, group, &committed, &starts),
             Err(error) => gaps.push(format!("group {group}: {error}")),
         }
     }
     Ok(())
 }
 
-fn judge(seen: &mut Observations, group: &str, committed: &Positions, starts: &Starts) {
+fn judge(seen: &mut Observations, kind: GroupKind, group: &str, committed: &Positions, starts: &Starts) {
     for (partition, position) in committed {
         let Some(Ok(start)) = starts.get(partition) else { continue };
         if position.offset >= *start {
@@ -61,8 +62,10 @@ fn judge(seen: &mut Observations, group: &str, committed: &Positions, starts: &S
         }
 
         let evidence = format!("group {group} is at {} in {partition}, which starts at {start}", position.offset);
-        let scope = format!("--group {} --topic {}:{}", word(group), word(&partition.topic), partition.partition);
-        let reset = tool("consumer-groups", format_args!("--reset-offsets {scope} --to-earliest --execute"));
+        let (name, option) =
+            if kind == GroupKind::Streams { ("streams-groups", "input-topic") } else { ("consumer-groups", "topic") };
+        let scope = format!("--group {} --{option} {}:{}", word(group), word(&partition.topic), partition.partition);
+        let reset = tool(name, format_args!("--reset-offsets {scope} --to-earliest --execute"));
         seen.add(&kinds::OFFSETS_DELETED, evidence, [reset]);
     }
 }

@@ -15,7 +15,7 @@ use milena_net::Connector;
 use milena_protocol::records::BatchBuilder;
 use milena_test_nodes::{Nodes, PATIENCE, Voters, run};
 
-use crate::{assert_evidence, block_on, cluster::commit, cure, finding, ids, until_diagnosis, until_findings};
+use crate::{assert_evidence, block_on, cluster::commit, cure, doctor, finding, ids, until_diagnosis, until_findings};
 
 /// An old version, because in the newest ones the broker tells the coordinator about the transaction (KIP-890).
 const PRODUCE_VERSION: i16 = 8;
@@ -90,6 +90,20 @@ fn internal_topics_that_need_more_brokers_are_found() {
     let nodes = Nodes::started(1, "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=2");
     let diagnosis = until_findings(&nodes.bootstrap(), &["groups-impossible", "transactions-impossible"]);
     assert_evidence(&diagnosis, "groups-impossible", "offsets.topic.replication.factor=3");
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn the_topic_of_share_groups_is_missed_only_if_there_is_one() {
+    let nodes = Nodes::started(1, "share.coordinator.state.topic.replication.factor=3");
+    nodes.run("topics --create --topic jobs");
+    until_findings(&nodes.bootstrap(), &[]);
+
+    let diagnosis = milena_test_nodes::until("the group exists", || {
+        nodes.run("console-share-consumer --topic jobs --timeout-ms 300");
+        Some(doctor(&nodes.bootstrap(), "")).filter(|diagnosis| ids(diagnosis).contains(&"share-groups-impossible"))
+    });
+    assert_evidence(&diagnosis, "share-groups-impossible", "share.coordinator.state.topic.replication.factor=3");
 }
 
 #[test]
