@@ -40,30 +40,36 @@ use crate::{
 /// How long something may take that comes about by itself. Long, because a busy machine must not fail a test.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Kafka's tools, and the commands of Milena that take their place with `--own-tools`.
-const OWN_TOOLS: &[(&str, &str)] = &[
-    ("kafka.admin.ConfigCommand", "configs"),
-    ("org.apache.kafka.tools.ClientMetricsCommand", "client-metrics"),
-    ("org.apache.kafka.tools.DelegationTokenCommand", "delegation-tokens"),
-    ("org.apache.kafka.tools.TransactionsCommand", "transactions"),
-    ("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "consumer-groups"),
-    ("org.apache.kafka.tools.TopicCommand", "topics"),
-    ("org.apache.kafka.tools.ConsoleProducer", "console-producer"),
-    ("org.apache.kafka.tools.consumer.ConsoleConsumer", "console-consumer"),
-    ("org.apache.kafka.tools.ProducerPerformance", "producer-perf-test"),
-    ("org.apache.kafka.tools.ConsumerPerformance", "consumer-perf-test"),
-    ("org.apache.kafka.tools.DumpLogSegments", "dump-log"),
-    ("org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "reassign-partitions"),
-    ("org.apache.kafka.tools.GetOffsetShell", "get-offsets"),
-    ("org.apache.kafka.tools.GroupsCommand", "groups"),
-    ("org.apache.kafka.tools.AclCommand", "acls"),
-    ("org.apache.kafka.tools.ClusterTool", "cluster"),
-    ("org.apache.kafka.tools.FeatureCommand", "features"),
-    ("org.apache.kafka.tools.MetadataQuorumCommand", "metadata-quorum"),
-    ("org.apache.kafka.tools.BrokerApiVersionsCommand", "broker-api-versions"),
-    ("org.apache.kafka.tools.LogDirsCommand", "log-dirs"),
-    ("org.apache.kafka.tools.LeaderElectionCommand", "leader-election"),
-    ("org.apache.kafka.tools.DeleteRecordsCommand", "delete-records"),
+/// Kafka's tools, which `milena run-class` runs with `--own-tools`.
+const OWN_TOOLS: &[&str] = &[
+    "kafka.admin.ConfigCommand",
+    "org.apache.kafka.tools.ClientMetricsCommand",
+    "org.apache.kafka.tools.DelegationTokenCommand",
+    "org.apache.kafka.tools.TransactionsCommand",
+    "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+    "org.apache.kafka.tools.TopicCommand",
+    "org.apache.kafka.tools.ConsoleProducer",
+    "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    "org.apache.kafka.tools.ProducerPerformance",
+    "org.apache.kafka.tools.ConsumerPerformance",
+    "org.apache.kafka.tools.DumpLogSegments",
+    "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+    "org.apache.kafka.tools.GetOffsetShell",
+    "org.apache.kafka.tools.GroupsCommand",
+    "org.apache.kafka.tools.AclCommand",
+    "org.apache.kafka.tools.ClusterTool",
+    "org.apache.kafka.tools.FeatureCommand",
+    "org.apache.kafka.tools.MetadataQuorumCommand",
+    "org.apache.kafka.tools.BrokerApiVersionsCommand",
+    "org.apache.kafka.tools.LogDirsCommand",
+    "org.apache.kafka.tools.LeaderElectionCommand",
+    "org.apache.kafka.tools.DeleteRecordsCommand",
+    "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
+    "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
+    "org.apache.kafka.tools.streams.StreamsGroupCommand",
+    "org.apache.kafka.tools.StreamsResetter",
+    "org.apache.kafka.tools.EndToEndLatency",
+    "org.apache.kafka.tools.ReplicaVerificationTool",
 ];
 
 /// One scenario's view of one of the two clusters.
@@ -163,9 +169,10 @@ impl<'a> Context<'a> {
 
     /// Runs one of Kafka's command line tools and records nothing.
     pub(crate) fn run_tool(&mut self, class: &str, arguments: &[&str], input: &str) -> Outcome<Printed> {
-        if let Some((_, tool)) = OWN_TOOLS.iter().find(|(java, _)| self.own_tools && *java == class) {
+        if self.own_tools && OWN_TOOLS.contains(&class) {
             let mut command = Command::new(&self.tools.milena);
-            let (exit_code, stdout, stderr) = run_with_input(command.arg(tool).args(arguments), input)?;
+            let (exit_code, stdout, stderr) =
+                run_with_input(command.args(["run-class", class]).args(arguments), input)?;
             // Kafka's tools write such lines to their log, which is off here.
             let is_logged = |line: &str| line.starts_with("WARN ") || line.starts_with("ERROR ");
             let stderr = stderr.split_inclusive('\n').filter(|line| !is_logged(line)).collect();

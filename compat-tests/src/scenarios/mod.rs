@@ -179,6 +179,8 @@ pub(crate) fn all() -> Vec<Scenario> {
         tools::console::SCENARIOS,
         tools::dump_log::SCENARIOS,
         tools::replicas::SCENARIOS,
+        tools::share_groups::SCENARIOS,
+        tools::streams_groups::SCENARIOS,
         groups::tools::SCENARIOS,
         groups::limits::SCENARIOS,
         transactions::tools::SCENARIOS,

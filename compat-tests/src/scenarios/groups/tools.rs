@@ -34,9 +34,10 @@ const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
 const VERIFIABLE_PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const VERIFIABLE_CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
 const LATENCY: &str = "org.apache.kafka.tools.EndToEndLatency";
+const REPLICAS: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
 
 /// A topic with so many records in each partition.
-fn filled(context: &Context<'_>, name: &str, partitions: i32, records: i32) -> Outcome {
+pub(crate) fn filled(context: &Context<'_>, name: &str, partitions: i32, records: i32) -> Outcome {
     let id = context.create_topic(name, partitions, &[])?;
     for partition in 0..partitions {
         for record in 0..records {
@@ -48,7 +49,12 @@ fn filled(context: &Context<'_>, name: &str, partitions: i32, records: i32) -> O
 }
 
 /// A classic consumer that owns some partitions and is not expected to be heard for long.
-fn living_member(context: &mut Context<'_>, group: &str, topic: &str, partitions: &[i32]) -> Outcome<Member> {
+pub(crate) fn living_member(
+    context: &mut Context<'_>,
+    group: &str,
+    topic: &str,
+    partitions: &[i32],
+) -> Outcome<Member> {
     until_coordinated(context, group)?;
     let mut member = Member::new(context, group, "member")?;
     member.ask_for_id(context)?;
@@ -156,6 +162,13 @@ fn verifiable(context: &mut Context<'_>) -> Outcome {
     tell("consume-by-the-new-protocol", VERIFIABLE_CONSUMER, &format!("{consume} modern --group-protocol consumer"))?;
     let latency = "--topic latency --num-records 20 --producer-acks all --record-size 100";
     run(context, "latency", LATENCY, latency, "")?;
+    context.tool("latency-by-position", LATENCY, &[&bootstrap, "verifiable", "3", "1", "0"], "")?;
+    context.tool(
+        "replicas-of-no-topic",
+        REPLICAS,
+        &["--broker-list", &bootstrap, "--topics-include", "unknown"],
+        "",
+    )?;
     Ok(())
 }
 

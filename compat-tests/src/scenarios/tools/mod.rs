@@ -1,8 +1,10 @@
-//! Kafka's tools that produce, consume, read log files and move replicas.
+//! Kafka's tools that produce, consume, read log files, move replicas, and manage share and streams groups.
 
 pub(super) mod console;
 pub(super) mod dump_log;
 pub(super) mod replicas;
+pub(super) mod share_groups;
+pub(super) mod streams_groups;
 
 use serde_json::json;
 
