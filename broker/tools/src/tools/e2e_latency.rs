@@ -34,7 +34,7 @@ const OPTIONS: &[Opt] = &[
     optional(&["record-key-size"], "bytes", "The size of each key; 0 by default."),
     optional(&["num-headers"], "number", "Headers of each record; 0 by default."),
     optional(&["record-header-key-size"], "bytes", "The size of each header's name; 0 by default."),
-    optional(&["record-header-size"], "bytes", "The size of each header's value; 0 by default, -1 for null."),
+    value(&["record-header-size"], "bytes", "The size of each header's value; 0 by default, -1 for null."),
 ];
 
 /// The options in the order in which older releases took their values. Only the last one may be missing.
