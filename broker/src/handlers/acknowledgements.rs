@@ -99,9 +99,13 @@ impl Acknowledged {
         let mut verdicts = BTreeMap::new();
         for (partition, outcome) in self.0 {
             let verdict = match outcome {
-                Ok(stored) => {
-                    stored.confirmed().await.map_or_else(|failed| (failed.error.code(), failed.message), |()| (0, None))
-                }
+                Ok(stored) => match stored.confirmed().await {
+                    Ok(()) => (0, None),
+                    Err(failed) => {
+                        let message = failed.message.map(|reason| format!("Error in write state RPC. {reason}").into());
+                        (failed.error.code(), message)
+                    }
+                },
                 Err(verdict) => verdict,
             };
             verdicts.insert(partition, verdict);

@@ -23,6 +23,8 @@ use super::{Reply, decode};
 use crate::fetch::read::Wait;
 use crate::share::{Delivered, Failure, Fetch};
 
+/// The `ShareAcquireMode` in which `MaxRecords` is rounded up to the end of a batch.
+const BATCH_OPTIMIZED: i8 = 0;
 /// The `ShareAcquireMode` in which `MaxRecords` holds exactly.
 const RECORD_LIMIT: i8 = 1;
 /// A request with more partitions and batches of acknowledgements may hold memory that others wait for (`dense_requests`).
@@ -75,6 +77,9 @@ async fn serve(
         && [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms] != [0; 4]
     {
         return Err(ResponseError::InvalidRequest);
+    }
+    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
+        return Err(ResponseError::UnknownServerError);
     }
     let mut rows = request.topics.iter().flat_map(|topic| &topic.partitions);
     let has_acknowledgements = rows.any(|row| !row.acknowledgement_batches.is_empty());
