@@ -40,8 +40,10 @@ struct Session {
     next_epoch: i32,
     /// For each partition, whether the next answer must name it even without records.
     partitions: BTreeMap<PartitionId, bool>,
-    /// The next fetch begins behind the partition that had records last, so that each gets its turn.
-    served_last: Option<PartitionId>,
+    /// The next fetch begins behind the partition that was served first, so that each gets the turn in which a large batch fits.
+    served_first: Option<PartitionId>,
+    /// Whether the present fetch has served a partition.
+    has_served: bool,
 }
 
 impl Sessions {
@@ -65,7 +67,8 @@ impl Sessions {
         if self.by_member.len() >= sessions_max {
             return Err(ResponseError::ShareSessionLimitReached);
         }
-        let session = Session { connection, next_epoch: 1, partitions: BTreeMap::new(), served_last: None };
+        let session =
+            Session { connection, next_epoch: 1, partitions: BTreeMap::new(), served_first: None, has_served: false };
         self.by_member.insert(member.clone(), session);
         Ok(())
     }
@@ -109,16 +112,17 @@ impl Sessions {
         }
 
         let mut partitions: Vec<PartitionId> = session.partitions.keys().copied().collect();
-        let turn = partitions.partition_point(|partition| Some(*partition) <= session.served_last);
+        let turn = partitions.partition_point(|partition| Some(*partition) <= session.served_first);
         partitions.rotate_left(turn);
+        session.has_served = false;
         Ok(partitions)
     }
 
     /// Notes what a fetch found in a partition, and tells whether its answer names the partition. Call it in the order of the fetch.
     pub fn must_answer(&mut self, member: &Member, partition: PartitionId, has_records: bool, has_error: bool) -> bool {
         let Some(session) = self.by_member.get_mut(member) else { return true };
-        if has_records {
-            session.served_last = Some(partition);
+        if has_records && !std::mem::replace(&mut session.has_served, true) {
+            session.served_first = Some(partition);
         }
         let is_due = session.partitions.get_mut(&partition).is_some_and(|is_due| std::mem::replace(is_due, has_error));
         is_due || has_records || has_error
@@ -173,13 +177,16 @@ mod tests {
         assert_eq!(["f", "g", "h"].map(|group| sessions.has_group(&group.into())), [false, true, false]);
     }
 
+    /// Fetches began behind the last partition with records. Between two busy ones, a large batch never came first.
     #[test]
     fn partitions_take_turns() {
         let mut sessions = Sessions::default();
         sessions.open(&member("g", "a"), 7, 1).unwrap();
         assert_eq!(update(&mut sessions, &[2, 0, 1, 1, 3], &[3]), [0, 1, 2]);
         for expected in [[1, 2, 0], [2, 0, 1], [0, 1, 2]] {
-            sessions.must_answer(&member("g", "a"), (Uuid::nil(), expected[2]), true, false);
+            for served in [expected[2], expected[1]] {
+                sessions.must_answer(&member("g", "a"), (Uuid::nil(), served), true, false);
+            }
             assert_eq!(update(&mut sessions, &[], &[]), expected);
         }
         assert_eq!(sessions.counts(), (1, 3));

@@ -20,6 +20,7 @@ use super::outcome::HasOutcome as _;
 use super::permission::{OnGroup, OnTopic};
 use super::throttling::ConsumerQuotas;
 use super::{Reply, decode};
+use crate::coordinators::StateError;
 use crate::fetch::read::Wait;
 use crate::share::{Delivered, Failure, Fetch};
 
@@ -31,6 +32,8 @@ const RECORD_LIMIT: i8 = 1;
 const MANY_ROWS: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
 const MANY_ROWS_WAIT_MS: i32 = 500;
+/// A session forgets unknown and forbidden partitions if it has more. They would use up the limit of all sessions.
+const REFUSED_KEPT_MAX: usize = 100;
 
 /// The rows of an answer, in the order of the fetch.
 type Rows = Vec<(PartitionId, FetchedPartition)>;
@@ -179,6 +182,11 @@ async fn fetch(
         refused.is_none()
     });
     drop(image);
+    if rows.len() > REFUSED_KEPT_MAX {
+        let refused = rows.iter().map(|(partition, _)| *partition);
+        // An error means that the session has ended, with all its partitions.
+        let _ = context.node.shares.sessions().update(member, std::iter::empty(), refused);
+    }
     if request.max_records <= 0 || request.max_bytes <= 0 {
         partitions.clear();
     }
@@ -223,6 +231,11 @@ fn row(outcome: Result<Delivered, Failure>) -> FetchedPartition {
             ..Default::default()
         },
         Err(Failure::Partition(error)) => failed(code_of(&error), None),
+        // Java's consumer throws on these errors, although they pass. After an empty answer it asks again.
+        Err(Failure::State(StateError {
+            error: ResponseError::CoordinatorNotAvailable | ResponseError::OffsetNotAvailable,
+            ..
+        })) => FetchedPartition::default(),
         Err(Failure::State(failure)) => failed(failure.error, failure.message),
     }
 }

@@ -193,7 +193,8 @@ impl Fetch<'_> {
         partition.fetch_waiters.add(waiter);
         // Checked again: a change from here on wakes the waiter.
         let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
-        let window = self.shares.open(&row.key, leader_epoch, waiter);
+        let window =
+            self.shares.open(&row.key, leader_epoch, waiter).ok_or(Failure::Partition(Refusal::NotLeader.into()))?;
         if row.window.replace(Arc::clone(&window)).is_none() {
             partition.on_reader_waits(self.wait.max_ms);
         }

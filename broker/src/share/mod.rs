@@ -214,13 +214,17 @@ impl Shares {
     }
 
     /// The window for this leadership; one that is missing begins to load. Its next change wakes `waiter`, and so does its end.
+    /// `None` if the group's last session has ended meanwhile: nobody would drop the window.
     fn open(
         self: &Arc<Self>,
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
         waiter: &Arc<FetchWaiter>,
-    ) -> Arc<SharePartition> {
+    ) -> Option<Arc<SharePartition>> {
         let mut tables = self.tables.lock();
+        if !tables.sessions.has_group(&key.group) {
+            return None;
+        }
         let known = tables.partitions.get(key).filter(|window| window.continues_in(leader_epoch)).cloned();
         let window = known.unwrap_or_else(|| {
             let window = SharePartition::begin(self, key.clone(), leader_epoch);
@@ -228,7 +232,7 @@ impl Shares {
             window
         });
         window.waiters.add(waiter);
-        window
+        Some(window)
     }
 
     /// Removes a window, unless another one has taken its place.

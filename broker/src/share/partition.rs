@@ -11,12 +11,13 @@ use kafka_protocol::ResponseError;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::group_config::OffsetReset;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
-use milena_protocol::messages::share_state::{StateBatch, WritePartition};
+use milena_protocol::messages::share_state::WritePartition;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_share::{Ask, Batch, Change, Counted, Millis, Refusal, ShareConfig, Window};
 use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Shares;
 use crate::coordinators::StateError;
@@ -25,6 +26,8 @@ use crate::replica::waiters::FetchWaiters;
 
 /// Pause before a failed write is repeated.
 const RETRY: Duration = Duration::from_millis(100);
+/// A request waits this long for the share coordinator. Clients give up after 30 s, and lose their locks then.
+const PATIENCE: Duration = Duration::from_secs(15);
 /// A window without locks checks this often whether the broker still leads its partition.
 const IDLE_MS: Millis = 30_000;
 /// Members are sent to look for the leader, and find a new window.
@@ -63,13 +66,15 @@ struct State {
 
 /// A wait for the share coordinator.
 #[derive(Debug, Default)]
-pub struct Stored(Option<oneshot::Receiver<Result<(), StateError>>>);
+pub struct Stored(Option<(Instant, oneshot::Receiver<Result<(), StateError>>)>);
 
 impl Stored {
     /// Waits until the change is stored. After an error it may still be stored later.
     pub async fn confirmed(self) -> Result<(), StateError> {
-        let Some(confirmation) = self.0 else { return Ok(()) };
-        confirmation.await.unwrap_or(Err(GONE))
+        let Some((deadline, confirmation)) = self.0 else { return Ok(()) };
+        let confirmation =
+            timeout_at(deadline, confirmation).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        confirmation.unwrap_or(Err(GONE))
     }
 }
 
@@ -188,7 +193,7 @@ impl SharePartition {
         state.window.iter_mut().for_each(Window::store_again);
         state.confirmations.push(sender);
         self.work.notify_one();
-        Stored(Some(receiver))
+        Stored(Some((Instant::now() + PATIENCE, receiver)))
     }
 
     /// Wakes the task if a lock that begins now would end before the task wakes by itself.
@@ -218,7 +223,7 @@ impl SharePartition {
                 (change, std::mem::take(&mut state.confirmations), state.wakes_at)
             };
             let Some(Change { start_offset, delivery_complete_count, batches }) = change else {
-                let _ = tokio::time::timeout(Duration::from_millis(wakes_at.abs_diff(now)), self.work.notified()).await;
+                let _ = timeout(Duration::from_millis(wakes_at.abs_diff(now)), self.work.notified()).await;
                 continue;
             };
 
@@ -285,8 +290,7 @@ impl SharePartition {
             })?;
         }
         if planted::is(Bug::SkipUnstoredRecords) {
-            stored.start_offset =
-                stored.batches.last().map_or(stored.start_offset, |last: &StateBatch| last.first_offset);
+            stored.start_offset = stored.batches.last().map_or(stored.start_offset, |last| last.first_offset);
         }
 
         let mut state = self.state.lock();

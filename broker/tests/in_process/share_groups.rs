@@ -152,3 +152,23 @@ async fn a_request_behind_a_waiting_fetch_is_answered_after_it() {
     })
     .await;
 }
+
+/// A member that could read one group and no topic filled the sessions of the broker with partitions that did not exist.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_keeps_few_unknown_partitions() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        for (count, kept) in [(3, 3), (5000, 0)] {
+            let mut member = Member::connect(address, "lost", Uuid::max());
+            let partition = |partition_index| RequestedPartition { partition_index, ..Default::default() };
+            member.request.topics[0].partitions = (0..count).map(partition).collect();
+            for expected in [count, kept] {
+                member.send(1);
+                member.request.topics.clear();
+                let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
+                assert_eq!(answer.responses.iter().map(|topic| topic.partitions.len() as i32).sum::<i32>(), expected);
+            }
+        }
+    })
+    .await;
+}

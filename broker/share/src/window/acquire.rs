@@ -9,8 +9,9 @@ use milena_protocol::messages::share_fetch::AcquiredRecords;
 use super::{Run, State, Window};
 use crate::{Millis, ShareConfig};
 
-/// Most offsets by which a delivery exceeds its limit to reach the end of a batch. It bounds the width of the window.
-const ROUNDING_MAX: i64 = 50_000;
+/// Most offsets by which a delivery exceeds its limit to reach the end of a batch. With the most locks, the window
+/// then has fewer runs than the share coordinator stores.
+const ROUNDING_MAX: i64 = 25_000;
 
 /// A batch of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]

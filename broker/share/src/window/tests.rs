@@ -186,7 +186,7 @@ fn a_consumer_that_never_acknowledges_fills_the_window_and_no_more() {
 #[test]
 fn a_huge_batch_is_acquired_in_parts() {
     let mut bench = Bench::new(1, 1 << 30);
-    assert_eq!(bench.fetch(&ask("a", 10)), [(0, 50_009, 1)]);
+    assert_eq!(bench.fetch(&ask("a", 10)), [(0, 25_009, 1)]);
 }
 
 #[test]
