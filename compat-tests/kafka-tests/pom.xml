@@ -108,6 +108,10 @@
       <version>5.13.1</version>
     </dependency>
     <dependency>
+      <groupId>junit</groupId><artifactId>junit</artifactId>
+      <version>4.13.2</version>
+    </dependency>
+    <dependency>
       <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId>
       <version>1.80</version>
     </dependency>

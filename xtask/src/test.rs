@@ -22,8 +22,7 @@ const GATE_CRASH_GROUPS_ROUNDS: &str = "25";
 
 /// What the gate leaves out on three nodes, because it takes long: clients of other releases than today's.
 /// `compat run --three-nodes` runs them, too.
-const NOT_ON_THREE_NODES: &str =
-    "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash/3,logstash/4.3.1-,telegraf-to";
+const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash/3,logstash/4.3.1-,telegraf-to,4.4.0";
 
 /// Seeds of the replication simulator in the gate.
 const GATE_SEEDS: u64 = 1_000;
@@ -135,6 +134,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("guides", compat(&["guides"])),
         job("two waves of the soak", compat(&["soak"])),
         job("copiers while the internal topics move", compat(&["copiers"])),
+        job("Streams in a streams group on a node that is killed", compat(&["streams-failover"])),
         job("three distant nodes", compat(&["distant", "--seconds", "10"])),
     ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);

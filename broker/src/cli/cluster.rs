@@ -173,8 +173,10 @@ fn properties(id: u16, voters: &str, [broker, controller, metrics, console]: [u1
         ("default.replication.factor", replicas),
         ("offsets.topic.replication.factor", replicas),
         ("transaction.state.log.replication.factor", replicas),
+        ("share.coordinator.state.topic.replication.factor", replicas),
         ("min.insync.replicas", in_sync),
         ("transaction.state.log.min.isr", in_sync),
+        ("share.coordinator.state.topic.min.isr", in_sync),
         ("metrics.listener", &format!("http://127.0.0.1:{metrics}")),
         ("console.listener", &format!("http://127.0.0.1:{console}")),
     ] {

@@ -95,19 +95,29 @@ fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> 
     Ok(setup)
 }
 
+/// The keys for the replicas of the topics of transactions and share groups, and for their minimum in sync.
+const STATE_TOPICS: [(&str, &str); 2] = [
+    ("transaction.state.log.replication.factor", "transaction.state.log.min.isr"),
+    ("share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"),
+];
+
 /// The images of Apache and Confluent start from Kafka's defaults, not from its file for one node.
 fn replicate_internal_topics(setup: &mut Setup) {
     if setup.list("controller.quorum.voters").len() >= 3 && setup.list("process.roles").len() == 2 {
         setup.set_default("offsets.topic.replication.factor", "3");
-        if setup.key("transaction.state.log.replication.factor").is_none() {
-            setup.set("transaction.state.log.replication.factor", "3");
-            setup.set_default("transaction.state.log.min.isr", "2");
+        for (factor, min_isr) in STATE_TOPICS {
+            if setup.key(factor).is_none() {
+                setup.set(factor, "3");
+                setup.set_default(min_isr, "2");
+            }
         }
     }
     if let Some(factor) =
         setup.key("offsets.topic.replication.factor").filter(|_| setup.file.is_none()).map(str::to_owned)
     {
-        setup.set_default("transaction.state.log.replication.factor", &factor);
+        for (key, _) in STATE_TOPICS {
+            setup.set_default(key, &factor);
+        }
     }
     let may_have_others = setup.key("zookeeper.connect").is_some()
         || setup.list("controller.quorum.bootstrap.servers").len() > 1

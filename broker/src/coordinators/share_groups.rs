@@ -86,7 +86,7 @@ impl ShareGroups {
     /// All partitions succeed or none, so that a second attempt does not take the rest of a topic for added partitions.
     async fn begin_reading(&self, initialization: &Initialization) {
         let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
-        let report = match self.initialize(initialization).await.into_values().next() {
+        let report = match self.first_failure(initialization).await {
             None => ShareStateRequest::Initialized { done: all, failed: Vec::new() },
             Some(StateError { error, .. }) => {
                 tracing::warn!(
@@ -98,6 +98,19 @@ impl ShareGroups {
         };
         // If the group does not hear of it, it begins again later.
         let _ = self.ask(group, report).await;
+    }
+
+    /// Stops at a failure, so that the group's next attempt does not overtake this one.
+    async fn first_failure(&self, all: &Initialization) -> Option<StateError> {
+        let partitions: Vec<_> = all.start_offsets.clone().into_iter().collect();
+        for some in partitions.chunks(SIDE_BY_SIDE) {
+            let start_offsets = some.iter().copied().collect();
+            let some = Initialization { group: Arc::clone(&all.group), state_epoch: all.state_epoch, start_offsets };
+            if let Some(failure) = self.initialize(&some).await.into_values().next() {
+                return Some(failure);
+            }
+        }
+        None
     }
 
     async fn initialize(&self, Initialization { group, state_epoch, start_offsets }: &Initialization) -> Failures {

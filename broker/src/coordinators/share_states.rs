@@ -111,6 +111,9 @@ impl ShareStates {
 
     /// Deletes the state, if there is one.
     pub async fn delete(self: &Arc<Self>, key: &SharePartitionKey) -> Result<(), StateError> {
+        if !self.has_topic() {
+            return Ok(());
+        }
         self.ask(key, StateRequest::Delete).await.map(drop)
     }
 

@@ -233,9 +233,13 @@ fn bitnamis_default_password_replaces_no_configured_one() {
 }
 
 #[test]
-fn transactions_get_as_many_replicas_as_offsets() {
+fn transactions_and_share_groups_get_as_many_replicas_as_offsets() {
     let offsets = "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2";
-    check(offsets, &[], &["transaction.state.log.replication.factor=2"]);
+    check(
+        offsets,
+        &[],
+        &["transaction.state.log.replication.factor=2", "share.coordinator.state.topic.replication.factor=2"],
+    );
     let both = format!("{offsets} & KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=1");
     check(&both, &[], &["transaction.state.log.replication.factor=1"]);
 }

@@ -118,11 +118,12 @@ pub(in crate::group) fn decide(
             let partitions = ShareGroup::find(shard, name).into_iter().flat_map(ShareGroup::initialized);
             Ok(Outcome::reply(reply(ShareStateStep::Partitions(partitions.collect()))).immediate())
         }
-        ShareStateRequest::Alter(start_offsets) => {
+        ShareStateRequest::Alter(mut start_offsets) => {
             Draft::or_new(shard, name, at).and_then(empty).and_then(|mut draft| {
                 if start_offsets.is_empty() {
                     return Ok(Outcome::reply(reply(ShareStateStep::Done)));
                 }
+                add_unnamed(&draft, &mut start_offsets);
                 let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
                 let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
                 if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
@@ -187,6 +188,18 @@ fn empty(draft: Draft<'_, Share>) -> Result<Draft<'_, Share>, GroupError> {
     if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
 }
 
+/// Adds the other partitions of topics that are new to the group. A heartbeat would take them for added ones.
+fn add_unnamed(draft: &Draft<'_, Share>, start_offsets: &mut BTreeMap<(Uuid, i32), i64>) {
+    let initialized = States::of(&draft.group).initialized;
+    let named: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
+    let new = named.into_iter().filter(|topic| of_topic(&initialized, *topic).next().is_none());
+    for topic in new.filter_map(|id| draft.at.image.topics.by_id(id)) {
+        for index in topic.partitions.keys() {
+            start_offsets.entry((topic.id, *index)).or_insert(UNINITIALIZED);
+        }
+    }
+}
+
 fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
     let topics: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
     let mut states = States::of(&draft.group);
@@ -198,13 +211,14 @@ fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(U
     Initialization { group: Arc::clone(&draft.name), state_epoch: draft.group.epoch.epoch, start_offsets }
 }
 
-/// A partition whose deletion has begun meanwhile stays uninitialized.
+/// A partition whose deletion has begun meanwhile stays uninitialized. One that failed stays in the record: it may have state.
 fn end_initialization(draft: &mut Draft<'_, Share>, done: &[(Uuid, i32)], failed: &[(Uuid, i32)]) {
-    let (mut states, mut topics) = (States::of(&draft.group), BTreeSet::new());
-    for (partition, is_done) in done.iter().map(|it| (*it, true)).chain(failed.iter().map(|it| (*it, false))) {
-        if states.initializing.remove(&partition) {
-            states.initialized.extend(is_done.then_some(partition));
-            topics.insert(partition.0);
+    let mut states = States::of(&draft.group);
+    let ended = done.iter().chain(failed).filter(|partition| states.initializing.contains(*partition));
+    let topics: BTreeSet<Uuid> = ended.map(|(topic, _)| *topic).collect();
+    for partition in done {
+        if states.initializing.remove(partition) {
+            states.initialized.insert(*partition);
         }
     }
     states.write(draft);

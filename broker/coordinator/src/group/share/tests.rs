@@ -253,13 +253,40 @@ fn start_offsets_can_be_set_before_the_first_member_joins() {
     let alter = || ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), 0), 7)]));
     let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter()) else { panic!("refused") };
     groups.effects.push(step);
-    assert_eq!(initialize(&mut groups), [7]);
+    assert_eq!(initialize(&mut groups), [7, -1]);
 
     Consumer::new("1", &["a"]).beat(&mut groups);
-    assert_eq!(initialize(&mut groups), [-1]);
+    assert!(groups.effects.is_empty());
     assert_eq!(ask(&mut groups, alter()), Err(ResponseError::NonEmptyGroup));
     groups.set_topics(&[]);
     assert_eq!(ask(&mut groups, ShareStateRequest::List), Ok(ShareStateStep::Partitions(Vec::new())));
+}
+
+/// They began at offset 0, although the group had `latest`.
+#[test]
+fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
+    let (mut groups, mut consumer) = reading();
+    consumer.leave(&mut groups);
+    groups.set_topics(&[("a", 2), ("b", 3)]);
+    let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("b"), 0), 7)]));
+    let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter) else { panic!("refused") };
+    groups.effects.push(step);
+    let mut start_offsets = initialize(&mut groups);
+
+    Consumer::new("2", &["b"]).beat(&mut groups);
+    start_offsets.extend(initialize(&mut groups));
+    assert_eq!(start_offsets, [7, -1, -1]);
+}
+
+/// Its state epoch fenced the next group of this name.
+#[test]
+fn a_group_deletes_what_a_failed_initialization_may_have_left() {
+    let (mut groups, mut consumer) = (groups(&[("a", 2)]), Consumer::new("1", &["a"]));
+    consumer.beat(&mut groups);
+    let all: Vec<_> = partitions("a", 2).into_iter().collect();
+    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: all.clone() }).unwrap();
+    consumer.leave(&mut groups);
+    assert_eq!(delete_group(&mut groups), GroupReply::DeleteShareStateFirst(all));
 }
 
 #[test]

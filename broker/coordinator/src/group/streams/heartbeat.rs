@@ -11,7 +11,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::assignor::{self, MemberSpec, SubtopologySpec};
-use super::reconcile::{check_epoch, next_step, reports_other_tasks, task_ids};
+use super::reconcile::{check_epoch, lacks_tasks, next_step, reports_other_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
 use super::{Soft, StreamsGroup, describe, request};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas};
@@ -140,7 +140,7 @@ fn beat(
         ..StreamsGroupHeartbeatResponse::default()
     };
     let is_inherited = draft.group.soft.inherited.contains_key(id) && draft.soft().inherited.remove(id).is_some();
-    let has_missed_tasks = is_inherited && reports_other_tasks(&after, request);
+    let has_missed_tasks = is_inherited && reports_other_tasks(&after, request) || lacks_tasks(&after, request);
     if is_joining
         || has_missed_tasks
         || (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks)

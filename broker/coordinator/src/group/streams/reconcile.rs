@@ -90,6 +90,19 @@ pub(super) fn next_step(
     Ok(Some(next).filter(|next| *next != *member))
 }
 
+/// Whether a request reports tasks, and one of the member's is missing. A client reports its tasks after each failed request.
+pub(super) fn lacks_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
+    let lacks = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {
+        owned.is_some_and(|owned| {
+            let mut assigned = held(assigned, member.member_epoch);
+            each(owned).for_each(|task| _ = assigned.remove(&task));
+            !assigned.is_empty()
+        })
+    };
+    lacks(request.active_tasks.as_deref(), &member.active_tasks)
+        || lacks(request.standby_tasks.as_deref(), &member.standby_tasks)
+}
+
 /// Whether a request reports tasks, and these are not the member's.
 pub(super) fn reports_other_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
     let differs = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {

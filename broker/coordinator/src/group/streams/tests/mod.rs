@@ -421,3 +421,14 @@ fn a_replay_accepts_a_log_that_lacks_any_record_that_a_later_one_replaces() {
         assert_eq!((state(&groups), running.len()), ("Stable", 4), "without {record:?}");
     }
 }
+
+#[test]
+fn the_same_coordinator_repeats_the_tasks_of_an_answer_that_was_lost() {
+    let (mut groups, mut threads) = (ready(), [Thread::new("1", "p"), Thread::new("2", "q")]);
+    settle(&mut groups, &mut threads);
+    threads[1].leave(&mut groups);
+    threads[0].clone().beat(&mut groups);
+
+    threads[0].beat(&mut groups);
+    assert_eq!(indexes(&threads[0].active), [0, 1, 2, 3]);
+}
