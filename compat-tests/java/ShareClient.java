@@ -68,13 +68,14 @@ public class ShareClient {
                         seen.computeIfAbsent(record.partition() + ":" + record.offset(), key -> new ArrayList<>())
                             .add(record.deliveryCount().orElseThrow() + " " + type);
                     }
-                    consumer.commitSync().values().forEach(error -> error.ifPresent(System.out::println));
+                    // A commitSync to two brokers forgets a renewal if the other broker answers last, and the client hangs.
+                    consumer.commitAsync();
                 }
                 return seen.values().stream().mapToInt(List::size).sum() >= 18;
             });
+            until("all acknowledgements are stored", () -> lags(admin).values().stream().allMatch(lag -> lag == 0));
             seen.forEach((record, deliveries) -> System.out.println(record + " " + deliveries));
             System.out.println("state: " + describe(admin).groupState());
-            System.out.println("lags: " + lags(admin));
         }
     }
 
@@ -119,6 +120,11 @@ public class ShareClient {
         settings.put("max.poll.records", 4);
         settings.put("fetch.max.wait.ms", 50);
         var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        consumer.setAcknowledgementCommitCallback((offsets, error) -> {
+            if (error != null) {
+                System.out.println("refused: " + error);
+            }
+        });
         consumer.subscribe(List.of(name));
         return consumer;
     }
