@@ -117,6 +117,8 @@ enum Task {
     ClusterFaults(cluster_faults::Options),
     /// Three nodes with slow networks and disks keep their controller, and survive a kill.
     Distant(cluster_faults::distant::Options),
+    /// Java share consumers keep their promises through the kill of each coordinator and of the partition's leader.
+    ShareFailover(cluster_faults::shares::Options),
     /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
     Soak(cluster_faults::soak::Options),
     /// Two exactly-once copiers with librdkafka's defaults, while the internal topics move and brokers are killed.
@@ -250,6 +252,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
+        Task::ShareFailover(options) => Ok(cluster_faults::shares::run(&options, &tools)),
         Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
         Task::Copiers(options) => Ok(cluster_faults::copiers::run(&options, &tools)),
         Task::StreamsFailover => Ok(cluster_faults::streams::run(&tools)),

@@ -22,6 +22,7 @@ use crate::{
 const COMES_AND_GOES: &str = "comes-and-goes";
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const GROUP_RESOURCE: i8 = 32;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
@@ -49,6 +50,11 @@ pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value
 
 pub(super) fn set_for_topic(nodes: &Nodes<'_>, topic: &str, key: &str, value: &str) -> Outcome {
     let resource = AlterConfigsResource::default().with_resource_type(TOPIC_RESOURCE).with_resource_name(text(topic));
+    set(nodes, 1, resource, key, value)
+}
+
+pub(super) fn set_for_group(nodes: &Nodes<'_>, group: &str, key: &str, value: &str) -> Outcome {
+    let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_resource_name(text(group));
     set(nodes, 1, resource, key, value)
 }
 

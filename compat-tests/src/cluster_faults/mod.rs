@@ -22,6 +22,7 @@ mod proxy;
 mod quorum;
 mod records;
 mod scratch;
+pub(crate) mod shares;
 pub(crate) mod soak;
 pub(crate) mod streams;
 mod tables;
