@@ -8,11 +8,12 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, ElectLeadersRequest,
     ElectLeadersResponse, TopicName,
 };
-use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use milena_metadata::decide::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::world::Kind;
 use crate::{produce, transactions};
 
 /// With their numbers of partitions.
@@ -30,6 +31,8 @@ const ABSENCE_MS_MAX: u64 = 300;
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (brokers, history) = (cluster.world.brokers, &cluster.history);
     let mut client = produce::client(brokers);
+    let mut topics = TOPICS.to_vec();
+    topics.extend(cluster.world.has(Kind::ShareGroups).then_some((SHARE_GROUPS_TOPIC, 3)));
     while !history.lock().is_calm {
         tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MS_MAX))).await;
         if rand::random_ratio(1, 4) {
@@ -38,7 +41,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             tracing::info!("preferred replicas lead: {}", answer.is_ok());
             continue;
         }
-        let (topic, partitions) = *TOPICS.choose(&mut rand::rng()).expect("there are topics");
+        let (topic, partitions) = *topics.choose(&mut rand::rng()).expect("there are topics");
         let partition = (topic, rand::random_range(0..partitions));
         let mut replicas: Vec<BrokerId> = (1..=brokers).map(BrokerId).collect();
         replicas.shuffle(&mut rand::rng());

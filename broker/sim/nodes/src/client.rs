@@ -149,7 +149,7 @@ impl Client {
         tokio::time::sleep(if self.failures > QUICK_RETRIES { LONG_BACKOFF } else { BACKOFF }).await;
     }
 
-    async fn find_leaders(&mut self, wanted: i32) {
+    pub(crate) async fn find_leaders(&mut self, wanted: i32) {
         let topic = MetadataRequestTopic::default().with_name(Some(self.topic_name()));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
         let answer: io::Result<MetadataResponse> = self.ask_any(ApiKey::Metadata, 12, &request).await;

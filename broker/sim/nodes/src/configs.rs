@@ -62,19 +62,28 @@ async fn alter(
     keys: &[&'static str],
     value: Option<&str>,
 ) -> bool {
+    let id = broker.to_string();
+    let resource = topic.map_or((ConfigResourceType::Broker, &*id), |topic| (ConfigResourceType::Topic, topic));
+    alter_resource(client, broker, resource, keys, value).await
+}
+
+/// The same for any resource.
+pub(crate) async fn alter_resource(
+    client: &mut Client,
+    broker: i32,
+    (kind, name): (ConfigResourceType, &str),
+    keys: &[&'static str],
+    value: Option<&str>,
+) -> bool {
     let config = |key: &&'static str| {
         AlterableConfig::default()
             .with_name((*key).into())
             .with_config_operation(i8::from(value.is_none()))
             .with_value(value.map(|value| StrBytes::from_string(value.to_owned())))
     };
-    let (kind, name) = match topic {
-        Some(topic) => (ConfigResourceType::Topic, topic.to_owned()),
-        None => (ConfigResourceType::Broker, broker.to_string()),
-    };
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind as i8)
-        .with_resource_name(StrBytes::from_string(name.clone()))
+        .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configs(keys.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
 

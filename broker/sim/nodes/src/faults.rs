@@ -1,6 +1,7 @@
 //! What breaks, and when. Each fault is a task that ends with its repair.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_storage::disk::Crash;
@@ -77,6 +78,25 @@ pub(crate) async fn run(cluster: Arc<Cluster>) -> usize {
             OUTAGE.notify_waiters();
         }
     }
+}
+
+/// Cuts a node off for longer than its session, at a moment that a client chooses. Returns whether it does: only once, and only in
+/// a world with cuts.
+pub(crate) fn isolate_once(cluster: &Cluster, id: i32) -> bool {
+    static IS_DONE: AtomicBool = AtomicBool::new(false);
+    if !cluster.world.has(Kind::Cut) || IS_DONE.swap(true, Ordering::Relaxed) {
+        return false;
+    }
+
+    let others = (1..=cluster.world.nodes).filter(|other| *other != id);
+    let lost = others.flat_map(|other| [Trouble::Lost(id, other), Trouble::Lost(other, id)]);
+    let troubles: Vec<Lasting> = lost.map(Trouble::begin).collect();
+    let length = USUAL_LENGTH_MAX.min(cluster.trouble_left());
+    tokio::spawn(async move {
+        sleep(length).await;
+        drop(troubles);
+    });
+    true
 }
 
 /// Any node, but the active controller more often than the others.

@@ -25,6 +25,7 @@ mod planted;
 mod process;
 mod produce;
 mod recreation;
+mod share;
 mod simulation;
 mod topics;
 mod trace;

@@ -19,10 +19,10 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 13] = [
+const BUGS: [Planted; 16] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 5, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
-    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 4, words: "is refused" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 6, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
     Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 4, words: "still acknowledges" },
     Planted {
@@ -53,6 +53,14 @@ const BUGS: [Planted; 13] = [
         words: "transactions-",
     },
     Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs], seed: 1, words: "overflows" },
+    Planted {
+        bug: "SkipUnstoredRecords",
+        kinds: &[Kind::ShareGroups, Kind::Stop],
+        seed: 19,
+        words: "has lost records",
+    },
+    Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
+    Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 19, words: "comes again" },
 ];
 
 /// Whether each bug is found within so many seeds.

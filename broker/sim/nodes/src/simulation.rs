@@ -15,7 +15,7 @@ use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
     administrator, checks, configs, consume, faults, offsets, operator, past, plain, process, produce, recreation,
-    topics, transactions,
+    share, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -110,10 +110,16 @@ async fn outside(cluster: Arc<Cluster>) {
         (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
     }
 
+    let share_groups = (is_strict && world.has(Kind::ShareGroups)).then(|| share::Groups::start(&cluster));
+
     let faults = faults::run(shared()).await;
     tracing::info!("all faults are over");
     cluster.history.lock().calm(faults);
     while clients.0.join_next().await.is_some() {}
+    if let Some(groups) = share_groups {
+        clients.start("share groups", groups.finish());
+        clients.0.join_next().await;
+    }
     for id in 1..=world.nodes {
         cluster.until_whole(id).await;
     }

@@ -65,6 +65,8 @@ pub(crate) enum Kind {
     OldLogs,
     /// Transactions span many partitions.
     WideTransactions,
+    /// Share consumers read three topics.
+    ShareGroups,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -158,8 +160,12 @@ impl World {
     pub(crate) fn draw(seed: u64, choice: &Choice) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let breadth = if random.random() { 1.0 } else { 0.3 };
-        let kinds = Kind::value_variants().iter().copied();
-        let drawn = kinds.filter(|kind| random.random_bool(kind.share(breadth))).collect();
+        let is_drawn = |kind: &Kind| match kind {
+            // It takes no random number, so the rest of a world is the same with and without it.
+            Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
+            kind => random.random_bool(kind.share(breadth)),
+        };
+        let drawn = Kind::value_variants().iter().copied().filter(is_drawn).collect();
         let mut kinds: BTreeSet<Kind> =
             if choice.only.is_empty() { drawn } else { choice.only.iter().copied().collect() };
         kinds.retain(|kind| !choice.without.contains(kind));
