@@ -135,6 +135,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("two waves of the soak", compat(&["soak"])),
         job("copiers while the internal topics move", compat(&["copiers"])),
         job("Streams in a streams group on a node that is killed", compat(&["streams-failover"])),
+        job("share consumers on nodes that are killed", compat(&["share-failover"])),
         job("three distant nodes", compat(&["distant", "--seconds", "10"])),
     ];
     gate.tests_side_by_side(jobs, 2, Entry::Test);

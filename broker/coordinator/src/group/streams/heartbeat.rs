@@ -11,7 +11,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use super::assignor::{self, MemberSpec, SubtopologySpec};
-use super::reconcile::{check_epoch, lacks_tasks, next_step, reports_other_tasks, task_ids};
+use super::reconcile::{check_epoch, has_gained, next_step, reports_other_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
 use super::{Soft, StreamsGroup, describe, request};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas};
@@ -78,7 +78,7 @@ pub(in crate::group) fn loaded(
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
         time_revocation(&mut draft, id);
-        draft.soft().inherited.insert(Arc::clone(id), ());
+        draft.soft().in_doubt.insert(Arc::clone(id), ());
     }
     let Outcome { records, soft, .. } = draft.finish(None);
     (records, soft)
@@ -139,8 +139,9 @@ fn beat(
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    let is_inherited = draft.group.soft.inherited.contains_key(id) && draft.soft().inherited.remove(id).is_some();
-    let has_missed_tasks = is_inherited && reports_other_tasks(&after, request) || lacks_tasks(&after, request);
+    // A client reports its tasks after each failed request.
+    let is_in_doubt = draft.group.soft.in_doubt.contains_key(id) && draft.soft().in_doubt.remove(id).is_some();
+    let has_missed_tasks = is_in_doubt && reports_other_tasks(&after, request);
     if is_joining
         || has_missed_tasks
         || (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks)
@@ -148,6 +149,9 @@ fn beat(
         response.active_tasks = Some(task_ids(&after.active_tasks));
         response.standby_tasks = Some(task_ids(&after.standby_tasks));
         response.warmup_tasks = Some(Vec::new());
+        if has_missed_tasks || has_gained(&before, &after) {
+            draft.soft().in_doubt.insert(Arc::clone(id), ());
+        }
         let epoch = &mut draft.soft().endpoint_information_epoch;
         *epoch = epoch.wrapping_add(has_endpoint.into());
     }
@@ -371,7 +375,7 @@ fn leave(
 
 fn fence(draft: &mut Draft<'_, Streams>, id: &Arc<str>) {
     draft.remove(id);
-    draft.soft().inherited.remove(id);
+    draft.soft().in_doubt.remove(id);
     raise_epoch(draft, Epoch::clone(&draft.group.epoch));
     if draft.group.is_empty() {
         draft.soft().shutdown_by = None;

@@ -40,8 +40,8 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member with an endpoint gets other tasks.
     endpoint_information_epoch: i32,
-    /// The members that only the previous coordinator has answered. Its last answer may be lost.
-    inherited: SmallMap<Arc<str>, ()>,
+    /// The members whose last answer may be lost: it had new tasks, or came from the previous coordinator.
+    in_doubt: SmallMap<Arc<str>, ()>,
 }
 
 impl Kind for Streams {

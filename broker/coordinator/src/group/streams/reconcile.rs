@@ -90,17 +90,13 @@ pub(super) fn next_step(
     Ok(Some(next).filter(|next| *next != *member))
 }
 
-/// Whether a request reports tasks, and one of the member's is missing. A client reports its tasks after each failed request.
-pub(super) fn lacks_tasks(member: &Current, request: &StreamsGroupHeartbeatRequest) -> bool {
-    let lacks = |owned: Option<&[TaskIds]>, assigned: &[HeldTasks]| {
-        owned.is_some_and(|owned| {
-            let mut assigned = held(assigned, member.member_epoch);
-            each(owned).for_each(|task| _ = assigned.remove(&task));
-            !assigned.is_empty()
-        })
+/// Whether a member has a task that it did not have in this role before.
+pub(super) fn has_gained(before: &Current, after: &Current) -> bool {
+    let gained = |before: &[HeldTasks], after: &[HeldTasks]| {
+        let before = held(before, 0);
+        after.iter().flat_map(keys).any(|task| !before.contains_key(&task))
     };
-    lacks(request.active_tasks.as_deref(), &member.active_tasks)
-        || lacks(request.standby_tasks.as_deref(), &member.standby_tasks)
+    gained(&before.active_tasks, &after.active_tasks) || gained(&before.standby_tasks, &after.standby_tasks)
 }
 
 /// Whether a request reports tasks, and these are not the member's.
