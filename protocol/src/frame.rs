@@ -101,10 +101,14 @@ fn rest_of_header(frame: &mut Bytes, header_version: i16) -> Result<StrBytes, Wi
     if header_version >= 2 {
         wire::skip_tagged_fields(frame)?;
     }
-    // Java replaces what is not UTF-8, and so does this.
-    let text = StrBytes::from_utf8(client_id.clone())
-        .unwrap_or_else(|_| StrBytes::from_string(String::from_utf8_lossy(&client_id).into_owned()));
-    Ok(text)
+    Ok(StrBytes::from_utf8(client_id.clone()).unwrap_or_else(|_| StrBytes::from_string(repaired(&client_id))))
+}
+
+/// Replaces what is not UTF-8, as Java does. The text gets into records, and Kafka reads no string above 32,767 bytes.
+fn repaired(bytes: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(bytes).into_owned();
+    text.truncate(text.floor_char_boundary(i16::MAX as usize));
+    text
 }
 
 /// Size of a response's header.
@@ -225,5 +229,10 @@ mod tests {
             let _ = RequestHead::parse(&mut Bytes::from(bytes.clone()));
             let _ = parse_response_header(&mut Bytes::from(bytes), 1);
         }
+    }
+
+    #[test]
+    fn a_repaired_client_id_still_fits_a_string() {
+        assert_eq!(repaired(&[0xff; 30_000]), "\u{fffd}".repeat(10_922));
     }
 }
