@@ -233,6 +233,6 @@ mod tests {
 
     #[test]
     fn a_repaired_client_id_still_fits_a_string() {
-        assert_eq!(repaired(&[0xff; 30_000]), "\u{fffd}".repeat(10_922));
+        assert_eq!(repaired(&vec![0xff; 30_000]), "\u{fffd}".repeat(10_922));
     }
 }

@@ -139,17 +139,16 @@ fn beat(
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    // A client reports its tasks after each failed request.
+    // A client reports its tasks after each failed request. An old epoch shows that it has missed an answer.
     let is_in_doubt = draft.group.soft.in_doubt.contains_key(id) && draft.soft().in_doubt.remove(id).is_some();
-    let has_missed_tasks = is_in_doubt && reports_other_tasks(&after, request);
-    if is_joining
-        || has_missed_tasks
-        || (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks)
-    {
+    let has_changed = (&before.active_tasks, &before.standby_tasks) != (&after.active_tasks, &after.standby_tasks);
+    let has_old_epoch = request.member_epoch != before.member_epoch;
+    let has_missed_tasks = (is_in_doubt || has_old_epoch) && !has_changed && reports_other_tasks(&after, request);
+    if is_joining || has_missed_tasks || has_changed {
         response.active_tasks = Some(task_ids(&after.active_tasks));
         response.standby_tasks = Some(task_ids(&after.standby_tasks));
         response.warmup_tasks = Some(Vec::new());
-        if has_missed_tasks || has_gained(&before, &after) {
+        if request.member_epoch == after.member_epoch && (has_missed_tasks || has_gained(&before, &after)) {
             draft.soft().in_doubt.insert(Arc::clone(id), ());
         }
         let epoch = &mut draft.soft().endpoint_information_epoch;

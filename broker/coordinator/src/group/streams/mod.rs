@@ -40,7 +40,7 @@ pub struct Soft {
     shutdown_by: Option<Arc<str>>,
     /// Rises when a member with an endpoint gets other tasks.
     endpoint_information_epoch: i32,
-    /// The members whose last answer may be lost: it had new tasks, or came from the previous coordinator.
+    /// The members whose last answer may be lost: it had new tasks and no new epoch, or came from the previous coordinator.
     in_doubt: SmallMap<Arc<str>, ()>,
 }
 

@@ -72,7 +72,7 @@ impl Model {
             }
             95..97 => self.change_leader(),
             97 if self.bench.log.len() > 1 => {
-                _ = self.bench.log.remove(self.random.random_range(0..self.bench.log.len() - 1))
+                _ = self.bench.log.remove(self.random.random_range(0..self.bench.log.len() - 1));
             }
             _ => {
                 self.log_start += self.random.random_range(0..6);
@@ -112,7 +112,7 @@ impl Model {
         let holds = |offset: &Offset| self.holders.get(offset).is_some_and(|(holder, _)| *holder == member);
         let held: Vec<Offset> = self.holders.keys().copied().filter(holds).collect();
         let Some(&first) = held.get(self.random.random_range(0..=held.len()) / 2) else { return };
-        let last = first + self.random.random_range(0..=(first..).take_while(holds).count() as i64);
+        let last = first + self.random.random_range(0..=(first..Offset::MAX).take_while(holds).count() as i64);
         let is_holder = (first..=last).all(|offset| holds(&offset));
         let count = if self.random.random() { 1 } else { last - first + 1 };
         let types: Vec<i8> =
