@@ -78,7 +78,7 @@ fn beat(
         check_epoch(&before, request.member_epoch)?;
     }
 
-    let epoch_before = draft.group.epoch.epoch;
+    let group_before = draft.group.clone();
     let has_new_subscription = subscribe(&mut draft, &id, client, request);
     let topics = draft.needs_check().then(|| subscribed_topics(&draft.group));
     if let Some(topics) = &topics {
@@ -88,10 +88,12 @@ fn beat(
         }
     }
     update_target_assignment(&mut draft);
-    if before.member_epoch != draft.group.target_epoch.assignment_epoch || draft.group.epoch.epoch != epoch_before {
+    if before.member_epoch != draft.group.target_epoch.assignment_epoch
+        || draft.group.epoch.epoch != group_before.epoch.epoch
+    {
         reconcile(&mut draft, &id, &before);
     }
-    let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics, epoch_before));
+    let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics, &group_before));
 
     let after = draft.group.current_of(&id);
     let is_news = request.subscribed_topic_names.is_some() || before.assigned_partitions != after.assigned_partitions;

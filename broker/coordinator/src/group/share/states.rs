@@ -76,24 +76,27 @@ impl States {
     }
 }
 
-/// Begins to initialize the partitions of `topics` that have no state. `epoch_before` is the group's before this heartbeat.
+/// Begins to initialize the partitions of `topics` that have no state. `before` is the group before this heartbeat.
 pub(super) fn initialize_missing(
     draft: &mut Draft<'_, Share>,
     topics: &BTreeSet<Arc<str>>,
-    epoch_before: i32,
+    before: &ShareGroup,
 ) -> Option<Initialization> {
-    let (at, initialized) = (draft.at, States::of(&draft.group).initialized);
+    let (at, States { initializing, initialized, .. }) = (draft.at, States::of(&draft.group));
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
         let is_busy = draft.group.soft.get(&topic.id).is_some_and(|until| at.now < *until);
         // A partition that is added to a topic of the group has only new records. Kafka 4.3.1 skips its first ones (KAFKA-20742).
         // A group that has had no member knows only the partitions that an administrator has named.
-        let last_known = of_topic(&initialized, topic.id).next_back().filter(|_| epoch_before > 1);
+        let last_known = of_topic(&initialized, topic.id).next_back().filter(|_| before.epoch.epoch > 1);
+        let is_read = || before.targets.values().flat_map(|target| &target.topics).any(|it| it.topic_id == topic.id);
         for partition in topic.partitions.keys().map(|index| (topic.id, *index)).filter(|it| !initialized.contains(it))
         {
             is_complete = false;
             if !is_busy {
-                let is_added = last_known.is_some_and(|last| partition > last);
+                // One that is initializing was left out by an administrator, unless an earlier attempt has failed.
+                let is_added = last_known.is_some_and(|last| partition > last)
+                    && (!initializing.contains(&partition) || is_read());
                 start_offsets.insert(partition, if is_added { 0 } else { UNINITIALIZED });
             }
         }
@@ -118,12 +121,12 @@ pub(in crate::group) fn decide(
             let partitions = ShareGroup::find(shard, name).into_iter().flat_map(ShareGroup::initialized);
             Ok(Outcome::reply(reply(ShareStateStep::Partitions(partitions.collect()))).immediate())
         }
-        ShareStateRequest::Alter(mut start_offsets) => {
+        ShareStateRequest::Alter(start_offsets) => {
             Draft::or_new(shard, name, at).and_then(empty).and_then(|mut draft| {
                 if start_offsets.is_empty() {
                     return Ok(Outcome::reply(reply(ShareStateStep::Done)));
                 }
-                add_unnamed(&draft, &mut start_offsets);
+                note_unnamed(&mut draft, &start_offsets);
                 let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
                 let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
                 if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
@@ -188,16 +191,15 @@ fn empty(draft: Draft<'_, Share>) -> Result<Draft<'_, Share>, GroupError> {
     if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
 }
 
-/// Adds the other partitions of topics that are new to the group. A heartbeat would take them for added ones.
-fn add_unnamed(draft: &Draft<'_, Share>, start_offsets: &mut BTreeMap<(Uuid, i32), i64>) {
-    let initialized = States::of(&draft.group).initialized;
+/// Notes all partitions of topics that are new to the group as initializing. A heartbeat would take the unnamed ones for added ones.
+fn note_unnamed(draft: &mut Draft<'_, Share>, start_offsets: &BTreeMap<(Uuid, i32), i64>) {
+    let mut states = States::of(&draft.group);
     let named: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
-    let new = named.into_iter().filter(|topic| of_topic(&initialized, *topic).next().is_none());
+    let new = named.into_iter().filter(|topic| of_topic(&states.initialized, *topic).next().is_none());
     for topic in new.filter_map(|id| draft.at.image.topics.by_id(id)) {
-        for index in topic.partitions.keys() {
-            start_offsets.entry((topic.id, *index)).or_insert(UNINITIALIZED);
-        }
+        states.initializing.extend(topic.partitions.keys().map(|index| (topic.id, *index)));
     }
+    states.write(draft);
 }
 
 fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {

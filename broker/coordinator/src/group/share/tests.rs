@@ -253,10 +253,10 @@ fn start_offsets_can_be_set_before_the_first_member_joins() {
     let alter = || ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), 0), 7)]));
     let Ok(ShareStateStep::Initialize(step)) = ask(&mut groups, alter()) else { panic!("refused") };
     groups.effects.push(step);
-    assert_eq!(initialize(&mut groups), [7, -1]);
+    assert_eq!(initialize(&mut groups), [7]);
 
     Consumer::new("1", &["a"]).beat(&mut groups);
-    assert!(groups.effects.is_empty());
+    assert_eq!(initialize(&mut groups), [-1]);
     assert_eq!(ask(&mut groups, alter()), Err(ResponseError::NonEmptyGroup));
     groups.set_topics(&[]);
     assert_eq!(ask(&mut groups, ShareStateRequest::List), Ok(ShareStateStep::Partitions(Vec::new())));
