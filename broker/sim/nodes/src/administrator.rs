@@ -26,6 +26,8 @@ const TOPICS: [(&str, i32); 4] = [
 const PAUSE_MS_MAX: u64 = 4_000;
 /// Until a replica that was taken away comes back.
 const ABSENCE_MS_MAX: u64 = 300;
+/// Usually enough for a new replica to catch up.
+const COPY_TIME: Duration = Duration::from_secs(3);
 
 /// Asks for one change after the other until nothing breaks any more. What is refused or not answered is given up.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
@@ -54,6 +56,23 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             tokio::time::sleep(Duration::from_millis(rand::random_range(0..ABSENCE_MS_MAX))).await;
             assign(&mut client, partition, &all).await;
         }
+    }
+}
+
+/// Rotates a partition of the transactions' topic over three brokers. In the end a replica copies the log from a leader that has
+/// just copied it too.
+pub(crate) async fn copy_twice(cluster: &Cluster, client: &mut Client) {
+    let partition = (transactions::TOPIC, rand::random_range(0..transactions::PARTITIONS));
+    let mut brokers: Vec<BrokerId> = (1..=cluster.world.brokers).map(BrokerId).collect();
+    brokers.shuffle(&mut rand::rng());
+
+    let (one, two, three) = (brokers[0], brokers[1], brokers[2]);
+    for replicas in [&[two, three][..], &[one, two], &[one, three], &[one, two, three]] {
+        if cluster.trouble_left().is_zero() {
+            return;
+        }
+        assign(client, partition, replicas).await;
+        tokio::time::sleep(COPY_TIME).await;
     }
 }
 

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
-use crate::world::up_to;
-use crate::{produce, transactions};
+use crate::world::{Kind, up_to};
+use crate::{administrator, produce, transactions};
 
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 const POLICIES: [&str; 4] = ["compact", "compact", "compact,delete", "delete"];
@@ -29,6 +29,10 @@ pub(crate) async fn change_policies(cluster: Arc<Cluster>) {
         let broker = rand::random_range(1..=cluster.world.brokers);
         let policy = POLICIES.choose(&mut rand::rng()).copied();
         alter(&mut client, broker, Some(transactions::TOPIC), &["cleanup.policy"], policy).await;
+        // New replicas then copy gaps into logs that they never compact. Random reassignments seldom meet that moment.
+        if policy == Some("delete") && cluster.world.has(Kind::Reassignments) {
+            administrator::copy_twice(&cluster, &mut client).await;
+        }
     }
 }
 
