@@ -32,7 +32,7 @@ const RECORD_LIMIT: i8 = 1;
 const MANY_ROWS: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
 const MANY_ROWS_WAIT_MS: i32 = 500;
-/// A session forgets unknown and forbidden partitions if it has more. They would use up the limit of all sessions.
+/// Maximum unknown and forbidden partitions that a session keeps. More would use up the limit of all sessions.
 const REFUSED_KEPT_MAX: usize = 100;
 
 /// The rows of an answer, in the order of the fetch.

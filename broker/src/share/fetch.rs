@@ -137,7 +137,7 @@ impl Fetch<'_> {
                     open.extend(found.map(|(partition, window, from)| Open { row, partition, window, from }));
                 }
                 Err(failure) => {
-                    // Only a leadership that ends during the wait ends the wait. After other errors a client would spin.
+                    // Answer at once only if the leader changed during the wait. After other errors a client would spin.
                     has_news |= row.window.is_some() && matches!(failure, Failure::Partition(_));
                     is_any_led |= matches!(failure, Failure::State(_));
                     row.outcome = Some(Err(failure));
