@@ -30,6 +30,11 @@ struct Arguments {
 enum Task {
     /// What Milena costs beside Apache Kafka: a table, and JSON in `target/bench`.
     Bench(bench::Options),
+    /// Generates the charts and the results of docs/performance.md.
+    Charts {
+        /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
+        files: Vec<PathBuf>,
+    },
     /// Format, lints, the documentation of the code, and house rules.
     Check,
     /// All tests; installs what they need first.
@@ -180,6 +185,7 @@ enum Task {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Bench(options) => bench::run(&options),
+        Task::Charts { files } => bench::page::run(&files).map(|()| true),
         Task::Check => test::check(),
         Task::Test { fast: true } => test::test_fast(),
         Task::Test { fast: false } => test::test(),

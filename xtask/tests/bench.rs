@@ -1,10 +1,10 @@
-//! `cargo xtask bench` works: a smoke run reads every workload on both brokers. No figure is judged.
+//! `cargo xtask bench` works: a smoke run reads the workloads. No figure is judged.
 
 use std::{fs, path::Path, process::Command};
 
 use serde_json::Value;
 
-const WORKLOADS: [&str; 17] = [
+const WORKLOADS: [&str; 20] = [
     "W1",
     "W1/16",
     "W3",
@@ -22,7 +22,12 @@ const WORKLOADS: [&str; 17] = [
     "W22/848/10",
     "W22/848/100",
     "W24",
+    "W43",
+    "W44",
+    "W47",
 ];
+/// These start brokers of their own, and a smoke run leaves Kafka out.
+const ON_MILENA_ONLY: &str = "W20 W-TLS W-TLS/fetch W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
 
 #[test]
 #[ignore = "needs a release build, a JVM and Apache Kafka: part of the full run"]
@@ -43,7 +48,7 @@ fn a_smoke_run_reads_every_workload_on_both_brokers() {
         assert!(has("kafka_warm") || has("kafka_fresh"), "{workload} on Kafka");
         assert!(stdout.contains(&format!("| {workload} | ")), "{workload} in the table");
     }
-    for workload in ["W20", "W-TLS", "W-TLS/fetch"] {
+    for workload in ON_MILENA_ONLY.split(' ') {
         assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
     }
 }

@@ -36,8 +36,8 @@ const PORTS: std::ops::Range<u16> = 25_000..25_500;
 pub(crate) enum Program {
     /// The binary of the release build.
     Milena { binary: PathBuf },
-    /// The JVM's binary and Kafka's jars.
-    Kafka { java: PathBuf, class_path: String },
+    /// The JVM's binary, Kafka's jars, and options of the JVM beside the shipped ones.
+    Kafka { java: PathBuf, class_path: String, options: &'static [&'static str] },
 }
 
 impl Program {
@@ -48,7 +48,7 @@ impl Program {
     }
 
     /// The Apache Kafka of the compatibility tests.
-    pub(crate) fn kafka(tools: &Path) -> Outcome<Self> {
+    pub(crate) fn kafka(tools: &Path, options: &'static [&'static str]) -> Outcome<Self> {
         let libs = tools.join("kafka-4.3.1/libs");
         if !libs.is_dir() {
             return Err(format!("no Apache Kafka in {}: run `cargo xtask tools` first", libs.display()).into());
@@ -56,10 +56,10 @@ impl Program {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let java = std::env::split_paths(&path).map(|dir| dir.join("java")).find(|java| java.is_file());
         let java = java.ok_or("no java in PATH: run `cargo xtask tools` first")?.canonicalize()?;
-        Ok(Self::Kafka { java, class_path: format!("{}/*", libs.display()) })
+        Ok(Self::Kafka { java, class_path: format!("{}/*", libs.display()), options })
     }
 
-    fn executable(&self) -> &Path {
+    pub(crate) fn executable(&self) -> &Path {
         match self {
             Self::Milena { binary } => binary,
             Self::Kafka { java, .. } => java,
@@ -69,8 +69,8 @@ impl Program {
     /// The command that runs `tool`, a class of Kafka's, or Milena itself.
     fn command(&self, class: &str) -> Command {
         let mut command = pinned::command(pinned::BROKER_CORE, self.executable());
-        if let Self::Kafka { class_path, .. } = self {
-            command.args(JVM_AS_SHIPPED).args(["-cp", class_path, class]);
+        if let Self::Kafka { class_path, options, .. } = self {
+            command.args(JVM_AS_SHIPPED).args(*options).args(["-cp", class_path, class]);
         }
         command
     }
@@ -98,7 +98,7 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker on an empty directory.
     pub(crate) fn start(program: &Program, dir: &Path) -> Outcome<(Self, Started)> {
-        let (mut broker, format) = Self::launch(program, dir, &free_ports(1)?, 0)?;
+        let (mut broker, format) = Self::launch(program, dir, &free_ports(1)?, 0, "")?;
         let start = broker.await_first_answer(program.executable())?;
         Ok((broker, Started { format, start }))
     }
@@ -106,15 +106,28 @@ impl Broker {
     /// Starts a broker with a second listener, which has TLS.
     pub(crate) fn start_with_tls(program: &Program, dir: &Path) -> Outcome<Self> {
         let free = free_ports(2)?;
-        let (mut broker, _) = Self::launch(program, dir, &[Ports { tls: Some(free[1].plain), ..free[0] }], 0)?;
+        let (mut broker, _) = Self::launch(program, dir, &[Ports { tls: Some(free[1].plain), ..free[0] }], 0, "")?;
         broker.await_first_answer(program.executable())?;
         Ok(broker)
     }
 
     /// Starts the nodes of a new cluster in directories below `dir`. They share the broker's core.
     pub(crate) fn start_cluster(program: &Program, dir: &Path, count: usize) -> Outcome<Vec<Self>> {
+        Self::start_cluster_with(program, dir, count, |_| Ok(String::new()))
+    }
+
+    /// The same with more properties for each node. `properties` makes them from the node's `listeners`.
+    pub(crate) fn start_cluster_with(
+        program: &Program,
+        dir: &Path,
+        count: usize,
+        properties: impl Fn(&str) -> Outcome<String>,
+    ) -> Outcome<Vec<Self>> {
         let ports = free_ports(count)?;
-        let launch = |index: usize| Ok(Self::launch(program, &dir.join(index.to_string()), &ports, index)?.0);
+        let launch = |index: usize| {
+            let more = properties(&ports[index].listeners())?;
+            Ok(Self::launch(program, &dir.join(index.to_string()), &ports, index, &more)?.0)
+        };
         let mut nodes = (0..count).map(launch).collect::<Outcome<Vec<_>>>()?;
         for node in &mut nodes {
             node.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))?;
@@ -123,13 +136,19 @@ impl Broker {
     }
 
     /// Starts the process of one node, and returns it with the time that formatting took.
-    fn launch(program: &Program, dir: &Path, ports: &[Ports], index: usize) -> Outcome<(Self, Option<Duration>)> {
+    fn launch(
+        program: &Program,
+        dir: &Path,
+        ports: &[Ports],
+        index: usize,
+        more: &str,
+    ) -> Outcome<(Self, Option<Duration>)> {
         if dir.exists() {
             fs::remove_dir_all(dir)?;
         }
         fs::create_dir_all(dir.join("data"))?;
         let properties = dir.join("server.properties");
-        fs::write(&properties, properties_text(ports, index, &dir.join("data")))?;
+        fs::write(&properties, properties_text(ports, index, &dir.join("data")) + more)?;
         let format = match program {
             Program::Milena { .. } => None,
             Program::Kafka { .. } => Some(format(program, &properties, ports.len())?),
@@ -264,8 +283,8 @@ fn format(program: &Program, properties: &Path, nodes: usize) -> Outcome<Duratio
 /// What both brokers run with: the values of Kafka's shipped file, one replica of everything, files of deleted topics
 /// removed soon, groups that rebalance at once, and a session that survives being paused.
 fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
-    let (id, Ports { plain: port, controller: controller_port, tls }) = (index + 1, ports[index]);
-    let tls_listener = tls.map(|port| format!(",SSL://127.0.0.1:{port}")).unwrap_or_default();
+    let (id, Ports { controller: controller_port, tls, .. }) = (index + 1, ports[index]);
+    let listeners = ports[index].listeners();
     let keystore = tls.map(|_| format!("ssl.keystore.type=PEM\nssl.keystore.location={}\n", pem_file("broker")));
     let quorum = if ports.len() == 1 {
         format!("bootstrap.servers=127.0.0.1:{controller_port}")
@@ -277,8 +296,8 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
     format!(
         "process.roles=broker,controller\n\
          node.id={id}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}{tls_listener}\n\
+         listeners={listeners}\n\
+         advertised.listeners={listeners}\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL\n\
          controller.listener.names=CONTROLLER\n\
          controller.quorum.{quorum}\n\
@@ -313,6 +332,13 @@ struct Ports {
     plain: u16,
     controller: u16,
     tls: Option<u16>,
+}
+
+impl Ports {
+    fn listeners(self) -> String {
+        let tls = self.tls.map(|port| format!(",SSL://127.0.0.1:{port}")).unwrap_or_default();
+        format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}{tls}", self.plain, self.controller)
+    }
 }
 
 /// Ports for this many nodes on which nothing listens right now.

@@ -2,6 +2,7 @@
 //! compatibility tests, and what its output says.
 
 use std::{
+    cell::Cell,
     fs::{self, File},
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
@@ -12,17 +13,20 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    brokers::{Broker, pem_file},
+    brokers::{Broker, Program, pem_file},
     coordinators, measure, pinned,
+    steady::Library,
     workload::Job,
 };
 use crate::{
     built::{Built, COMPAT},
-    shell::{Outcome, run},
+    shell::{Outcome, run, workspace},
+    tools::Tools,
 };
 
 /// How often the client tells its counters.
 const STATISTICS_INTERVAL_MS: &str = "100";
+const QUICK_STATISTICS_INTERVAL_MS: &str = "10";
 const STATISTICS_PARTITIONS_MAX: i32 = 16;
 
 /// The compiled clients.
@@ -32,6 +36,11 @@ pub(crate) struct Client {
     program_with_tls: PathBuf,
     /// That of the coordinators' workloads.
     compat: PathBuf,
+    /// `steady_load.c` with both builds of librdkafka.
+    steady: PathBuf,
+    steady_with_zstd: PathBuf,
+    is_java_compiled: Cell<bool>,
+    statistics_interval_ms: &'static str,
     dir: PathBuf,
 }
 
@@ -54,19 +63,65 @@ pub(crate) struct Run {
 }
 
 impl Client {
-    /// Builds librdkafka with cargo and its client with the C compiler.
-    pub(crate) fn build(dir: &Path) -> Outcome<Self> {
+    /// Builds librdkafka with cargo and its clients with the C compiler.
+    pub(crate) fn build(dir: &Path, quick: bool) -> Outcome<Self> {
         let built = Built::build(&COMPAT)?;
         let (source, compat) = (built.made_by_build_script("rdkafka-sys")?, built.program("compat")?);
-        let compile = |name: &str, library: &Path| {
+        let compile = |name: &str, file: &Path, lints: &[&str], library: &Path| {
             let mut compiler = Command::new("cc");
-            compiler.args(["-O2", "-I"]).arg(source.join("src")).arg("-o").arg(dir.join(name));
-            compiler.arg(source.join("examples/rdkafka_performance.c")).arg(library);
-            run(compiler.args(["-lm", "-lz", "-ldl", "-lpthread", "-lrt"])).map(|()| dir.join(name))
+            compiler.args(lints).args(["-O2", "-isystem"]).arg(source.join("src")).arg("-o").arg(dir.join(name));
+            run(compiler.args([file, library]).args(["-lm", "-lz", "-ldl", "-lpthread", "-lrt"]))
+                .map(|()| dir.join(name))
         };
-        let program = compile("rdkafka_performance", &source.join("src/librdkafka.a"))?;
-        let program_with_tls = compile("rdkafka_performance_tls", Path::new("-l:librdkafka.so.1"))?;
-        Ok(Self { program, program_with_tls, compat, dir: dir.to_path_buf() })
+
+        let (own, system) = (source.join("src/librdkafka.a"), Path::new("-l:librdkafka.so.1"));
+        let performance = source.join("examples/rdkafka_performance.c");
+        let (steady, lints) = (workspace().join("compat-tests/c/steady_load.c"), ["-Wall", "-Wextra", "-Werror"]);
+        Ok(Self {
+            program: compile("rdkafka_performance", &performance, &[], &own)?,
+            program_with_tls: compile("rdkafka_performance_tls", &performance, &[], system)?,
+            compat,
+            steady: compile("steady_load", &steady, &lints, &own)?,
+            steady_with_zstd: compile("steady_load_zstd", &steady, &lints, system)?,
+            is_java_compiled: Cell::new(false),
+            statistics_interval_ms: if quick { QUICK_STATISTICS_INTERVAL_MS } else { STATISTICS_INTERVAL_MS },
+            dir: dir.to_path_buf(),
+        })
+    }
+
+    /// The program of a steady load, without its arguments.
+    pub(super) fn steady(&self, library: Library) -> Outcome<Command> {
+        let (java, jars) = match library {
+            Library::Librdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady)),
+            Library::SystemLibrdkafka => return Ok(pinned::command(pinned::CLIENT_CORE, &self.steady_with_zstd)),
+            Library::Java => java()?,
+        };
+
+        let classes = self.dir.join("classes");
+        if !self.is_java_compiled.get() {
+            let mut javac = Command::new("javac");
+            javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror"]);
+            run(javac
+                .args(["-cp", &jars, "-d"])
+                .arg(&classes)
+                .arg(workspace().join("compat-tests/java/SteadyLoad.java")))?;
+            self.is_java_compiled.set(true);
+        }
+
+        // The optimising compiler would take the core from the client's threads for minutes.
+        let mut command = pinned::command(pinned::CLIENT_CORE, &java);
+        command.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=OFF"]);
+        command.args(["-cp", &format!("{}:{jars}", classes.display()), "SteadyLoad"]);
+        Ok(command)
+    }
+
+    /// A consumer that reads partition 0 of `topic` once. It gets the client's core only while no other client needs it.
+    pub(crate) fn background_reader(&self, broker: &Broker, topic: &str) -> Command {
+        let mut command = Command::new("chrt");
+        command.args(["--idle", "0"]).arg(&self.program).args(["-b", &broker.address().to_string(), "-t", topic]);
+        command.args(["-C", "-p", "0", "-o", "beginning", "-e", "-X", "fetch.queue.backoff.ms=10"]);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
     }
 
     /// The client with the address of a broker.
@@ -103,7 +158,7 @@ impl Client {
         command.args(["-t", topic]);
         // The statistics list every partition: those of many cost more than the workload.
         if partitions <= STATISTICS_PARTITIONS_MAX {
-            command.args(["-T", STATISTICS_INTERVAL_MS]);
+            command.args(["-T", self.statistics_interval_ms]);
         }
         match job {
             Job::Produce { message_bytes, rate, acks, settings, .. } => {
@@ -150,6 +205,14 @@ impl Client {
             return Err(format!("the client delivered {} of {amount} messages to {topic}", run.messages).into());
         }
         Ok(run)
+    }
+}
+
+/// The JVM's binary, and the class path of Kafka's Java client.
+pub(super) fn java() -> Outcome<(PathBuf, String)> {
+    match Program::kafka(Tools::at_default().dir(), &[])? {
+        Program::Kafka { java, class_path, .. } => Ok((java, class_path)),
+        Program::Milena { .. } => Err("no Java client".into()),
     }
 }
 

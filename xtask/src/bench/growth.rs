@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so does W36.
+//! and so do W36 and W50 to W53.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::shell::{Outcome, say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 7] = [
+pub(crate) const ALL: [(&str, &str, Measure); 11] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
@@ -24,6 +24,10 @@ pub(crate) const ALL: [(&str, &str, Measure); 7] = [
     ("W34", "ten waves of groups that come and expire", waves_of_groups),
     ("W35", "metrics and console pages of 10,000 partitions and 1,000 groups", super::monitoring::run),
     ("W36", "eight share consumers accept the records of one partition", super::share_group::run),
+    ("W50", "the same rate on 100 and 1,000 partitions", super::spread::partitions),
+    ("W51", "the same rate on 100 and 1,000 connections", super::spread::connections),
+    ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
+    ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.
@@ -69,7 +73,7 @@ impl Growth<'_> {
             say(&format!("{workload}: {name} {values:.3?} {unit}"));
             for (value, usual) in values.iter().zip(&sizes[0].1) {
                 add(workload, unit, *value);
-                if index > 0 {
+                if index > 0 && usual.is_normal() {
                     add(workload, "times the usual size's", value / usual);
                 }
             }

@@ -7,13 +7,14 @@ use std::{
     time::Instant,
 };
 
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{measure, pinned};
 use crate::shell::{Outcome, output_of, say, workspace};
 
 /// How fast the broker's core is right now. A neighbour on the host, or a build on this machine, shows here.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Calibration {
     /// CPU seconds to append a gigabyte to a file through the page cache.
     pub(crate) append_seconds_per_gigabyte: f64,
@@ -83,6 +84,14 @@ pub(crate) fn fill_page_cache(dir: &Path) -> Outcome {
     Ok(())
 }
 
+/// Drops the segments below `dir` from the page cache. With these operands `dd` calls `posix_fadvise`, which needs clean pages.
+pub(crate) fn evict(dir: &Path) -> Outcome {
+    let mut find = Command::new("find");
+    find.arg(dir).args(["-name", "*.log", "-exec", "sync", "{}", ";"]);
+    find.args(["-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";"]);
+    if find.status()?.success() { Ok(()) } else { Err(format!("cannot evict {}", dir.display()).into()) }
+}
+
 /// Writes back what lies dirty in memory, so that one run does not pay for another's.
 pub(crate) fn write_back(dir: &Path) -> Outcome {
     if Command::new("sync").arg("--file-system").arg(dir).status()?.success() {
@@ -92,7 +101,7 @@ pub(crate) fn write_back(dir: &Path) -> Outcome {
 }
 
 /// What a reader must know beside the figures.
-pub(crate) fn conditions(java: Option<&Path>) -> Map<String, Value> {
+pub(crate) fn conditions(milena: &Path, java: Option<&Path>) -> Map<String, Value> {
     let first_line = |path: &str| fs::read_to_string(path).unwrap_or_default().lines().next().unwrap_or("").to_owned();
     let in_file = |path: &str, key: &str| {
         let text = fs::read_to_string(path).unwrap_or_default();
@@ -106,7 +115,9 @@ pub(crate) fn conditions(java: Option<&Path>) -> Map<String, Value> {
     let mut conditions = Map::new();
     let mut add = |key: &str, value: Value| conditions.insert(key.to_owned(), value);
     add("date", json!(run("date", &["-u", "+%Y-%m-%d %H:%M UTC"])));
-    add("commit", json!(run("git", &["rev-parse", "--short", "HEAD"])));
+    let version = output_of(Command::new(milena).arg("--version")).unwrap_or_default();
+    let commit = version.split_once("commit ").map(|(_, commit)| commit.to_owned());
+    add("commit", json!(commit.or_else(|| run("git", &["rev-parse", "--short", "HEAD"]))));
     add("processor", json!(in_file("/proc/cpuinfo", "model name")));
     add("cores", json!(fs::read_to_string("/proc/cpuinfo").unwrap_or_default().matches("processor\t").count()));
     add("memory", json!(in_file("/proc/meminfo", "MemTotal")));

@@ -4,13 +4,20 @@ use std::{collections::BTreeMap, ffi::OsString, fs, time::Duration};
 
 use crate::shell::Outcome;
 
-/// The unit of CPU times in `/proc`: USER_HZ, 100 on every architecture this runs on.
-const TICKS_PER_SECOND: f64 = 100.0;
+/// The unit of CPU times in `/proc`: USER_HZ is 100 on every architecture this runs on.
+const TICK: Duration = Duration::from_millis(10);
 
 /// User and system time of all threads of a process, those that have ended included.
 pub(crate) fn cpu_of(pid: u32) -> Outcome<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     cpu_in(&stat, Fields::Own).ok_or_else(|| format!("cannot read the CPU time of process {pid}").into())
+}
+
+/// The part of [`cpu_of`] outside the kernel.
+pub(crate) fn user_cpu_of(pid: u32) -> Outcome<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let [user, _] = times_in(&stat, Fields::Own).ok_or_else(|| format!("cannot read the CPU time of process {pid}"))?;
+    Ok(user)
 }
 
 /// User and system time of all children that this process has waited for.
@@ -39,12 +46,15 @@ enum Fields {
 }
 
 fn cpu_in(stat: &str, fields: Fields) -> Option<Duration> {
+    times_in(stat, fields).map(|[user, system]| user + system)
+}
+
+fn times_in(stat: &str, fields: Fields) -> Option<[Duration; 2]> {
     // The program's name, field 2, may contain anything; the last parenthesis ends it.
     let after_name = stat.rsplit_once(')')?.1;
     let mut values = after_name.split_whitespace().skip(fields as usize - 3);
-    let mut ticks = || values.next()?.parse::<u32>().ok();
-    let sum = f64::from(ticks()?) + f64::from(ticks()?);
-    Some(Duration::from_secs_f64(sum / TICKS_PER_SECOND))
+    let mut time = || Some(TICK * values.next()?.parse::<u32>().ok()?);
+    Some([time()?, time()?])
 }
 
 /// What an idle process holds.

@@ -3,24 +3,31 @@
 //! One broker on core 1, librdkafka's own client on core 0. What is compared is the broker's CPU time per gigabyte or per
 //! request, not megabytes per second: on one core the client is full before a good broker is. First a JVM is started
 //! for every workload (fresh), then one is warmed up and both brokers take turns, A B B A, the one that waits being
-//! stopped. Each round begins with a calibration, and rounds on a disturbed machine are dropped. `docs/performance.md`
+//! stopped. Each round begins with a calibration, and rounds on a disturbed machine are dropped. `docs/benchmark.md`
 //! tells more.
 
 mod brokers;
 mod client;
+mod cluster;
 mod coordinators;
+mod device;
 mod growth;
+mod link;
 mod machine;
 mod measure;
 mod monitoring;
+pub(crate) mod page;
 mod pinned;
 mod replication;
 mod report;
 mod runs;
 mod session;
 mod share_group;
+mod spread;
+mod steady;
 mod still;
 mod tls;
+mod usage;
 mod wire;
 mod workload;
 
@@ -47,6 +54,12 @@ use session::Session;
 const IDLE_ID: &str = "W17";
 const START_ID: &str = "W18";
 
+/// The set from which `docs/performance.md` is made. Its runs are smaller, so that two rounds take a quarter of an hour.
+const PAGE: (&str, &str) =
+    ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47");
+/// The name and the workloads of each set.
+const SETS: [(&str, &str); 2] = [PAGE, ("growth", "W50 W51 W52 W53")];
+
 /// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
 /// deletes a thousand logs for another two, also before it stops.
 const PATIENCE: Duration = Duration::from_mins(10);
@@ -54,7 +67,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`). W30 to W36 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`). W30 to W36 and W50 to W53 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.
@@ -68,32 +81,52 @@ pub(crate) struct Options {
     milena_only: bool,
 }
 
-/// Runs the benchmark, prints the table and writes `target/bench/<time>.json`.
+/// Runs the benchmark, prints the table and writes `target/bench/<time>.json`. Says whether every workload ran.
 pub(crate) fn run(options: &Options) -> Outcome<bool> {
-    let ids = || {
-        let apart = [IDLE_ID, START_ID, workload::REPLICATED.id, workload::ENCRYPTED[0].id];
-        workload::ALL.iter().map(|workload| workload.id).chain(apart).chain(growth::ALL.map(|(id, ..)| id))
-    };
-    if let Some(unknown) = options.only.iter().find(|only| !ids().any(|id| id == *only)) {
-        return Err(format!("no workload {unknown}; there are {}", ids().collect::<Vec<_>>().join(", ")).into());
-    }
+    let named = named(&options.only)?;
     let started = Instant::now();
-    let mut session = prepare(options)?;
+    let mut session = prepare(options, named)?;
     machine::warn_if_busy();
     session.run()?;
-    publish(&session, started.elapsed())?;
-    Ok(true)
+
+    publish(&session.runs, started.elapsed());
+    Ok(session.runs.report.failures.is_empty())
 }
 
-fn prepare(options: &Options) -> Outcome<Session<'_>> {
-    let dir = workspace().join("target/bench");
+/// The ids that `--only` stands for.
+fn named(only: &[String]) -> Outcome<Vec<&str>> {
+    let apart = [IDLE_ID, START_ID, workload::REPLICATED.id, workload::ENCRYPTED[0].id];
+    let ids = workload::ALL.iter().map(|workload| workload.id).chain(apart).chain(cluster::ids());
+    let ids: Vec<_> = ids.chain(growth::ALL.map(|(id, ..)| id)).collect();
+
+    let members = only.iter().map(|name| SETS.iter().find(|set| set.0 == name).map_or(name.as_str(), |set| set.1));
+    let named: Vec<_> = members.flat_map(|ids| ids.split(' ')).collect();
+    match named.iter().find(|id| !ids.contains(id)) {
+        Some(unknown) => Err(format!("no workload {unknown}; there are {}", ids.join(", ")).into()),
+        None => Ok(named),
+    }
+}
+
+fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>> {
+    let (dir, quick) = (workspace().join("target/bench"), options.quick);
     fs::create_dir_all(&dir)?;
-    let client = Client::build(&dir)?;
+    let client = Client::build(&dir, quick)?;
     let milena = Program::milena(&milena_binary()?)?;
-    let kafka = if options.milena_only { None } else { Some(Program::kafka(Tools::at_default().dir())?) };
+    // A smoke run ends before the optimising compiler pays.
+    let jvm_options: &[&str] = if quick { &["-XX:TieredStopAtLevel=1"] } else { &[] };
+    let kafka = (!options.milena_only).then(|| Program::kafka(Tools::at_default().dir(), jvm_options)).transpose()?;
     pinned::move_to_client_core()?;
-    let runs = Runs { client, dir, quick: options.quick, report: Report::default() };
-    Ok(Session { options, milena, kafka, runs, calibrations: Vec::new(), warmed_by_gigabytes: 0.0, shared_kafka: None })
+
+    let mut conditions = machine::conditions(milena.executable(), kafka.as_ref().map(Program::executable));
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
+    conditions.insert("command".to_owned(), json!(format!("cargo xtask {}", arguments.join(" "))));
+    conditions.insert("librdkafka".to_owned(), json!(client.version()));
+    conditions.insert("quick".to_owned(), json!(quick));
+
+    let (file, brief) = (dir.join(format!("{}.json", unix_seconds()?)), options.only.iter().any(|it| it == PAGE.0));
+    say(&format!("the readings go to {}", shown(&file)));
+    let runs = Runs { client, dir, quick, brief, report: Report::default(), file, conditions };
+    Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new(), shared_kafka: None })
 }
 
 /// The binary that `MILENA_BIN` names, or the release build of this tree.
@@ -105,35 +138,21 @@ fn milena_binary() -> Outcome<PathBuf> {
     Ok(workspace().join("target/release/milena"))
 }
 
-fn publish(session: &Session<'_>, took: Duration) -> Outcome {
-    let java = match &session.kafka {
-        Some(Program::Kafka { java, .. }) => Some(java.as_path()),
-        _ => None,
-    };
-    let mut conditions = machine::conditions(java);
-    conditions.insert("librdkafka".to_owned(), json!(session.runs.client.version()));
-    conditions.insert("quick".to_owned(), json!(session.runs.quick));
-    conditions.insert("jvm_warmed_by_gigabytes".to_owned(), json!(session.warmed_by_gigabytes));
-    let calibrations = session.calibrations.iter().map(|calibration| {
-        json!({
-            "append_seconds_per_gigabyte": calibration.append_seconds_per_gigabyte,
-            "loop_seconds": calibration.loop_seconds,
-        })
-    });
-    conditions.insert("calibrations".to_owned(), calibrations.collect());
+fn publish(runs: &Runs, took: Duration) {
     section("results: median [min..max] of the rounds");
-    for (key, value) in &conditions {
+    for (key, value) in &runs.conditions {
         print_line(&format!("{key}: {value}"));
     }
     print_line("");
-    for line in session.runs.report.table() {
+    for line in runs.report.table() {
         print_line(&line);
     }
+
     print_line("");
-    let file = session.runs.dir.join(format!("{}.json", unix_seconds()?));
-    fs::write(&file, serde_json::to_vec_pretty(&session.runs.report.json(conditions))?)?;
-    say(&format!("took {} s; {}", took.as_secs(), shown(&file)));
-    Ok(())
+    for failure in &runs.report.failures {
+        say(&format!("failed: {failure}"));
+    }
+    say(&format!("took {} s; {}", took.as_secs(), shown(&runs.file)));
 }
 
 fn unix_seconds() -> Outcome<u64> {
@@ -147,4 +166,16 @@ fn shown(file: &Path) -> String {
 fn section(name: &str) {
     print_line("");
     print_line(&format!("===== {name}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_set_stands_for_known_workloads() {
+        for (set, ids) in SETS {
+            assert_eq!(named(&[set.to_owned(), "W3".to_owned()]).unwrap().join(" "), format!("{ids} W3"));
+        }
+    }
 }

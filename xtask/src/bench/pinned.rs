@@ -5,7 +5,7 @@
 
 use std::{path::Path, process::Command};
 
-use crate::shell::{Outcome, run};
+use crate::shell::{Outcome, output_of, run};
 
 /// The core of the broker that is measured.
 pub(crate) const BROKER_CORE: &str = "1";
@@ -26,6 +26,17 @@ pub(crate) fn command(core: &str, program: &Path) -> Command {
 /// Moves the benchmark itself to the client's core: the broker's is the broker's.
 pub(crate) fn move_to_client_core() -> Outcome {
     run(Command::new("taskset").args(["-p", "-c", CLIENT_CORE, &std::process::id().to_string()]))
+}
+
+/// Moves all threads of a process to these cores.
+pub(crate) fn move_threads(pid: u32, cores: &str) -> Outcome {
+    let mut taskset = Command::new("taskset");
+    taskset.args(["--all-tasks", "-p", "-c", cores, &pid.to_string()]);
+    // A pass fails if a thread ends meanwhile, and misses one that begins.
+    if (0..10).filter_map(|_| output_of(&mut taskset)).nth(1).is_some() {
+        return Ok(());
+    }
+    Err(format!("cannot move process {pid} to cores {cores}").into())
 }
 
 /// Sends a signal to a process, or to a process that is stopped.

@@ -17,6 +17,9 @@ pub(crate) enum Contender {
 
 const CONTENDERS: [Contender; 3] = [Contender::Milena, Contender::KafkaWarm, Contender::KafkaFresh];
 
+/// The reading of a broker that did not sustain the load. As the highest of all values, it is the median if half of them are such.
+pub(crate) const OVERLOADED: f64 = f64::INFINITY;
+
 /// One figure of one run.
 #[derive(Debug)]
 struct Reading {
@@ -40,6 +43,8 @@ pub(crate) struct Metric {
 pub(crate) struct Report {
     readings: Vec<Reading>,
     dropped_rounds: BTreeSet<u32>,
+    /// What failed, and why.
+    pub(crate) failures: Vec<String>,
 }
 
 /// The median of a metric's readings, and how far they lie apart.
@@ -54,6 +59,11 @@ struct Summary {
 impl Report {
     pub(crate) fn add(&mut self, contender: Contender, round: Option<u32>, what: Metric, value: f64) {
         self.readings.push(Reading { what, contender, round, value });
+    }
+
+    /// Whether any broker has a reading of this workload.
+    pub(crate) fn has(&self, workload: &str) -> bool {
+        self.readings.iter().any(|reading| reading.what.workload == workload)
     }
 
     /// Leaves the readings of a round out of all medians: the machine was not itself.
@@ -81,7 +91,8 @@ impl Report {
 
     fn ratio(&self, metric: Metric, kafka: Contender) -> Option<f64> {
         let milena = self.summary(metric, Contender::Milena)?.median;
-        (milena > 0.0).then_some(self.summary(metric, kafka)?.median / milena)
+        let kafka = self.summary(metric, kafka)?.median;
+        (milena.is_normal() && kafka.is_finite()).then_some(kafka / milena)
     }
 
     /// The table, line by line.
@@ -102,7 +113,7 @@ impl Report {
     }
 
     /// Medians, ratios, and every reading that was taken, those of dropped rounds included.
-    pub(crate) fn json(&self, conditions: Map<String, Value>) -> Value {
+    pub(crate) fn json(&self, conditions: &Map<String, Value>) -> Value {
         let results: Vec<Value> = self
             .metrics()
             .into_iter()
@@ -136,6 +147,7 @@ impl Report {
         json!({
             "conditions": conditions,
             "dropped_rounds": self.dropped_rounds,
+            "failures": self.failures,
             "results": results,
             "readings": readings,
         })
@@ -153,13 +165,16 @@ impl Summary {
     }
 
     fn text(self) -> String {
-        if self.runs == 1 {
+        if self.runs == 1 || self.median.is_infinite() {
             return short(self.median);
         }
         format!("{} [{}..{}]", short(self.median), short(self.min), short(self.max))
     }
 
     fn json(self) -> Value {
+        if self.median.is_infinite() {
+            return json!({ "overloaded": true, "runs": self.runs });
+        }
         json!({ "median": self.median, "min": self.min, "max": self.max, "runs": self.runs })
     }
 }
@@ -171,9 +186,10 @@ pub(crate) fn percentile(ascending: &[f64], share: f64) -> f64 {
 }
 
 /// Three significant digits are more than a benchmark can promise.
-fn short(value: f64) -> String {
+pub(super) fn short(value: f64) -> String {
     match value.abs() {
         0.0 => "0".to_owned(),
+        OVERLOADED => "overloaded".to_owned(),
         ..0.995 => format!("{value:.3}"),
         0.995..9.95 => format!("{value:.2}"),
         9.95..99.5 => format!("{value:.1}"),
@@ -216,11 +232,19 @@ mod tests {
     }
 
     #[test]
+    fn an_overloaded_broker_has_no_ratio() {
+        use Contender::{KafkaWarm, Milena};
+        let report = report_of(&[(Milena, 0, 20.0), (KafkaWarm, 0, 60.0), (KafkaWarm, 1, OVERLOADED)]);
+        assert_eq!(report.table()[2], "| W3 | broker CPU, µs/request | 20.0 | overloaded |  |  |  |");
+        assert_eq!(report.json(&Map::new())["results"][0]["kafka_warm"]["overloaded"], true);
+    }
+
+    #[test]
     fn a_dropped_round_counts_for_nobody() {
         let mut report = report_of(&[(Contender::Milena, 0, 20.0), (Contender::Milena, 1, 900.0)]);
         report.drop_round(1);
         assert_eq!(report.summary(CPU, Contender::Milena).map(|summary| summary.median), Some(20.0));
-        assert_eq!(report.json(Map::new())["readings"].as_array().map(Vec::len), Some(2));
+        assert_eq!(report.json(&Map::new())["readings"].as_array().map(Vec::len), Some(2));
     }
 
     #[test]

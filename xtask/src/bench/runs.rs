@@ -1,13 +1,16 @@
 //! One run: a workload on a broker, and what is recorded of it.
 
-use std::{collections::BTreeSet, path::PathBuf, thread::sleep, time::Duration};
+use std::{collections::BTreeSet, fs, path::PathBuf, thread::sleep, time::Duration};
+
+use serde_json::{Map, Value};
 
 use super::{
     brokers::Broker,
     client::{Client, Run},
     coordinators::Load,
-    machine, measure,
+    device, machine, measure,
     report::{Contender, Metric, Report, percentile},
+    usage::Usage,
     wire,
     workload::{self, Figure, Job, Workload},
 };
@@ -17,7 +20,11 @@ use crate::shell::{Outcome, say};
 const PRIMED_FROM_BYTES: u64 = 100_000_000;
 /// Most of the load goes through W1 (12 GB), and some through each other path.
 const WARM_UP: &[&str] =
-    &["W1", "W1", "W1", "W1", "W6", "W3", "W4", "W14", "W22/10", "W22/100", "W22/848/10", "W22/848/100"];
+    &["W1", "W1", "W1", "W1", "W6", "W3", "W4", "W44", "W14", "W22/10", "W22/100", "W22/848/10", "W22/848/100"];
+/// The same 12 GB in the smaller runs of the set `page`, and only the paths of that set.
+const BRIEF_WARM_UP: &[&str] = &["W1", "W1", "W1", "W1", "W1", "W1", "W1", "W1", "W6", "W4", "W44", "W14", "W14"];
+/// A read counts as one from the device if the broker fetched at least this share of the records from there.
+const FETCHED_SHARE_MIN: f64 = 0.9;
 /// Unmeasured runs of a workload that has brokers of its own.
 const WARM_UP_RUNS: usize = 4;
 const QUICK_WARM_UP: &[&str] = &["W1"];
@@ -38,38 +45,56 @@ pub(crate) struct Runs {
     pub(crate) client: Client,
     pub(crate) dir: PathBuf,
     pub(crate) quick: bool,
+    /// Whether the runs are smaller, as in the set `page`.
+    pub(crate) brief: bool,
     pub(crate) report: Report,
+    /// The JSON of the report.
+    pub(crate) file: PathBuf,
+    pub(crate) conditions: Map<String, Value>,
 }
 
 impl Runs {
+    /// Ends a part of the benchmark: notes its failure, if any, and saves all readings so far. Fails only if it cannot save them.
+    pub(crate) fn conclude(&mut self, part: &str, outcome: Outcome) -> Outcome {
+        if let Err(error) = outcome {
+            say(&format!("failed: {part}: {error}"));
+            self.report.failures.push(format!("{part}: {error}"));
+        }
+
+        let unfinished = self.file.with_extension("tmp");
+        fs::write(&unfinished, serde_json::to_vec_pretty(&self.report.json(&self.conditions))?)?;
+        Ok(fs::rename(unfinished, &self.file)?)
+    }
+
     /// Drives a workload and records what it cost. What it reads back must have been written.
     pub(crate) fn measure(&mut self, broker: &Broker, turn: Turn, workload: &'static Workload) -> Outcome {
-        let Turn { contender, round } = turn;
-        let reads_back = matches!(workload.job, Job::ReadBack { .. });
         if !self.quick {
             machine::write_back(&self.dir)?;
-            let bytes = self.bytes_of(&workload.job);
-            if bytes >= PRIMED_FROM_BYTES {
-                machine::prime_memory(&self.dir, bytes + bytes / 4)?;
-            }
-            if reads_back {
-                machine::fill_page_cache(&broker.data().join(format!("{}-0", topic_of(workload))))?;
-            }
         }
-        let fetched_before = measure::bytes_fetched_by(broker.pid())?;
+        if let Figure::LatencyBesideReader { of } = workload.figure {
+            return device::beside_a_reader(self, broker, turn, workload, of);
+        }
+        self.prepare_memory(broker, workload)?;
+
+        let (usage, fetched_before) = (Usage::of(&[broker.pid()])?, measure::bytes_fetched_by(broker.pid())?);
         let run = self.drive(broker, workload)?;
-        let fetched = measure::bytes_fetched_by(broker.pid())? - fetched_before;
+        let spent = usage.spent()?;
+        let fetched_share = (measure::bytes_fetched_by(broker.pid())? - fetched_before) / 1e9 / run.gigabytes;
+        self.verify(workload, &run, fetched_share)?;
+
+        let Turn { contender, round } = turn;
         let broker_cpu = run.broker_cpu.as_secs_f64();
         let mut add = |name, unit, value| {
             self.report.add(contender, round, Metric { workload: workload.id, name, unit }, value);
         };
         match workload.figure {
-            Figure::PerGigabyte => {
+            Figure::PerGigabyte | Figure::PerGigabyteFromDevice => {
                 add("broker CPU", "s/GB", broker_cpu / run.gigabytes);
                 add("throughput", "MB/s", run.gigabytes * 1e3 / run.elapsed.as_secs_f64());
                 add("client CPU", "s/GB", run.client_cpu.as_secs_f64() / run.gigabytes);
-                if reads_back {
-                    add("not in the page cache", "%", fetched / 1e7 / run.gigabytes);
+                add("outside the kernel", "% of their CPU", spent.percent_outside_the_kernel());
+                if workload.reads().is_some() {
+                    add("not in the page cache", "%", fetched_share * 100.0);
                 }
             }
             Figure::PerRequest => {
@@ -77,7 +102,7 @@ impl Runs {
                 add("requests", "per second", run.requests / run.elapsed.as_secs_f64());
                 add("client CPU", "µs/request", run.client_cpu.as_secs_f64() * 1e6 / run.requests);
             }
-            Figure::Latency => {
+            Figure::Latency | Figure::LatencyBesideReader { .. } => {
                 for (name, share) in [("ack p50", 0.5), ("ack p99", 0.99), ("ack p99.9", 0.999), ("ack max", 1.0)] {
                     add(name, "µs", percentile(&run.latencies_us, share));
                 }
@@ -104,6 +129,43 @@ impl Runs {
         Ok(())
     }
 
+    /// Brings the page cache into the state in which a workload begins.
+    fn prepare_memory(&self, broker: &Broker, workload: &Workload) -> Outcome {
+        let log = broker.data().join(format!("{}-0", topic_of(workload)));
+        if workload.figure == Figure::PerGigabyteFromDevice {
+            return machine::evict(&log);
+        }
+        if self.quick {
+            return Ok(());
+        }
+
+        let bytes = self.bytes_of(&workload.job);
+        if bytes >= PRIMED_FROM_BYTES {
+            machine::prime_memory(&self.dir, bytes + bytes / 4)?;
+        }
+        if workload.reads().is_some() {
+            machine::fill_page_cache(&log)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a run that did not do what its workload says.
+    fn verify(&self, workload: &Workload, run: &Run, fetched_share: f64) -> Outcome {
+        if let Job::ReadBack { of } = workload.job {
+            let written = self.amount_of(&workload::named(of)?.job);
+            if run.messages as u64 != written {
+                return Err(format!("the consumer got {} of {written} messages", run.messages).into());
+            }
+        }
+        match workload.figure {
+            Figure::PerGigabyteFromDevice if fetched_share < FETCHED_SHARE_MIN => {
+                Err(format!("only {:.0} % of the records came from the device", fetched_share * 100.0).into())
+            }
+            Figure::PerRequest if run.requests <= 0.0 => Err("the client did not count its requests".into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Creates the workload's topic, unless it reads another's, and lets the client work on it.
     pub(crate) fn drive(&self, broker: &Broker, workload: &Workload) -> Outcome<Run> {
         let topic = topic_of(workload);
@@ -118,7 +180,8 @@ impl Runs {
     pub(crate) fn warm_up(&self, broker: &Broker) -> Outcome<f64> {
         let mut gigabytes = 0.0;
         let mut topics = BTreeSet::new();
-        for id in if self.quick { QUICK_WARM_UP } else { WARM_UP } {
+        let ids = if self.brief { BRIEF_WARM_UP } else { WARM_UP };
+        for id in if self.quick { QUICK_WARM_UP } else { ids } {
             let workload = workload::named(id)?;
             if !topics.insert(topic_of(workload)) && matches!(workload.job, Job::Produce { .. }) {
                 wire::delete_topic(broker.address(), &topic_of(workload))?;
@@ -140,7 +203,9 @@ impl Runs {
 
     /// Deletes what these workloads used, and waits until it is gone.
     pub(crate) fn delete_topics(&self, broker: &Broker, workloads: &[&Workload]) -> Outcome {
-        self.delete(broker, &workloads.iter().map(|workload| topic_of(workload)).collect())
+        let mut topics: BTreeSet<_> = workloads.iter().map(|workload| topic_of(workload)).collect();
+        topics.extend(workloads.iter().filter_map(|workload| workload.reads()).map(topic_named));
+        self.delete(broker, &topics)
     }
 
     fn delete(&self, broker: &Broker, topics: &BTreeSet<String>) -> Outcome {
@@ -155,9 +220,12 @@ impl Runs {
     fn amount_of(&self, job: &Job) -> u64 {
         match *job {
             Job::Produce { quick_messages, .. } if self.quick => quick_messages,
+            Job::Produce { messages, rate: None, .. } if self.brief => messages / 2,
+            Job::Produce { messages, .. } if self.brief => messages * 2 / 3,
             Job::Produce { messages, .. } => messages,
             // The client does everything once at least.
             Job::Coordinate { .. } if self.quick => 0,
+            Job::Coordinate { seconds, .. } if self.brief => seconds.div_ceil(2),
             Job::Coordinate { seconds, .. } => seconds,
             Job::ReadBack { .. } => 0,
         }
@@ -180,6 +248,11 @@ fn topic_of(workload: &Workload) -> String {
         Job::Coordinate { load: Load::Rebalances { .. }, .. } => "W22",
         Job::Produce { .. } | Job::Coordinate { load: Load::Transactions { .. }, .. } => workload.id,
     };
+    topic_named(id)
+}
+
+/// The topic that the workload of this id writes.
+pub(super) fn topic_named(id: &str) -> String {
     id.to_lowercase().replace('/', "-")
 }
 

@@ -1,10 +1,13 @@
 //! The session: fresh JVMs first, then starts and idleness, then a warm JVM and Milena in turn.
 
-use std::{path::PathBuf, thread::sleep, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, thread::sleep, time::Duration};
+
+use serde_json::json;
 
 use super::{
     IDLE_ID, Options, START_ID,
     brokers::{Broker, Program},
+    cluster,
     growth::{self, Growth},
     machine::{self, Calibration},
     replication,
@@ -13,13 +16,14 @@ use super::{
     section,
     still::{self, Idle},
     tls,
-    workload::{self, Job, Workload},
+    workload::{self, Workload},
 };
 use crate::shell::{Outcome, say};
 
 /// After a start, a JVM is busy with itself for some seconds.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE_WINDOW: Duration = Duration::from_secs(30);
+const BRIEF_IDLE_WINDOW: Duration = Duration::from_secs(5);
 const QUICK_IDLE_WINDOW: Duration = Duration::from_millis(200);
 const STARTS: usize = 5;
 const CALIBRATION_MEGABYTES: u64 = 1000;
@@ -28,27 +32,38 @@ const QUICK_CALIBRATION_MEGABYTES: u64 = 10;
 /// Everything that one call of the benchmark does, in its order.
 pub(crate) struct Session<'a> {
     pub(crate) options: &'a Options,
+    /// The ids of the workloads that were named, alone or by a set.
+    pub(crate) named: Vec<&'a str>,
     pub(crate) milena: Program,
     pub(crate) kafka: Option<Program>,
     pub(crate) runs: Runs,
     /// One for each round.
     pub(crate) calibrations: Vec<Calibration>,
-    /// What the warm JVM had moved when its first round began.
-    pub(crate) warmed_by_gigabytes: f64,
-    /// The JVM that a smoke run uses from its first part to its last.
+    /// The JVM that a smoke run or a brief run uses from its first part to its last.
     pub(crate) shared_kafka: Option<Broker>,
 }
 
 impl Session<'_> {
-    /// Fills the report.
+    /// Fills the report. A part that fails is noted there, and the others run.
     pub(crate) fn run(&mut self) -> Outcome {
-        self.fresh()?;
-        self.starts()?;
-        self.idle()?;
-        self.rounds()?;
+        self.attempt("fresh JVMs", Self::fresh)?;
+        self.attempt(START_ID, Self::starts)?;
+        self.attempt(IDLE_ID, Self::idle)?;
+        self.attempt("the rounds", Self::rounds)?;
+        self.shared_kafka.take().map_or(Ok(()), Broker::kill)?;
+
         self.apart(workload::REPLICATED.id, workload::REPLICATED.title, replication::run)?;
         self.apart(workload::ENCRYPTED[0].id, workload::ENCRYPTED[0].title, tls::run)?;
-        if self.options.only.is_empty() {
+        let mut wanted: Vec<_> = cluster::ids().filter(|id| self.wants(id)).collect();
+        if self.is_smoke_run_of_all() {
+            // Each of these starts a JVM, and one shows that the Java client works.
+            wanted.retain(|id| *id == "W40/java" || !id.ends_with("/java"));
+        }
+        if let Some(first) = wanted.first() {
+            self.apart(first, "three nodes", |runs, programs, rounds| cluster::run(runs, programs, rounds, &wanted))?;
+        }
+
+        if self.named.is_empty() {
             return Ok(());
         }
         growth::ALL.into_iter().try_for_each(|(id, title, run)| {
@@ -60,7 +75,12 @@ impl Session<'_> {
         })
     }
 
-    /// A workload that starts brokers of its own. A smoke run saves the time that their JVMs take to start.
+    fn attempt(&mut self, name: &str, part: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        let outcome = part(self);
+        self.runs.conclude(name, outcome)
+    }
+
+    /// A workload that starts brokers of its own. A smoke run of all workloads saves the time that their JVMs take to start.
     fn apart(
         &mut self,
         id: &str,
@@ -72,37 +92,45 @@ impl Session<'_> {
         }
         section(&format!("{id}: {title}"));
         let mut programs = vec![(Contender::Milena, &self.milena)];
-        programs.extend(self.kafka.iter().filter(|_| !self.runs.quick).map(|kafka| (Contender::KafkaWarm, kafka)));
+        let with_kafka = !self.is_smoke_run_of_all();
+        programs.extend(self.kafka.iter().filter(|_| with_kafka).map(|kafka| (Contender::KafkaWarm, kafka)));
         let rounds = if self.runs.quick { 1 } else { self.options.rounds };
-        run(&mut self.runs, &programs, rounds)
+        let outcome = run(&mut self.runs, &programs, rounds);
+        self.runs.conclude(id, outcome)
+    }
+
+    fn is_smoke_run_of_all(&self) -> bool {
+        self.runs.quick && self.named.is_empty()
     }
 
     fn wants(&self, id: &str) -> bool {
-        self.options.only.is_empty() || self.options.only.iter().any(|only| only == id)
+        self.named.is_empty() || self.named.contains(&id)
     }
 
     fn workloads(&self) -> Vec<&'static Workload> {
         workload::ALL.iter().filter(|workload| self.wants(workload.id)).collect()
     }
 
-    /// Each workload on a JVM of its own, from its first second on.
+    /// Each workload on a JVM of its own, from its first second on. A brief run has no time for that.
     fn fresh(&mut self) -> Outcome {
-        let Some(kafka) = self.kafka.clone() else { return Ok(()) };
+        let Some(kafka) = self.kafka.clone().filter(|_| !self.runs.brief) else { return Ok(()) };
         let only_a_sample = if self.runs.quick { 1 } else { usize::MAX };
         for workload in self.workloads().into_iter().take(only_a_sample) {
             section(&format!("{} on a fresh JVM: {}", workload.id, workload.title));
-            let broker = self.start_kafka(&kafka)?;
-            sleep(self.settle());
-            if let Job::ReadBack { of } = workload.job {
-                self.runs.drive(&broker, workload::named(of)?)?;
-            }
-            self.runs.measure(&broker, Turn { contender: Contender::KafkaFresh, round: None }, workload)?;
-            self.stop_kafka(broker)?;
+            self.attempt(&format!("{}, KafkaFresh", workload.id), |session| {
+                let broker = session.start_kafka(&kafka)?;
+                sleep(session.settle());
+                if let Some(of) = workload.reads() {
+                    session.runs.drive(&broker, workload::named(of)?)?;
+                }
+                session.runs.measure(&broker, Turn { contender: Contender::KafkaFresh, round: None }, workload)?;
+                session.stop_kafka(broker)
+            })?;
         }
         Ok(())
     }
 
-    /// A new JVM, whose start is recorded. A smoke run has only one: its figures mean nothing.
+    /// A new JVM, whose start is recorded. A smoke run and a brief run have only one.
     fn start_kafka(&mut self, kafka: &Program) -> Outcome<Broker> {
         if let Some(broker) = self.shared_kafka.take() {
             return Ok(broker);
@@ -114,16 +142,16 @@ impl Session<'_> {
         Ok(broker)
     }
 
-    /// Ends a JVM of `start_kafka`, unless the next part of a smoke run needs it.
+    /// Ends a JVM of `start_kafka`, unless the next part needs it.
     fn stop_kafka(&mut self, broker: Broker) -> Outcome {
-        if self.runs.quick {
+        if self.runs.quick || self.runs.brief {
             self.shared_kafka = Some(broker);
             return Ok(());
         }
         broker.stop()
     }
 
-    /// W18. A JVM has been started for each workload already; these are as many as are missing.
+    /// W18. A JVM has been started for each workload already; these are as many as are missing. A brief run adds one.
     fn starts(&mut self) -> Outcome {
         if !self.wants(START_ID) {
             return Ok(());
@@ -133,7 +161,11 @@ impl Session<'_> {
         let programs = [(Contender::Milena, Some(self.milena.clone())), (Contender::KafkaFresh, self.kafka.clone())];
         for (contender, program) in programs {
             let Some(program) = program else { continue };
-            let before = if contender == Contender::KafkaFresh { self.workloads().len() } else { 0 };
+            let before = match contender {
+                Contender::KafkaFresh if self.runs.brief => STARTS - 1,
+                Contender::KafkaFresh => self.workloads().len(),
+                _ => 0,
+            };
             for _ in before..starts {
                 let (broker, started) = Broker::start(&program, &self.dir("start"))?;
                 still::record_start(&mut self.runs.report, contender, &started);
@@ -169,8 +201,9 @@ impl Session<'_> {
         if let Some(kafka) = self.kafka.clone() {
             section("warming a JVM up");
             let kafka = self.start_kafka(&kafka)?;
-            self.warmed_by_gigabytes = self.runs.warm_up(&kafka)?;
-            say(&format!("warm: it has moved {:.1} GB", self.warmed_by_gigabytes));
+            let gigabytes = self.runs.warm_up(&kafka)?;
+            say(&format!("warm: it has moved {gigabytes:.1} GB"));
+            self.runs.conditions.insert("jvm_warmed_by_gigabytes".to_owned(), json!(gigabytes));
             kafka.pause()?;
             turns.push((Contender::KafkaWarm, kafka));
         }
@@ -189,6 +222,7 @@ impl Session<'_> {
                 calibration.append_seconds_per_gigabyte, calibration.loop_seconds
             ));
             self.calibrations.push(calibration);
+            self.runs.conditions.insert("calibrations".to_owned(), json!(self.calibrations));
             self.round(round, &mut turns)?;
         }
         self.drop_disturbed_rounds();
@@ -207,18 +241,23 @@ impl Session<'_> {
 
     fn round(&mut self, round: u32, turns: &mut [(Contender, Broker)]) -> Outcome {
         let workloads = self.workloads();
+        // Topics that are read, but whose own workloads are not wanted.
+        let missing: BTreeSet<_> = workloads.iter().filter_map(|it| it.reads()).filter(|of| !self.wants(of)).collect();
+        for (_, broker) in &mut *turns {
+            broker.resume()?;
+            missing.iter().try_for_each(|of| self.runs.drive(broker, workload::named(of)?).map(drop))?;
+            broker.pause()?;
+        }
+
         for workload in &workloads {
             for (contender, broker) in &mut *turns {
                 broker.resume()?;
-                if let Job::ReadBack { of } = workload.job
-                    && !self.wants(of)
-                {
-                    self.runs.drive(broker, workload::named(of)?)?;
-                }
-                self.runs.measure(broker, Turn { contender: *contender, round: Some(round) }, workload)?;
+                let outcome = self.runs.measure(broker, Turn { contender: *contender, round: Some(round) }, workload);
+                self.runs.conclude(&format!("{}, {contender:?}", workload.id), outcome)?;
                 broker.pause()?;
             }
         }
+
         for (_, broker) in turns {
             broker.resume()?;
             self.runs.delete_topics(broker, &workloads)?;
@@ -252,6 +291,7 @@ impl Session<'_> {
     }
 
     fn idle_window(&self) -> Duration {
-        if self.runs.quick { QUICK_IDLE_WINDOW } else { IDLE_WINDOW }
+        let window = if self.runs.brief { BRIEF_IDLE_WINDOW } else { IDLE_WINDOW };
+        if self.runs.quick { QUICK_IDLE_WINDOW } else { window }
     }
 }

@@ -8,16 +8,8 @@ use std::{
     time::Instant,
 };
 
-use super::{
-    brokers::{Broker, Program},
-    growth::Growth,
-    measure, pinned, wire,
-    workload::Job,
-};
-use crate::{
-    shell::{Outcome, workspace},
-    tools::Tools,
-};
+use super::{brokers::Broker, client, growth::Growth, measure, pinned, wire, workload::Job};
+use crate::shell::{Outcome, workspace};
 
 const TOPIC: &str = "w36";
 /// The records that are not measured, and those of a round.
@@ -58,9 +50,7 @@ struct Reading {
 
 /// Runs `compat-tests/java/ShareLoad.java`, and takes a reading whenever the accepted records reach a mark.
 fn consume(broker: &Broker, marks: &[u64]) -> Outcome<Vec<Reading>> {
-    let Program::Kafka { java, class_path } = Program::kafka(Tools::at_default().dir())? else {
-        return Err("no Java client".into());
-    };
+    let (java, class_path) = client::java()?;
     let mut command = pinned::command(pinned::CLIENT_CORE, &java);
     command.args(["-Xmx512m", "-Dlog4j2.level=OFF", "-cp", &class_path]);
     command.arg(workspace().join("compat-tests/java/ShareLoad.java")).args([&broker.address().to_string(), TOPIC]);

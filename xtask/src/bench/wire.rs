@@ -15,6 +15,7 @@ const LIST_OFFSETS: (i16, i16) = (2, 1);
 const METADATA: (i16, i16) = (3, 1);
 const CREATE_TOPICS: (i16, i16) = (19, 2);
 const DELETE_TOPICS: (i16, i16) = (20, 1);
+const UNKNOWN_TOPIC: i16 = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,6 +50,21 @@ pub(crate) fn create_topics(
             body = body.string(key).string(value);
         }
     }
+    create(nodes, names, partitions, body)
+}
+
+/// Creates a topic whose partitions all have these replicas. The first one leads.
+pub(crate) fn create_topic_on(nodes: &[SocketAddr], name: &str, partitions: i32, replicas: &[i32]) -> Outcome {
+    let (as_assigned, no_configs) = (-1_i16, 0);
+    let mut body = Body::default().count(1).string(name).i32(as_assigned.into()).i16(as_assigned).i32(partitions);
+    for partition in 0..partitions {
+        body = replicas.iter().fold(body.i32(partition).count(replicas.len()), |body, id| body.i32(*id));
+    }
+    create(nodes, &[name.to_owned()], partitions, body.count(no_configs))
+}
+
+/// Sends CreateTopics with the topics in `body`.
+fn create(nodes: &[SocketAddr], names: &[String], partitions: i32, body: Body) -> Outcome {
     let answer = call(nodes[0], CREATE_TOPICS, &body.i32(OPERATION_TIMEOUT_MS).bool(false))?;
     match error_code(&answer)? {
         0 | TOPIC_ALREADY_EXISTS => names.iter().try_for_each(|name| await_leaders(nodes, name, partitions)),
@@ -89,11 +105,11 @@ fn served(answer: &[u8]) -> Outcome<i32> {
     Ok(served)
 }
 
-/// Deletes a topic.
+/// Deletes a topic. A workload that failed may not have created it.
 pub(crate) fn delete_topic(address: SocketAddr, name: &str) -> Outcome {
     let answer = call(address, DELETE_TOPICS, &Body::default().count(1).string(name).i32(OPERATION_TIMEOUT_MS))?;
     match error_code(&answer)? {
-        0 => Ok(()),
+        0 | UNKNOWN_TOPIC => Ok(()),
         code => Err(format!("cannot delete topic {name}: error code {code}").into()),
     }
 }

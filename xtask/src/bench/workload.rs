@@ -2,7 +2,8 @@
 //!
 //! The ids are those of the published plan: W1 bulk produce, W3 default batches, W4 one message a request, W6 reading
 //! back what is in memory, W8 latency at a fixed load, W14 transactions, W22 rebalances, W24 W8 with every message on
-//! stable storage. W17 (idle) and W18 (start) need no client and live in `still`.
+//! stable storage, W43 reading from the device, W44 small records, W47 latency beside such a reader. W17 (idle) and W18 (start) need
+//! no client and live in `still`.
 
 use super::coordinators::Load;
 use crate::shell::Outcome;
@@ -17,6 +18,16 @@ pub(crate) struct Workload {
     pub(crate) topic: &'static [(&'static str, &'static str)],
     pub(crate) job: Job,
     pub(crate) figure: Figure,
+}
+
+impl Workload {
+    /// The id of the workload whose topic this one reads.
+    pub(crate) fn reads(&self) -> Option<&'static str> {
+        match (&self.job, self.figure) {
+            (&Job::ReadBack { of }, _) | (_, Figure::LatencyBesideReader { of }) => Some(of),
+            _ => None,
+        }
+    }
 }
 
 /// What the client does.
@@ -42,17 +53,21 @@ pub(crate) enum Job {
 pub(crate) enum Figure {
     /// Payload, in units of 1e9 bytes.
     PerGigabyte,
+    /// The same, of records that have been evicted from the page cache.
+    PerGigabyteFromDevice,
     /// Requests; the client's own count.
     PerRequest,
     /// Requests, and the client's latencies besides.
     Latency,
+    /// No CPU time: only the latencies, alone and while a consumer reads the topic of this workload from the device.
+    LatencyBesideReader { of: &'static str },
     /// Transactions, and how long their commits take.
     PerTransaction,
     /// Rebalances, and how long they take.
     PerRebalance,
 }
 
-const BULK: &[(&str, &str)] = &[("batch.size", "1000000"), ("linger.ms", "5")];
+pub(super) const BULK: &[(&str, &str)] = &[("batch.size", "1000000"), ("linger.ms", "5")];
 const ONE_MESSAGE_A_REQUEST: &[(&str, &str)] = &[("linger.ms", "0"), ("batch.num.messages", "1")];
 const NO_LINGER: &[(&str, &str)] = &[("linger.ms", "0")];
 
@@ -96,7 +111,7 @@ pub(crate) const ALL: &[Workload] = &[
         job: Job::Produce {
             message_bytes: 1000,
             messages: 1_000_000,
-            quick_messages: 300_000,
+            quick_messages: 60_000,
             rate: None,
             acks: "1",
             settings: &[("batch.size", "16384"), ("linger.ms", "1")],
@@ -111,7 +126,7 @@ pub(crate) const ALL: &[Workload] = &[
         job: Job::Produce {
             message_bytes: 100,
             messages: 200_000,
-            quick_messages: 60_000,
+            quick_messages: 15_000,
             rate: None,
             acks: "1",
             settings: ONE_MESSAGE_A_REQUEST,
@@ -163,6 +178,44 @@ pub(crate) const ALL: &[Workload] = &[
             settings: NO_LINGER,
         },
         figure: Figure::Latency,
+    },
+    Workload {
+        id: "W43",
+        title: "read back what W1 wrote, from the device",
+        partitions: 1,
+        topic: &[],
+        job: Job::ReadBack { of: "W1" },
+        figure: Figure::PerGigabyteFromDevice,
+    },
+    Workload {
+        id: "W44",
+        title: "produce, 100 B messages, batches of 1 MB, acks=1, 1 partition",
+        partitions: 1,
+        topic: &[],
+        job: Job::Produce {
+            message_bytes: 100,
+            messages: 10_000_000,
+            quick_messages: 100_000,
+            rate: None,
+            acks: "1",
+            settings: BULK,
+        },
+        figure: Figure::PerGigabyte,
+    },
+    Workload {
+        id: "W47",
+        title: "W8 alone, and while a consumer reads from the device",
+        partitions: 1,
+        topic: &[],
+        job: Job::Produce {
+            message_bytes: 100,
+            messages: 7_500,
+            quick_messages: 1_100,
+            rate: Some(1000),
+            acks: "1",
+            settings: NO_LINGER,
+        },
+        figure: Figure::LatencyBesideReader { of: "W1" },
     },
 ];
 

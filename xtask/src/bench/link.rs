@@ -1,0 +1,99 @@
+//! W53: how fast a follower of Milena catches up over a link with a round trip of 50 ms.
+//!
+//! A proxy delays the bytes between the nodes. It acknowledges them at once, so TCP's window does not limit the rate: this shows
+//! only what the size and the number of Fetch requests allow.
+
+#[path = "../../../compat-tests/src/cluster_faults/proxy.rs"]
+mod proxy;
+
+use std::{
+    fs,
+    net::TcpListener,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use super::{
+    brokers::Broker,
+    growth::Growth,
+    machine,
+    report::Contender,
+    wire,
+    workload::{self, Job},
+};
+use crate::shell::Outcome;
+
+const ROUND_TRIP: Duration = Duration::from_millis(50);
+/// Only a follower that hangs takes longer.
+const PATIENCE: Duration = Duration::from_mins(1);
+/// Partitions, and their megabytes together.
+const SIZES: [(i32, u64); 2] = [(1, 50), (16, 400)];
+const SETTINGS: [(&str, [&str; 2]); 2] =
+    [("", ["W53/1", "W53/16"]), ("num.replica.fetchers=4\n", ["W53/1/fetchers", "W53/16/fetchers"])];
+
+pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
+    if growth.contender != Contender::Milena {
+        return Ok(());
+    }
+    for (settings, ids) in SETTINGS {
+        let properties = |listeners: &str| Ok(behind_a_proxy(listeners)? + settings);
+        let mut nodes = Broker::start_cluster_with(growth.program, &growth.runs.dir.join("Milena"), 3, properties)?;
+
+        for (id, (partitions, megabytes)) in ids.into_iter().zip(SIZES) {
+            let megabytes = if growth.runs.quick { megabytes / 10 } else { megabytes };
+            let round =
+                |round| catch_up(growth, &mut nodes, &format!("far-{partitions}-{round}"), partitions, megabytes);
+            let rates = (0..growth.rounds).map(round).collect::<Outcome<_>>()?;
+            growth.record("throughput", "MB/s", &[(id, rates)]);
+        }
+        nodes.into_iter().try_for_each(Broker::kill)?;
+    }
+    Ok(())
+}
+
+/// The properties of a node that the other brokers reach through a proxy.
+fn behind_a_proxy(listeners: &str) -> Outcome<String> {
+    let near = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let far = proxy::start(near.to_string(), ROUND_TRIP)?;
+    Ok(format!(
+        "listeners={listeners},FAR://{near}\n\
+         advertised.listeners={listeners},FAR://{far}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,FAR:PLAINTEXT\n\
+         inter.broker.listener.name=FAR\n"
+    ))
+}
+
+/// Fills a topic on node 1 while its follower, node 2, is stopped. Returns the MB/s at which the follower then copies it.
+fn catch_up(growth: &Growth<'_>, nodes: &mut [Broker], topic: &str, partitions: i32, megabytes: u64) -> Outcome<f64> {
+    const BULK: Job = Job::Produce {
+        message_bytes: 1000,
+        messages: 0,
+        quick_messages: 0,
+        rate: None,
+        acks: "1",
+        settings: workload::BULK,
+    };
+    wire::create_topic_on(nodes[0].cluster(), topic, partitions, &[1, 2])?;
+    nodes[1].pause()?;
+    growth.runs.client.run(&nodes[0], topic, partitions, &BULK, megabytes * 1000)?;
+    machine::prime_memory(&growth.runs.dir, megabytes * 1_250_000)?;
+
+    let (bytes, started) = (log_bytes(&nodes[0], topic, partitions), Instant::now());
+    nodes[1].resume()?;
+    while log_bytes(&nodes[1], topic, partitions) < bytes {
+        if started.elapsed() > PATIENCE {
+            return Err(format!("the follower of {topic} does not catch up").into());
+        }
+        sleep(Duration::from_millis(10));
+    }
+    let rate = bytes as f64 / 1e6 / started.elapsed().as_secs_f64();
+
+    wire::delete_topic(nodes[0].address(), topic)?;
+    Ok(rate)
+}
+
+/// No partition outgrows its first segment. A replica may not have created it yet.
+fn log_bytes(node: &Broker, topic: &str, partitions: i32) -> u64 {
+    let segment = |partition| node.data().join(format!("{topic}-{partition}/00000000000000000000.log"));
+    (0..partitions).filter_map(|partition| fs::metadata(segment(partition)).ok()).map(|file| file.len()).sum()
+}

@@ -1,0 +1,237 @@
+//! `cargo xtask charts`: the charts and the results of `docs/performance.md`, made from the JSON of the benchmark.
+//!
+//! `docs/performance/run.json` keeps the medians and ranges. All the rest follows from that file, and a test checks it.
+
+mod chart;
+mod rows;
+
+use std::{fs, path::PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::report::short;
+use crate::shell::{Outcome, say, workspace};
+use rows::{CHARTS, Row, TABLE};
+
+const PAGE: &str = "docs/performance.md";
+const COPY: &str = "docs/performance/run.json";
+const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
+const END: &str = "<!-- to here -->\n";
+
+/// One or more runs of the benchmark.
+#[derive(Default, Deserialize)]
+struct Results {
+    /// The conditions of each run.
+    runs: Vec<Value>,
+    figures: Vec<Figure>,
+}
+
+/// One metric of one workload.
+#[derive(Deserialize, Serialize)]
+struct Figure {
+    workload: String,
+    metric: String,
+    unit: String,
+    milena: Option<Cell>,
+    /// That of a warm JVM, if there is one.
+    kafka: Option<Cell>,
+}
+
+#[derive(Clone, Copy, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Cell {
+    /// Median, minimum and maximum.
+    Measured(f64, f64, f64),
+    Overloaded,
+}
+
+/// Replaces the copy by these runs, if there are any, and generates the charts and the results from it.
+pub(crate) fn run(files: &[PathBuf]) -> Outcome {
+    if !files.is_empty() {
+        let mut results = Results::default();
+        for file in files {
+            let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+            results.add(&serde_json::from_str(&text)?)?;
+        }
+        fs::write(workspace().join(COPY), results.json()?)?;
+    }
+
+    for (path, text) in generated()? {
+        fs::write(workspace().join(&path), text)?;
+        say(&path);
+    }
+    Ok(())
+}
+
+/// The path and the text of each file that follows from the copy.
+fn generated() -> Outcome<Vec<(String, String)>> {
+    let results: Results = serde_json::from_str(&fs::read_to_string(workspace().join(COPY))?)?;
+    let page = fs::read_to_string(workspace().join(PAGE))?;
+    let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first marker")?;
+    let (_, after) = rest.split_once(END).ok_or("the page has no second marker")?;
+
+    let page = [before, BEGIN, &results.markdown(), END, after].concat();
+    let charts = CHARTS.iter().map(|it| (format!("docs/performance/{}.svg", it.file), chart::svg(it, &results)));
+    Ok(charts.chain([(PAGE.to_owned(), page)]).collect())
+}
+
+impl Results {
+    /// Adds the JSON of a run. It replaces the workloads that it has.
+    fn add(&mut self, run: &Value) -> Outcome {
+        let rows = run["results"].as_array().ok_or("this is no JSON of `cargo xtask bench`")?;
+        let mut conditions = run["conditions"].clone();
+        conditions.as_object_mut().ok_or("the run has no conditions")?.remove("calibrations");
+        self.runs.push(conditions);
+
+        self.figures.retain(|figure| rows.iter().all(|row| row["workload"] != *figure.workload));
+        self.figures.extend(rows.iter().map(|row| Figure {
+            workload: text(&row["workload"]),
+            metric: text(&row["metric"]),
+            unit: text(&row["unit"]),
+            milena: Cell::of(&row["milena"]),
+            kafka: Cell::of(&row["kafka_warm"]).or(Cell::of(&row["kafka_fresh"])),
+        }));
+        Ok(())
+    }
+
+    /// One line for each run and each figure.
+    fn json(&self) -> Outcome<String> {
+        let runs: Vec<_> = self.runs.iter().map(Value::to_string).collect();
+        let figures = self.figures.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
+        Ok(format!("{{\"runs\":[\n{}\n],\"figures\":[\n{}\n]}}\n", runs.join(",\n"), figures.join(",\n")))
+    }
+
+    fn find(&self, row: &Row) -> Option<&Figure> {
+        self.figures.iter().find(|it| it.workload == row.workload && (&*it.metric, &*it.unit) == row.metric)
+    }
+
+    fn is_smoke_run(&self) -> bool {
+        self.runs.iter().any(|run| run["quick"] == true)
+    }
+
+    fn markdown(&self) -> String {
+        let mut lines = vec![String::new()];
+        if self.is_smoke_run() {
+            lines.push("**These figures come from a smoke run and mean nothing.**\n".to_owned());
+        }
+        lines.extend(self.runs.iter().map(describe));
+
+        lines.push("\n| id | | | Milena | Kafka | Milena / Kafka |\n|---|---|---|--:|--:|--:|".to_owned());
+        for (row, figure) in TABLE.iter().filter_map(|row| Some((row, self.find(row)?))) {
+            let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
+            let ratio = figure.medians().filter(|(_, kafka)| *kafka > 0.0).map(|(milena, kafka)| short(milena / kafka));
+            let (id, label, unit, ratio) = (row.workload, row.label, &figure.unit, ratio.unwrap_or_default());
+            lines.push(format!("| {id} | {label} | {}, {unit} | {milena} | {kafka} | {ratio} |", figure.metric));
+        }
+
+        lines.push("\n## Where Kafka wins\n".to_owned());
+        let wins: Vec<_> = self.figures.iter().filter_map(Figure::win_of_kafka).collect();
+        if wins.is_empty() {
+            lines.push("Kafka has the better median in no figure of [this run](performance/run.json).".to_owned());
+        } else {
+            lines
+                .push("Kafka has the better median in these figures of [this run](performance/run.json):\n".to_owned());
+        }
+        lines.extend(wins);
+        lines.join("\n") + "\n\n"
+    }
+}
+
+impl Figure {
+    /// Those of Milena and Kafka, if both have one.
+    fn medians(&self) -> Option<(f64, f64)> {
+        Some((self.milena?.median()?, self.kafka?.median()?))
+    }
+
+    /// A line of the list, if Kafka is better.
+    fn win_of_kafka(&self) -> Option<String> {
+        let (milena, kafka) = (self.milena?, self.kafka?);
+        let is_win = match (milena.median(), kafka.median()?) {
+            _ if rows::is_neutral(&self.metric) => false,
+            (None, _) => true,
+            (Some(milena), kafka) if rows::is_more_better(&self.metric) => kafka > milena,
+            (Some(milena), kafka) => kafka < milena,
+        };
+        let Self { workload, metric, unit, .. } = self;
+        is_win.then(|| format!("* {workload}, {metric}, {unit}: Kafka {}, Milena {}", kafka.text(), milena.text()))
+    }
+}
+
+impl Cell {
+    fn of(summary: &Value) -> Option<Self> {
+        if summary["overloaded"] == true {
+            return Some(Self::Overloaded);
+        }
+        let number = |key: &str| short(summary[key].as_f64()?).parse().ok();
+        let median = number("median")?;
+        // A single overloaded round has no number.
+        Some(Self::Measured(median, number("min")?, number("max").unwrap_or(median)))
+    }
+
+    fn median(self) -> Option<f64> {
+        match self {
+            Self::Measured(median, ..) => Some(median),
+            Self::Overloaded => None,
+        }
+    }
+
+    fn text(self) -> String {
+        match self {
+            Self::Measured(median, min, max) if min < max => {
+                format!("{} [{}..{}]", short(median), short(min), short(max))
+            }
+            Self::Measured(median, ..) => short(median),
+            Self::Overloaded => "overloaded".to_owned(),
+        }
+    }
+}
+
+/// A line about the commit and the machine of a run.
+fn describe(run: &Value) -> String {
+    let [command, commit, date, processor, kernel, java, librdkafka] =
+        ["command", "commit", "date", "processor", "kernel", "java", "librdkafka"].map(|key| text(&run[key]));
+    let kilobytes: f64 = text(&run["memory"]).trim_end_matches(" kB").parse().unwrap_or(0.0);
+    let (cores, gigabytes, kernel) =
+        (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
+    let java = if java.is_empty() { java } else { format!(", {java}") };
+    format!(
+        "* `{command}` at commit `{commit}`, {date}: {cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, \
+         librdkafka {librdkafka}{java}."
+    )
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_charts_and_the_results_follow_from_the_committed_run() {
+        for (path, text) in generated().unwrap() {
+            let is_current = fs::read_to_string(workspace().join(&path)).is_ok_and(|found| found == text);
+            assert!(is_current, "{path} is outdated: run `cargo xtask charts`");
+        }
+    }
+
+    #[test]
+    fn kafka_wins_where_its_median_is_better() {
+        let wins = |metric: &str, milena: Option<f64>, kafka: Option<f64>| {
+            let [milena, kafka] = [milena, kafka]
+                .map(|it| it.map_or(json!({ "overloaded": true }), |it| json!({ "median": it, "min": it, "max": it })));
+            let row = json!({ "workload": "W1", "metric": metric, "unit": "x", "milena": milena, "kafka_warm": kafka });
+            let mut results = Results::default();
+            results.add(&json!({ "conditions": {}, "results": [row] })).unwrap();
+            results.markdown().contains(&format!("* W1, {metric}"))
+        };
+        assert!(wins("broker CPU", Some(2.0), Some(1.0)) && !wins("broker CPU", Some(1.0), Some(2.0)));
+        assert!(wins("throughput", Some(1.0), Some(2.0)) && !wins("throughput", Some(2.0), Some(1.0)));
+        assert!(wins("broker CPU", None, Some(1.0)) && !wins("broker CPU", Some(1.0), None));
+        assert!(!wins("client CPU", Some(2.0), Some(1.0)));
+    }
+}

@@ -1,0 +1,129 @@
+//! Which figures the page shows, and under which words. A row is left out if the run does not have its figure.
+
+/// A figure of the benchmark.
+pub(super) struct Row {
+    pub(super) workload: &'static str,
+    /// Its name and its unit.
+    pub(super) metric: (&'static str, &'static str),
+    pub(super) label: &'static str,
+}
+
+pub(super) struct Chart {
+    pub(super) file: &'static str,
+    pub(super) title: &'static str,
+    pub(super) rows: &'static [Row],
+}
+
+const CORE: (&str, &str) = ("CPU of all brokers", "% of a core");
+const RECORD: (&str, &str) = ("CPU of all brokers", "µs/record");
+const GROWTH: (&str, &str) = ("CPU of all brokers", "times the usual size's");
+const GIGABYTE: (&str, &str) = ("broker CPU", "s/GB");
+const P50: (&str, &str) = ("producer to consumer p50", "ms");
+const P99: (&str, &str) = ("producer to consumer p99", "ms");
+const RATE: (&str, &str) = ("highest rate", "per second");
+const THROUGHPUT: (&str, &str) = ("throughput", "MB/s");
+const REQUEST: (&str, &str) = ("broker CPU", "µs/request");
+const TRANSACTION: (&str, &str) = ("broker CPU", "µs/transaction");
+const MEMORY: (&str, &str) = ("memory", "MB resident");
+const START: (&str, &str) = ("exec to first Metadata answer", "ms");
+
+pub(super) const CHARTS: [Chart; 3] = [
+    Chart {
+        file: "overview",
+        title: "Milena beside Apache Kafka (less is better)",
+        rows: &[
+            row("W40", CORE, "CPU, 3 nodes, 100 partitions, 2,000 records/s"),
+            row("W40/low", CORE, "CPU, 3 nodes, 100 partitions, 200 records/s"),
+            row("W1", GIGABYTE, "CPU to receive large batches"),
+            row("W6", GIGABYTE, "CPU to send from the page cache"),
+            row("W8", ("ack p99", "µs"), "Acknowledgement, 99th percentile"),
+            row("W17", MEMORY, "Memory without load"),
+            row("W18", START, "From start to the first answer"),
+        ],
+    },
+    Chart {
+        file: "three-nodes",
+        title: "Three nodes on one core: CPU (less is better)",
+        rows: &[
+            row("W40", CORE, "100 partitions, 2,000 records/s, librdkafka"),
+            row("W40/low", CORE, "100 partitions, 200 records/s, librdkafka"),
+            row("W40/java", CORE, "100 partitions, 2,000 records/s, Java"),
+            row("W40/java/low", CORE, "100 partitions, 200 records/s, Java"),
+            row("W41", CORE, "1 partition, 500 records/s, librdkafka"),
+            row("W41/low", CORE, "1 partition, 100 records/s, librdkafka"),
+            row("W45/lz4", CORE, "lz4, 20,000 records/s"),
+            row("W45/zstd", CORE, "zstd, 20,000 records/s"),
+            row("W42", CORE, "Idle, 104 partitions"),
+        ],
+    },
+    Chart {
+        file: "one-node",
+        title: "One node: CPU (less is better)",
+        rows: &[
+            row("W1", GIGABYTE, "Receive records of 1 KB in large batches"),
+            row("W44", GIGABYTE, "Receive records of 100 B in large batches"),
+            row("W4", REQUEST, "Receive one record a request"),
+            row("W14", TRANSACTION, "Commit transactions"),
+            row("W6", GIGABYTE, "Send from the page cache"),
+            row("W43", GIGABYTE, "Send from the device"),
+        ],
+    },
+];
+
+pub(super) const TABLE: &[Row] = &[
+    row("W40", CORE, "**Three nodes**, 100 partitions, 2,000 records/s"),
+    row("W40", P99, ""),
+    row("W40", ("outside the kernel", "% of their CPU"), ""),
+    row("W40/low", CORE, "200 records/s"),
+    row("W40/low", P99, ""),
+    row("W40/java", CORE, "2,000 records/s with Java clients"),
+    row("W40/java/low", CORE, "200 records/s with Java clients"),
+    row("W46", RATE, "records with a p99 below 20 ms"),
+    row("W41", CORE, "one partition, 500 records/s"),
+    row("W41", P50, ""),
+    row("W41", ("wake-ups", "per record"), ""),
+    row("W41", ("system calls", "per record"), ""),
+    row("W41/low", CORE, "100 records/s"),
+    row("W41/java", CORE, "500 records/s with Java clients"),
+    row("W41/java/low", CORE, "100 records/s with Java clients"),
+    row("W45/lz4", CORE, "lz4, 20,000 records/s"),
+    row("W45/lz4/low", CORE, "lz4, 2,000 records/s"),
+    row("W45/zstd", CORE, "zstd, 20,000 records/s"),
+    row("W45/zstd/low", CORE, "zstd, 2,000 records/s"),
+    row("W42", CORE, "idle, 104 partitions"),
+    row("W42/10000", CORE, "idle, 10,000 partitions"),
+    row("W1", GIGABYTE, "**One node**, large batches, records of 1 KB"),
+    row("W44", GIGABYTE, "records of 100 bytes"),
+    row("W4", REQUEST, "one record a request"),
+    row("W6", GIGABYTE, "a consumer, from the page cache"),
+    row("W43", GIGABYTE, "from the device"),
+    row("W8", ("ack p50", "µs"), "1,000 records/s"),
+    row("W8", ("ack p99", "µs"), ""),
+    row("W47", ("ack p99 alone", "µs"), "the same, and a consumer from the device"),
+    row("W47", ("ack p99 beside the reader", "µs"), ""),
+    row("W14", TRANSACTION, "transactions"),
+    row("W14", ("commit p50", "ms"), ""),
+    row("W17", MEMORY, "no load"),
+    row("W18", START, "start"),
+    row("W50/100", RECORD, "**Ten times the size**: 100 partitions"),
+    row("W50/1000", GROWTH, "1,000 partitions"),
+    row("W50/java/1000", GROWTH, "1,000 partitions with Java clients"),
+    row("W51/1000", GROWTH, "1,000 connections"),
+    row("W52/100", GROWTH, "100 groups"),
+    row("W53/1", THROUGHPUT, "**Replication at 50 ms**, one partition"),
+    row("W53/16", THROUGHPUT, "16 partitions"),
+    row("W53/16/fetchers", THROUGHPUT, "16 partitions, `num.replica.fetchers=4`"),
+];
+
+const fn row(workload: &'static str, metric: (&'static str, &'static str), label: &'static str) -> Row {
+    Row { workload, metric, label }
+}
+
+/// Whether a metric only explains the others, so that neither broker wins it.
+pub(super) fn is_neutral(metric: &str) -> bool {
+    ["client CPU", "CPU in overload", "outside the kernel", "not in the page cache"].contains(&metric)
+}
+
+pub(super) fn is_more_better(metric: &str) -> bool {
+    ["throughput", "requests", "records", "transactions", "highest rate", "read from the device"].contains(&metric)
+}
