@@ -275,5 +275,8 @@ const fn rebalances(id: &'static str, title: &'static str, protocol: &'static st
 
 /// The workload of this id.
 pub(crate) fn named(id: &str) -> Outcome<&'static Workload> {
-    ALL.iter().find(|workload| workload.id == id).ok_or_else(|| format!("no workload {id}").into())
+    ALL.iter()
+        .chain(ENCRYPTED.iter().copied())
+        .find(|workload| workload.id == id)
+        .ok_or_else(|| format!("no workload {id}").into())
 }
