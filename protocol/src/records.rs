@@ -10,6 +10,8 @@
 //! A record is checked as `DefaultRecord.readFrom` does: every length inside the record, nothing left over.
 //! Absent: compression of what is walked over; see [`crate::compression`].
 
+#![expect(clippy::inline_always, reason = "a call for each field of a record doubles the cost of a survey")]
+
 use bytes::{BufMut, BytesMut};
 
 use crate::compression::{self, Codec, CompressionError, Level};
@@ -123,6 +125,34 @@ pub fn records(bytes: &[u8], count: i32) -> Records<'_> {
     Records { bytes, left: count.max(0) as u32, ended: false }
 }
 
+/// What holds for all records of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Survey {
+    /// The smallest timestamp delta; `i64::MAX` without records.
+    pub timestamp_delta_min: i64,
+    /// The largest timestamp delta; `i64::MIN` without records.
+    pub timestamp_delta_max: i64,
+    /// Whether the offset deltas are 0, 1, 2 …
+    pub offsets_in_order: bool,
+    /// Whether every record has a key.
+    pub has_keys: bool,
+}
+
+/// Checks the structure of the records as [`records`] does, in one tight loop. `None` if it is broken.
+#[inline(never)]
+pub fn survey(mut bytes: &[u8], count: i32) -> Option<Survey> {
+    let mut survey =
+        Survey { timestamp_delta_min: i64::MAX, timestamp_delta_max: i64::MIN, offsets_in_order: true, has_keys: true };
+    for index in 0..count {
+        let record = read_record(&mut bytes).ok()?;
+        survey.timestamp_delta_min = survey.timestamp_delta_min.min(record.timestamp_delta);
+        survey.timestamp_delta_max = survey.timestamp_delta_max.max(record.timestamp_delta);
+        survey.offsets_in_order &= record.offset_delta == index;
+        survey.has_keys &= record.key.is_some();
+    }
+    bytes.is_empty().then_some(survey)
+}
+
 /// Iterator of [`records`].
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
@@ -151,7 +181,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordView<'a>, RecordError> {
     if bytes.is_empty() {
         return Err(RecordError::PrematureEnd);
@@ -171,7 +201,7 @@ fn read_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordView<'a>, RecordError> 
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, RecordError> {
     let invalid = RecordError::InvalidStructure;
     let attributes = read_byte(body).ok_or(invalid)? as i8;
@@ -181,18 +211,19 @@ fn read_body<'a>(body: &mut &'a [u8]) -> Result<RecordView<'a>, RecordError> {
     let value = read_nullable(body)?;
     let count = read_varint(body).ok_or(invalid)?;
     let headers = if count == 0 { Headers::default() } else { check_headers(body, count)? };
+    *body = body.get(headers.bytes.len()..).unwrap_or_default();
     Ok(RecordView { attributes, timestamp_delta, offset_delta, key, value, headers })
 }
 
 /// Walk over `count` headers once, so that [`Headers`] need not fail later.
-fn check_headers<'a>(body: &mut &'a [u8], count: i32) -> Result<Headers<'a>, RecordError> {
-    let all = *body;
+fn check_headers(all: &[u8], count: i32) -> Result<Headers<'_>, RecordError> {
+    let mut body = all;
     let count = u32::try_from(count)
         .ok()
         .filter(|count| *count as usize <= all.len())
         .ok_or(RecordError::HeaderCount { count })?;
     for _ in 0..count {
-        read_header(body)?;
+        read_header(&mut body)?;
     }
     let bytes = all.get(..all.len() - body.len()).unwrap_or_default();
     Ok(Headers { count, bytes })
@@ -220,7 +251,7 @@ fn read_slice<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     Some(slice)
 }
 
-#[inline]
+#[inline(always)]
 fn read_nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordError> {
     match usize::try_from(read_varint(bytes).ok_or(RecordError::InvalidStructure)?) {
         Ok(length) => read_slice(bytes, length).map(Some).ok_or(RecordError::InvalidStructure),
@@ -228,7 +259,7 @@ fn read_nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordErr
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_varint(bytes: &mut &[u8]) -> Option<i32> {
     // Nearly every varint of a record is one byte.
     let first = read_byte(bytes)?;
@@ -250,7 +281,7 @@ fn read_varint(bytes: &mut &[u8]) -> Option<i32> {
     Some((value >> 1) as i32 ^ -((value & 1) as i32))
 }
 
-#[inline]
+#[inline(always)]
 fn read_varlong(bytes: &mut &[u8]) -> Option<i64> {
     let first = read_byte(bytes)?;
     let mut value = u64::from(first & 0x7f);

@@ -1,7 +1,7 @@
 //! The walk over a batch's records: structure, keys, timestamps, order of offsets; nothing is allocated for a good one.
 
 use milena_protocol::record_batch::{BatchHeader, TimestampType};
-use milena_protocol::records::{RecordView, records};
+use milena_protocol::records::{RecordView, records, survey};
 use milena_protocol::types::{NO_TIMESTAMP, Offset, Timestamp};
 
 use super::ValidateConfig;
@@ -18,6 +18,42 @@ pub(super) struct Walked {
 
 /// Walk over the records of a batch. Every bad record is named, but a broken structure ends the walk at once.
 pub(super) fn walk(
+    uncompressed: &[u8],
+    header: &BatchHeader,
+    config: &ValidateConfig<'_>,
+    now: Timestamp,
+) -> Result<Walked, ValidationError> {
+    match walk_good_batch(uncompressed, header, config, now) {
+        Some(walked) => Ok(walked),
+        None => walk_each_record(uncompressed, header, config, now),
+    }
+}
+
+/// The usual batch is judged by its earliest and its latest timestamp. `None` if a record may be bad.
+fn walk_good_batch(
+    uncompressed: &[u8],
+    header: &BatchHeader,
+    config: &ValidateConfig<'_>,
+    now: Timestamp,
+) -> Option<Walked> {
+    let survey = survey(uncompressed, header.records_count)?;
+    let first = header.base_timestamp.checked_add(survey.timestamp_delta_min)?;
+    let last = header.base_timestamp.checked_add(survey.timestamp_delta_max)?;
+    let is_in_range = |timestamp| {
+        config.timestamp_type == TimestampType::LogAppendTime
+            || timestamp_out_of_range(timestamp, 0, config, now).is_none()
+    };
+    // Without negative times no difference wraps, so every timestamp between two good ones is good.
+    let is_good = header.attributes.timestamp_type() == TimestampType::CreateTime
+        && (survey.has_keys || !config.compacted)
+        && (0..=last).contains(&first)
+        && now >= 0
+        && is_in_range(first)
+        && is_in_range(last);
+    is_good.then_some(Walked { max_timestamp: last, offsets_in_order: survey.offsets_in_order })
+}
+
+fn walk_each_record(
     uncompressed: &[u8],
     header: &BatchHeader,
     config: &ValidateConfig<'_>,
@@ -76,4 +112,46 @@ pub(super) fn timestamp_out_of_range(
         earliest: now.wrapping_sub(config.timestamp_before_max_ms),
         latest: now.wrapping_add(config.timestamp_after_max_ms),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::records::BatchBuilder;
+    use milena_protocol::{BatchView, TopicPartition};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::LogConfig;
+
+    proptest! {
+        #[test]
+        fn the_short_way_accepts_good_batches_and_no_others(
+            records in prop::collection::vec((-2_i64..12, any::<bool>()), 1..5),
+            (compacted, before_ms, after_ms) in (any::<bool>(), 0_i64..8, 0_i64..8),
+            damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>())),
+        ) {
+            let mut batch = BatchBuilder::new();
+            for (timestamp, has_key) in &records {
+                batch.append(*timestamp, has_key.then_some(b"key"), Some(b"value"), []);
+            }
+            let batch = batch.build().unwrap();
+            let view = BatchView::parse(&batch).unwrap();
+            let mut bytes = view.record_bytes().to_vec();
+            if let Some((place, byte)) = damage {
+                *place.get_mut(&mut bytes) = byte;
+            }
+            let name = TopicPartition::new("topic", 0);
+            let config = ValidateConfig {
+                compacted,
+                timestamp_before_max_ms: before_ms,
+                timestamp_after_max_ms: after_ms,
+                ..ValidateConfig::new(&name, &LogConfig::default())
+            };
+
+            let short = walk_good_batch(&bytes, view.header(), &config, 5);
+            if short.is_some() || (damage.is_none() && records.iter().all(|(timestamp, _)| *timestamp >= 0)) {
+                prop_assert_eq!(short, walk_each_record(&bytes, view.header(), &config, 5).ok());
+            }
+        }
+    }
 }
