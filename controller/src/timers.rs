@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use milena_storage::planted::{self, Bug};
 
-/// Time between two heartbeats of the leader. Followers of earlier releases stand for election after 600 ms.
+/// The shortest time between two heartbeats of the leader. Followers of release 0.1.0 stand for election after 600 ms.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A lower `controller.quorum.election.timeout.ms` would end before the next heartbeat.
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(150);
@@ -38,6 +38,11 @@ impl Timers {
         // Candidates draw their timeouts between the two. A narrow range would split the votes again and again.
         Self { heartbeat, election, lease: (fetch_timeout * 3 / 2).max(election * 2) }
     }
+
+    /// Time between two heartbeats while all members answer. With the defaults, six fit into a lease.
+    pub(crate) fn calm_interval(self) -> Duration {
+        (self.heartbeat / 2).clamp(HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL * 5)
+    }
 }
 
 /// Waits until then; pending for ever without a time.
@@ -62,5 +67,14 @@ mod tests {
         check(1_000, 10_000, [1_000, 1_500, 15_000]);
         check(4_000, 2_000, [4_000, 6_000, 12_000]);
         check(0, 0, [150, 225, 450]);
+    }
+
+    #[test]
+    fn a_calm_leader_keeps_well_within_the_lease() {
+        for (election, expected) in [(0, 100), (400, 200), (1_000, 500), (60_000, 500)] {
+            let timers = Timers::new(Duration::from_millis(election), Duration::ZERO);
+            assert_eq!(timers.calm_interval(), Duration::from_millis(expected));
+            assert!(timers.calm_interval() * 4 < timers.lease);
+        }
     }
 }

@@ -28,8 +28,16 @@ impl RaftNode {
             self.leading_others().await;
             // An error says that Raft has stopped.
             let _ = self.raft.trigger().heartbeat().await;
-            sleep(HEARTBEAT_INTERVAL).await;
+            sleep(self.heartbeat_interval()).await;
         }
+    }
+
+    /// A member that does not answer gets heartbeats more often, so that it finds the leader soon when it is back.
+    fn heartbeat_interval(&self) -> Duration {
+        let (members, _) = self.members();
+        let is_calm = self.living_others().len() + 1 >= members.voters.len() + members.observers.len()
+            && self.published.image().features.has_patient_voters();
+        if is_calm { self.peers.timers.calm_interval() } else { HEARTBEAT_INTERVAL }
     }
 
     /// Lets another voter lead while this node's disk hangs, or if this node has lost the controller role: brokers cannot

@@ -309,16 +309,13 @@ impl RaftNode {
 
     /// Why Raft stopped by itself; never returns while it runs or after an orderly stop.
     pub(crate) async fn failed(&self) -> String {
-        let mut metrics = self.raft.metrics();
-        loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state
-                && !matches!(fatal, Fatal::Stopped)
-            {
-                return fatal.to_string();
-            }
-            if metrics.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
+        // These end with Raft. The full metrics would wake the caller with every heartbeat.
+        let mut running = self.raft.server_metrics();
+        while running.changed().await.is_ok() {}
+        let state = self.raft.metrics().borrow_watched().running_state.clone();
+        match state {
+            Ok(()) | Err(Fatal::Stopped) => std::future::pending().await,
+            Err(fatal) => fatal.to_string(),
         }
     }
 

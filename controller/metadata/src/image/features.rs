@@ -56,9 +56,17 @@ pub const FETCH_PROOF: &str = "milena.fetch.proof";
 /// Marks the registration of a broker that reports its logs for elections. Clients never see it.
 pub const LOG_REPORTS: &str = "milena.log.reports";
 
+/// Marks the registration of a broker that serves several fetchers of one follower. Clients never see it.
+pub const FETCH_LANES: &str = "milena.fetch.lanes";
+
 /// The features that a broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
-    SUPPORTED_FEATURES.iter().chain(&[(SECURITY_RECORDS, 0, 0), (FETCH_PROOF, 0, 0), (LOG_REPORTS, 0, 0)])
+    SUPPORTED_FEATURES.iter().chain(&[
+        (SECURITY_RECORDS, 0, 0),
+        (FETCH_PROOF, 0, 0),
+        (LOG_REPORTS, 0, 0),
+        (FETCH_LANES, 0, 0),
+    ])
 }
 
 /// The finalized feature levels. A feature at level 0 is not listed.
@@ -85,6 +93,11 @@ impl FeaturesImage {
 
     /// Whether followers and leaders tell each other how far they have compacted.
     pub fn replicas_report_compaction(&self) -> bool {
+        self.milena_version() >= 1
+    }
+
+    /// Whether every node waits for the leader of the quorum as long as Kafka's keys say. Release 0.1.0 waits 600 ms.
+    pub fn has_patient_voters(&self) -> bool {
         self.milena_version() >= 1
     }
 
