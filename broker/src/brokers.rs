@@ -53,7 +53,7 @@ impl Brokers {
         let (epoch, ..) = self.address(broker)?;
         let mut stream = match self.take((broker, epoch)) {
             Some(stream) => stream,
-            None => self.connect(broker).await?,
+            None => self.connect(broker, None).await?,
         };
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(&mut stream, self.id, key, version, body)).await;
         let answer = answered.map_err(|_| io::ErrorKind::TimedOut)??;
@@ -79,18 +79,20 @@ impl Brokers {
         Ok(partitions.iter().map(|_| answer.try_get_i64().ok().filter(|offset| *offset >= 0)).collect())
     }
 
-    /// A connection of its own to another broker.
+    /// A connection of its own to another broker. Without `receive_buffer_bytes` the system chooses.
     ///
     /// # Errors
     /// The broker is not alive, or does not accept it in time.
-    pub async fn connect(&self, broker: i32) -> io::Result<PeerStream> {
+    pub async fn connect(&self, broker: i32, receive_buffer_bytes: Option<u32>) -> io::Result<PeerStream> {
+        let mut connector = self.connector.clone();
+        connector.setup.receive_buffer_bytes = receive_buffer_bytes;
         let mut changes = self.replicas.changes();
         let (epoch, host, port) = self.address(broker)?;
         // A lost machine refuses nothing. Its broker may be back at another address long before the attempt ends.
         let has_gone = |_: &i64| !self.address(broker).is_ok_and(|(now, ..)| now == epoch);
         tokio::select! {
             biased;
-            opened = self.connector.open(&host, port) => opened,
+            opened = connector.open(&host, port) => opened,
             _ = changes.wait_for(has_gone) => Err(io::ErrorKind::NotFound.into()),
         }
     }
@@ -139,7 +141,7 @@ pub(crate) fn request(client: impl ToString, key: i16, version: i16, body: &[u8]
 }
 
 /// What follows the header of an answer, checked: a decoder may read it.
-pub(crate) fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
+fn body_of_answer(mut answer: Bytes, key: i16, version: i16) -> io::Result<Bytes> {
     let header_version = api::response_header_version(key, version);
     frame::parse_response_header(&mut answer, header_version).map_err(invalid)?;
     if key != HIGH_WATERMARKS {

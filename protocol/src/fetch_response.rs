@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes};
 use uuid::Uuid;
 
 use crate::api;
@@ -30,7 +30,9 @@ const PARTITION_BYTES: usize = 72;
 const ABORTED_TRANSACTION_BYTES: usize = 17;
 
 /// The tag of [`PartitionResponse::cleaned_everywhere`]; Kafka has no such field.
-pub const CLEANED_EVERYWHERE: i32 = 0x4D4F;
+pub const CLEANED_EVERYWHERE: u32 = 0x4D4F;
+/// The tag of [`PartitionResponse::keeps_waiting`]; Kafka has no such field.
+pub const KEEPS_WAITING: u32 = 0x4D50;
 
 /// An answer to Fetch. Fields that a version does not have are left out silently.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +81,8 @@ pub struct PartitionResponse {
     pub snapshot_id: Option<SnapshotId>,
     /// For Milena's followers (v12+): every replica has compacted everything below. 0 is left out.
     pub cleaned_everywhere: Offset,
+    /// For Milena's followers (v12+): the row has only offsets, and the follower still waits for records of the partition.
+    pub keeps_waiting: bool,
     /// Aborted transactions among the records (v4+): null for read_uncommitted, a list for read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Where the consumer should read instead (v11+), -1 for here.
@@ -100,6 +104,7 @@ impl PartitionResponse {
             current_leader: None,
             snapshot_id: None,
             cleaned_everywhere: 0,
+            keeps_waiting: false,
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Vec::new(),
@@ -206,14 +211,14 @@ impl FetchResponse {
 /// Everything but the records is written into one buffer; where records belong is remembered and cut later.
 struct Encoder {
     version: i16,
-    head: BytesMut,
+    head: Vec<u8>,
     records: Vec<(usize, Vec<Chunk>)>,
     record_bytes: usize,
 }
 
 impl Encoder {
     fn new(version: i16, room: usize) -> Encoder {
-        Encoder { version, head: BytesMut::with_capacity(room), records: Vec::new(), record_bytes: 0 }
+        Encoder { version, head: Vec::with_capacity(room), records: Vec::new(), record_bytes: 0 }
     }
 
     fn is_flexible(&self) -> bool {
@@ -338,16 +343,16 @@ impl Encoder {
         }
     }
 
-    fn finish(mut self) -> Vec<Chunk> {
+    fn finish(self) -> Vec<Chunk> {
         let mut chunks = Vec::with_capacity(2 * self.records.len() + 1);
-        let mut cut = 0;
+        let (mut head, mut cut) = (Bytes::from(self.head), 0);
         for (position, records) in self.records {
-            chunks.push(Chunk::Bytes(self.head.split_to(position - cut).freeze()));
+            chunks.push(Chunk::Bytes(head.split_to(position - cut)));
             cut = position;
             chunks.extend(records);
         }
-        if !self.head.is_empty() {
-            chunks.push(Chunk::Bytes(self.head.freeze()));
+        if !head.is_empty() {
+            chunks.push(Chunk::Bytes(head));
         }
         chunks
     }
@@ -359,6 +364,7 @@ struct PartitionTags {
     current_leader: Option<LeaderIdAndEpoch>,
     snapshot_id: Option<SnapshotId>,
     cleaned_everywhere: Option<Offset>,
+    keeps_waiting: bool,
 }
 
 impl PartitionTags {
@@ -368,14 +374,16 @@ impl PartitionTags {
             current_leader: partition.current_leader.filter(|tag| (tag.leader_id, tag.leader_epoch) != (-1, -1)),
             snapshot_id: partition.snapshot_id.filter(|tag| (tag.end_offset, tag.epoch) != (-1, -1)),
             cleaned_everywhere: Some(partition.cleaned_everywhere).filter(|offset| *offset > 0),
+            keeps_waiting: partition.keeps_waiting,
         }
     }
 
-    fn put(&self, head: &mut BytesMut) {
+    fn put(&self, head: &mut Vec<u8>) {
         let count = u8::from(self.diverging_epoch.is_some())
             + u8::from(self.current_leader.is_some())
             + u8::from(self.snapshot_id.is_some())
-            + u8::from(self.cleaned_everywhere.is_some());
+            + u8::from(self.cleaned_everywhere.is_some())
+            + u8::from(self.keeps_waiting);
         head.put_u8(count);
         // Each: tag, size, the struct, its own empty tagged fields.
         if let Some(tag) = self.diverging_epoch {
@@ -397,9 +405,13 @@ impl PartitionTags {
             head.put_u8(0);
         }
         if let Some(offset) = self.cleaned_everywhere {
-            put_uvarint(head, CLEANED_EVERYWHERE as u32);
+            put_uvarint(head, CLEANED_EVERYWHERE);
             head.put_u8(8);
             head.put_i64(offset);
+        }
+        if self.keeps_waiting {
+            put_uvarint(head, KEEPS_WAITING);
+            head.put_u8(0);
         }
     }
 }

@@ -44,6 +44,12 @@ pub enum WireError {
     /// Text that is not UTF-8.
     #[error("text is not UTF-8")]
     NotUtf8,
+    /// A tagged field that only later versions have.
+    #[error("tag {tag} is not valid for this version")]
+    TagTooEarly {
+        /// Its number.
+        tag: u32,
+    },
 }
 
 pub(crate) fn get_u8(bytes: &mut impl Buf) -> Result<u8, WireError> {

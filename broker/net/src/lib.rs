@@ -17,6 +17,7 @@ mod names;
 pub mod peer;
 pub mod route;
 pub mod send;
+mod send_buffer;
 mod setup;
 pub mod socket;
 mod ticket;

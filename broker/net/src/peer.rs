@@ -50,13 +50,18 @@ impl PeerStream {
     /// # Errors
     /// What the resolver or the last address said; [`io::ErrorKind::TimedOut`] when the time is over.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Self> {
-        Self::connect_to(look_up(host).await?, port, timeout).await
+        Self::connect_to(look_up(host).await?, port, timeout, None).await
     }
 
-    pub(crate) async fn connect_to(addresses: Vec<IpAddr>, port: u16, timeout: Duration) -> io::Result<Self> {
+    pub(crate) async fn connect_to(
+        addresses: Vec<IpAddr>,
+        port: u16,
+        timeout: Duration,
+        receive_buffer_bytes: Option<u32>,
+    ) -> io::Result<Self> {
         let mut failure = io::ErrorKind::AddrNotAvailable.into();
         for address in addresses {
-            match tokio::time::timeout(timeout, Socket::connect(address, port)).await {
+            match tokio::time::timeout(timeout, Socket::connect(address, port, receive_buffer_bytes)).await {
                 Ok(Ok(socket)) => return Ok(Self::new(socket)),
                 Ok(Err(error)) => failure = error,
                 Err(_) => failure = io::ErrorKind::TimedOut.into(),

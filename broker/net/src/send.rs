@@ -52,6 +52,14 @@ impl Sender {
         (self.bytes_copied, self.bytes_sent_by_kernel)
     }
 
+    /// Lets the system size the send buffer, where it can do that for a socket whose size was set.
+    pub fn unlock_buffer(&self) {
+        if let Writing::Machine(socket) = &self.socket {
+            // An older kernel keeps the size.
+            let _ = crate::send_buffer::unlock(socket.as_ref().as_fd());
+        }
+    }
+
     /// Writes the chunks in order. Not cancel-safe: a dropped call leaves half an answer on the wire.
     pub async fn send(&mut self, chunks: Vec<Chunk>) -> io::Result<()> {
         if let Some(tls) = self.tls.clone() {

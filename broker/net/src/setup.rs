@@ -19,6 +19,8 @@ pub struct ConnectionSetup {
     pub timeout: Duration,
     /// `socket.connection.setup.timeout.max.ms`
     pub timeout_max: Duration,
+    /// The socket's receive buffer; `None` lets the system choose.
+    pub receive_buffer_bytes: Option<u32>,
     /// The time for the next attempt, for servers that were too slow.
     longer: Arc<Mutex<BTreeMap<(String, u16), Duration>>>,
     names: Names,
@@ -34,13 +36,22 @@ impl Default for ConnectionSetup {
 impl ConnectionSetup {
     /// With the values of the two keys. As in Kafka, the maximum also limits the first attempt.
     pub fn new(timeout: Duration, timeout_max: Duration) -> Self {
-        Self { timeout: timeout.min(timeout_max), timeout_max, longer: Arc::default(), names: Names::default() }
+        Self {
+            timeout: timeout.min(timeout_max),
+            timeout_max,
+            receive_buffer_bytes: None,
+            longer: Arc::default(),
+            names: Names::default(),
+        }
     }
 
     /// Connects to the first address of `host` that accepts. The look-up does not count as time.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<PeerStream> {
         let addresses = self.names.addresses(host, look_up).await?;
-        self.attempt((host.to_owned(), port), |time| PeerStream::connect_to(addresses, port, time)).await
+        self.attempt((host.to_owned(), port), |time| {
+            PeerStream::connect_to(addresses, port, time, self.receive_buffer_bytes)
+        })
+        .await
     }
 
     async fn attempt<T, F>(&self, server: (String, u16), connect: impl FnOnce(Duration) -> F) -> io::Result<T>

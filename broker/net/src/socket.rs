@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// How long the machine of another node may acknowledge nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -95,11 +95,17 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    pub(crate) async fn connect(address: IpAddr, port: u16) -> io::Result<Self> {
-        match simulated() {
-            Some(network) => network.connect(&address.to_string(), port).await.map(Self::Simulated),
-            None => TcpStream::connect((address, port)).await.map(Self::Machine),
+    pub(crate) async fn connect(address: IpAddr, port: u16, receive_buffer_bytes: Option<u32>) -> io::Result<Self> {
+        if let Some(network) = simulated() {
+            return network.connect(&address.to_string(), port).await.map(Self::Simulated);
         }
+
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        // Before the handshake, which limits the window for good.
+        if let Some(bytes) = receive_buffer_bytes {
+            socket.set_recv_buffer_size(bytes)?;
+        }
+        socket.connect((address, port).into()).await.map(Self::Machine)
     }
 
     /// Sends small packets at once, and notices in the long run when the peer's machine has gone.

@@ -80,8 +80,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
         "brokers find their own way to each other",
         &[
             "replica.fetch.min.bytes",
-            "replica.socket.receive.buffer.bytes",
-            "num.replica.fetchers",
             "controlled.shutdown.enable",
             "controller.quorum.",
             "controller.socket.timeout.ms",

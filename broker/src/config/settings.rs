@@ -61,9 +61,11 @@ settings! {
     // connections
     /// -1 leaves the system's.
     socket_send_buffer_bytes: i32 = values.int("socket.send.buffer.bytes"),
+    /// Whether the system sizes the send buffer of a connection from a follower (decision 9).
+    is_send_buffer_unset: bool = values.int("socket.send.buffer.bytes") == KAFKAS_BUFFER_BYTES,
     /// -1 leaves the system's, and so does Kafka's default (decision 9).
     socket_receive_buffer_bytes: i32 = match values.int("socket.receive.buffer.bytes") {
-        KAFKAS_RECEIVE_BUFFER_BYTES => -1,
+        KAFKAS_BUFFER_BYTES => -1,
         chosen => chosen,
     },
     socket_request_max_bytes: i32 = values.int("socket.request.max.bytes"),
@@ -106,6 +108,11 @@ settings! {
     replica_fetch_wait_max_ms: i32 = values.int("replica.fetch.wait.max.ms"),
     replica_fetch_backoff_ms: i32 = values.int("replica.fetch.backoff.ms"),
     replica_socket_timeout_ms: i32 = values.int("replica.socket.timeout.ms"),
+    /// `None` leaves the system's (decision 9).
+    replica_socket_receive_buffer_bytes: Option<u32> = u32::try_from(values.int("replica.socket.receive.buffer.bytes"))
+        .ok()
+        .filter(|bytes| ![0, KAFKAS_REPLICA_BUFFER_BYTES].contains(bytes)),
+    num_replica_fetchers: u8 = values.int("num.replica.fetchers").clamp(1, u8::MAX.into()) as u8,
     /// As many as there are log dirs if it is not set.
     num_replica_alter_log_dirs_threads: Option<i64> = values.optional_long("num.replica.alter.log.dirs.threads"),
     num_recovery_threads_per_data_dir: i32 = values.int("num.recovery.threads.per.data.dir"),
@@ -172,7 +179,9 @@ pub struct ListenerLimits {
 }
 
 /// Its shipped file repeats the default, so nobody has chosen this one.
-const KAFKAS_RECEIVE_BUFFER_BYTES: i32 = 102_400;
+const KAFKAS_BUFFER_BYTES: i32 = 102_400;
+/// The default of `replica.socket.receive.buffer.bytes`, which many files repeat.
+const KAFKAS_REPLICA_BUFFER_BYTES: u32 = 65_536;
 
 fn groups(values: &Values) -> GroupSettings {
     let bounded = |keys: [&str; 3]| {

@@ -1,19 +1,21 @@
 //! The one way to read records: partitions, offsets, byte limits and a deadline go in, checked chunks come out.
 //!
 //! A read returns at once if there is nothing to wait for, if enough bytes are there, or if a partition has something to tell.
-//! Otherwise it waits, without polling, for bytes or its deadline. It knows no request, permission or error code.
+//! Otherwise it waits, without polling, for bytes or its deadline. It then plans only the partitions that have changed.
+//! It knows no request, permission or error code.
 //! Source: `ReplicaManager.fetchMessages`, `DelayedFetch`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_partition::ClientMetadata;
+use milena_protocol::Timestamp;
 use milena_protocol::file_range::Chunk;
-use milena_storage::env::Clock;
 use tokio::time::{Instant, timeout_at};
 
 use super::session::Wanted;
 use super::warm;
+use crate::replica::host::Host;
 use crate::replica::partition::{FetchSpec, Fetched, Isolation, LocalRange, Partition, PartitionError, Refusal};
 use crate::replica::waiters::FetchWaiter;
 
@@ -21,7 +23,7 @@ use crate::replica::waiters::FetchWaiter;
 pub struct Read<'a> {
     /// The partitions with their offsets and limits.
     pub wanted: &'a [Wanted],
-    /// Finds the partition for each of `wanted`. It is called again after every wait: topics and permissions may have changed.
+    /// Finds the partition for each of `wanted`. It is called again when topics and permissions may have changed.
     pub find: &'a (dyn Fn() -> Vec<Result<Arc<Partition>, Failure>> + Sync),
     /// Whose records.
     pub isolation: Isolation,
@@ -35,8 +37,8 @@ pub struct Read<'a> {
     pub each_bytes_max: Option<i32>,
     /// How long it may wait.
     pub wait: Wait,
-    /// The wall clock.
-    pub clock: &'a dyn Clock,
+    /// This broker.
+    pub host: &'a Host,
 }
 
 /// Which replicas serve a consumer.
@@ -66,6 +68,15 @@ pub struct Row {
     pub outcome: Result<Fetched, Failure>,
     /// The records, checked and in the page cache.
     pub records: Option<Chunk>,
+    /// The changes of the partition before it was planned.
+    changes: u64,
+}
+
+/// What the partitions so far have left of an answer.
+struct Room {
+    now: Timestamp,
+    bytes: i32,
+    is_empty: bool,
 }
 
 /// Why a partition is not read.
@@ -109,6 +120,20 @@ impl Row {
     pub fn has_news(&self) -> bool {
         self.outcome.as_ref().map_or(self.is_known(), |fetched| fetched.found.is_news())
     }
+
+    fn is_outdated(&self) -> bool {
+        self.partition.as_ref().is_some_and(|partition| partition.fetch_waiters.changes() != self.changes)
+    }
+}
+
+impl Room {
+    fn take(&mut self, row: &Row) {
+        let bytes = row.planned_bytes();
+        if row.is_known() {
+            self.bytes = self.bytes.saturating_sub(bytes as i32).max(0);
+        }
+        self.is_empty &= bytes == 0;
+    }
 }
 
 impl Read<'_> {
@@ -128,56 +153,59 @@ impl Read<'_> {
 
     /// The same with plans instead of records, for a caller that may shorten them.
     pub async fn planned(&self) -> Vec<Row> {
-        let min_bytes = i64::from(self.min_bytes.min(self.max_bytes));
+        let mut metadata = self.host.metadata_offset();
         let mut rows = self.plan_all();
-        let Some(deadline) = self.wait.deadline.filter(|_| !self.is_ready(&rows, min_bytes)) else { return rows };
+        let Some(deadline) = self.wait.deadline else { return rows };
 
-        let waiter = FetchWaiter::new();
-        loop {
-            // Registered before the read: what happens from here on wakes, whether the read sees it or not.
-            for partition in rows.iter().filter_map(|row| row.partition.as_ref()) {
-                partition.fetch_waiters.add(&waiter);
-                partition.on_reader_waits(self.wait.max_ms);
+        while let Some(missing) = self.missing(&rows) {
+            let waiter = self.waiter(&rows, missing);
+            // What happens from here on reaches the waiter. What happened since the plan does not.
+            if rows.iter().any(Row::is_outdated) {
+                let count = waiter.count();
+                self.plan_changed(&mut rows);
+                let Some(missing) = self.missing(&rows) else { break };
+                waiter.expect(count, missing);
             }
-            let count = waiter.count();
-            rows = self.plan_again(&rows);
-            if self.is_ready(&rows, min_bytes) {
-                return rows;
-            }
-            waiter.expect(count, min_bytes - self.bytes_to_be_had(&rows));
             if timeout_at(deadline, waiter.woken()).await.is_err() {
                 return self.plan_again(&rows);
             }
+
+            if std::mem::replace(&mut metadata, self.host.metadata_offset()) == metadata {
+                self.plan_changed(&mut rows);
+            } else {
+                rows = self.plan_again(&rows);
+            }
         }
+        rows
+    }
+
+    /// A waiter for `missing_bytes` in all partitions.
+    fn waiter(&self, rows: &[Row], missing_bytes: i64) -> Arc<FetchWaiter> {
+        let waiter = FetchWaiter::new();
+        waiter.expect(waiter.count(), missing_bytes);
+        for row in rows {
+            let Some(partition) = &row.partition else { continue };
+            partition.fetch_waiters.add_new(&waiter);
+            if row.outcome.as_ref().is_ok_and(|fetched| fetched.is_followed) {
+                partition.on_reader_waits(self.wait.max_ms);
+            }
+        }
+        waiter
     }
 
     /// How many more bytes the read would wait for; 0 if it would return at once.
     pub fn missing_bytes(&self) -> i64 {
-        let (rows, min_bytes) = (self.plan_all(), i64::from(self.min_bytes.min(self.max_bytes)));
-        if self.is_ready(&rows, min_bytes) { 0 } else { min_bytes - self.bytes_to_be_had(&rows) }
+        self.missing(&self.plan_all()).unwrap_or(0)
     }
 
     /// Waits for records behind those of `rows`, or whatever else the reader must hear of.
     pub async fn more(&self, rows: &[Row]) {
         let Some(deadline) = self.wait.deadline else { return };
-        let waiter = FetchWaiter::new();
-        for partition in rows.iter().filter_map(|row| row.partition.as_ref()) {
-            partition.fetch_waiters.add(&waiter);
+        let waiter = self.waiter(rows, 1);
+        if !rows.iter().any(Row::is_outdated) {
+            // Whether woken or late: the caller reads again.
+            let _ = timeout_at(deadline, waiter.woken()).await;
         }
-        let count = waiter.count();
-        let has_moved = |(row, wanted): (&Row, &Wanted)| match (&row.outcome, &row.partition) {
-            (Ok(fetched), Some(partition)) => {
-                partition.high_watermark() > fetched.high_watermark
-                    || partition.check_leader(wanted.current_leader_epoch).is_err()
-            }
-            _ => false,
-        };
-        if rows.iter().zip(self.wanted).any(has_moved) {
-            return;
-        }
-        waiter.expect(count, 1);
-        // Whether woken or late: the caller reads again.
-        let _ = timeout_at(deadline, waiter.woken()).await;
     }
 
     /// The plan of one partition, without regard to the others.
@@ -205,29 +233,45 @@ impl Read<'_> {
     }
 
     fn plan_all(&self) -> Vec<Row> {
-        let (now, mut left, mut nothing_yet) = (self.clock.now(), self.max_bytes, true);
+        let mut room = self.room();
         let plan = |(wanted, found): (&Wanted, Result<Arc<Partition>, Failure>)| {
-            let mut spec = self.spec(wanted, now);
-            spec.max_bytes = spec.max_bytes.min(left);
-            spec.min_one_batch |= nothing_yet;
             let row = match found {
                 Ok(partition) => {
-                    Row { outcome: self.plan(&partition, spec), partition: Some(partition), records: None }
+                    let changes = partition.fetch_waiters.changes();
+                    let outcome = self.plan(&partition, wanted, &room);
+                    Row { partition: Some(partition), outcome, records: None, changes }
                 }
-                Err(failure) => Row { outcome: Err(failure), partition: None, records: None },
+                Err(failure) => Row { partition: None, outcome: Err(failure), records: None, changes: 0 },
             };
-
-            let bytes = row.planned_bytes();
-            if row.is_known() {
-                left = left.saturating_sub(bytes as i32).max(0);
-            }
-            nothing_yet &= bytes == 0;
+            room.take(&row);
             row
         };
         self.wanted.iter().zip((self.find)()).map(plan).collect()
     }
 
-    fn plan(&self, partition: &Partition, spec: FetchSpec) -> Result<Fetched, Failure> {
+    /// Plans again, except where the reader was at the end and nothing has happened since.
+    fn plan_changed(&self, rows: &mut [Row]) {
+        let mut room = self.room();
+        for (row, wanted) in rows.iter_mut().zip(self.wanted) {
+            if let Some(partition) = &row.partition {
+                let changes = partition.fetch_waiters.changes();
+                let was_at_end = row.outcome.as_ref().is_ok_and(|it| wanted.fetch_offset >= it.bound(self.isolation));
+                if changes != row.changes || !was_at_end {
+                    (row.outcome, row.changes) = (self.plan(partition, wanted, &room), changes);
+                }
+            }
+            room.take(row);
+        }
+    }
+
+    fn room(&self) -> Room {
+        Room { now: self.host.now(), bytes: self.max_bytes, is_empty: true }
+    }
+
+    fn plan(&self, partition: &Partition, wanted: &Wanted, room: &Room) -> Result<Fetched, Failure> {
+        let mut spec = self.spec(wanted, room.now);
+        spec.max_bytes = spec.max_bytes.min(room.bytes);
+        spec.min_one_batch |= room.is_empty;
         let fetched = match &self.source {
             Source::Leader => partition.fetch(spec),
             Source::AnyReplica(client) => partition.fetch_from_replica(spec, client.as_ref()),
@@ -236,12 +280,14 @@ impl Read<'_> {
         if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
     }
 
-    fn is_ready(&self, rows: &[Row], min_bytes: i64) -> bool {
+    /// The bytes to wait for; `None` if the read is to return.
+    fn missing(&self, rows: &[Row]) -> Option<i64> {
+        let min_bytes = i64::from(self.min_bytes.min(self.max_bytes));
         let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
-        bytes as i64 >= min_bytes
-            || !rows.iter().any(Row::is_known)
-            || rows.iter().any(Row::has_news)
-            || self.bytes_to_be_had(rows) >= min_bytes
+        if bytes as i64 >= min_bytes || !rows.iter().any(Row::is_known) || rows.iter().any(Row::has_news) {
+            return None;
+        }
+        Some(min_bytes - self.bytes_to_be_had(rows)).filter(|missing| *missing > 0)
     }
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
@@ -249,10 +295,10 @@ impl Read<'_> {
     fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
         let bytes = |(row, wanted): (&Row, &Wanted)| {
             let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
-            let reader = row.partition.as_ref()?.reader();
             if wanted.fetch_offset >= bound {
                 return None;
             }
+            let reader = row.partition.as_ref()?.reader();
             if reader.is_in_older_segment(wanted.fetch_offset, bound) {
                 return Some(i64::from(i32::MAX));
             }

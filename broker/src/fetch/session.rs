@@ -5,7 +5,7 @@
 //! Partitions that returned data move to the tail, so that a small `max.bytes` reaches all of them in turn.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -64,25 +64,35 @@ pub struct Wanted {
     pub fetch_offset: Offset,
     /// Epoch of the last record the client has, -1 unknown.
     pub last_fetched_epoch: LeaderEpoch,
-    /// The follower's log start offset, -1 for consumers.
-    pub log_start_offset: Offset,
     /// `partition_max_bytes`
     pub max_bytes: i32,
+    /// What the session has last told the client.
+    pub told: Told,
+}
+
+/// The offsets in a row of an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Told {
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The log start offset.
+    pub log_start_offset: Offset,
+}
+
+impl Told {
+    /// Before the first row and after an error: the next good row is news in any case.
+    pub const NOTHING: Self = Self { high_watermark: -1, log_start_offset: -1 };
 }
 
 /// What a response row says that a session remembers.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
-    /// The row's error code.
-    pub error_code: i16,
+    /// Its offsets; [`Told::NOTHING`] with an error.
+    pub told: Told,
     /// Whether records go with it.
     pub has_records: bool,
-    /// Whether a diverging epoch or a preferred replica goes with it: always worth a row.
+    /// Whether an error, a diverging epoch or a preferred replica goes with it: always worth a row.
     pub has_news: bool,
-    /// The row's high watermark.
-    pub high_watermark: Offset,
-    /// The row's log start offset.
-    pub log_start_offset: Offset,
 }
 
 /// How a request relates to its session; handed back to [`FetchSessions::finish`] with the result.
@@ -104,6 +114,13 @@ pub enum Kind {
     },
 }
 
+impl Kind {
+    /// Whether a row goes into the answer.
+    pub fn answers(self, wanted: &Wanted, sent: Sent) -> bool {
+        !matches!(self, Self::Incremental { .. }) || sent.has_records || sent.has_news || sent.told != wanted.told
+    }
+}
+
 /// The numbers of a fetch request's session fields, and who asks.
 #[derive(Debug, Clone, Copy)]
 pub struct SessionRequest {
@@ -120,13 +137,6 @@ pub struct SessionRequest {
 type Key = (TopicKey, i32);
 
 #[derive(Debug)]
-struct Cached {
-    wanted: Wanted,
-    high_watermark: Offset,
-    log_start_offset: Offset,
-}
-
-#[derive(Debug)]
 struct Session {
     epoch: i32,
     by_id: bool,
@@ -135,7 +145,7 @@ struct Session {
     last_used_ms: Timestamp,
     /// Place in the answer's order of each partition.
     places: HashMap<Key, u64>,
-    partitions: BTreeMap<u64, Cached>,
+    partitions: BTreeMap<u64, Wanted>,
     next_place: u64,
 }
 
@@ -143,12 +153,11 @@ impl Session {
     fn insert(&mut self, wanted: Wanted) {
         let key = (wanted.topic.clone(), wanted.partition);
         if let Some(cached) = self.places.get(&key).and_then(|place| self.partitions.get_mut(place)) {
-            cached.wanted = wanted;
+            *cached = Wanted { told: cached.told, ..wanted };
             return;
         }
-        let cached = Cached { wanted, high_watermark: -1, log_start_offset: -1 };
         self.places.insert(key, self.next_place);
-        self.partitions.insert(self.next_place, cached);
+        self.partitions.insert(self.next_place, wanted);
         self.next_place += 1;
     }
 
@@ -158,24 +167,15 @@ impl Session {
         }
     }
 
-    fn move_to_tail(&mut self, key: &Key) {
-        let next = self.next_place;
-        let Some(place) = self.places.get_mut(key) else { return };
-        if let Some(cached) = self.partitions.remove(place) {
-            self.partitions.insert(next, cached);
-            *place = next;
+    /// Remembers what a row says. With records, the partition moves to the tail.
+    fn note(&mut self, wanted: &Wanted, sent: Sent) {
+        let Some(place) = self.places.get_mut(&(wanted.topic.clone(), wanted.partition)) else { return };
+        let Some(cached) = self.partitions.remove(place) else { return };
+        if sent.has_records {
+            *place = self.next_place;
             self.next_place += 1;
         }
-    }
-
-    /// Remembers what a row says; true if an incremental answer must carry it.
-    fn note(&mut self, key: &Key, sent: Sent) -> bool {
-        let Some(cached) = self.places.get(key).and_then(|place| self.partitions.get_mut(place)) else { return true };
-        let changed = cached.high_watermark != sent.high_watermark || cached.log_start_offset != sent.log_start_offset;
-        // After an error the next good row is news in any case.
-        cached.high_watermark = if sent.error_code == 0 { sent.high_watermark } else { -1 };
-        cached.log_start_offset = sent.log_start_offset;
-        sent.has_records || sent.has_news || sent.error_code != 0 || changed
+        self.partitions.insert(*place, Wanted { told: sent.told, ..cached });
     }
 }
 
@@ -211,7 +211,6 @@ impl FetchSessions {
             let kind = if session_epoch == FINAL_EPOCH { Kind::Sessionless } else { Kind::New { by_id, privileged } };
             return Ok((kind, last_of_each(wanted)));
         }
-        let room = PARTITIONS_OF_ALL_MAX.saturating_sub(self.partitions());
         let session = self.sessions.get_mut(&session_id).ok_or(ResponseError::FetchSessionIdNotFound)?;
         if session.epoch != session_epoch {
             return Err(ResponseError::InvalidFetchSessionEpoch);
@@ -226,47 +225,41 @@ impl FetchSessions {
         for key in forgotten {
             session.remove(key);
         }
-        let added = session.partitions.len().saturating_sub(before);
-        if added > room || session.partitions.len() > PARTITIONS_MAX {
+        let after = session.partitions.len();
+        session.epoch = next_epoch(session.epoch);
+        session.last_used_ms = now;
+        let list = session.partitions.values().cloned().collect();
+
+        if after > PARTITIONS_MAX || (after > before && self.partitions() > PARTITIONS_OF_ALL_MAX) {
             // The client begins anew, with all that it wants in one request.
             self.sessions.remove(&session_id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }
-        if session.partitions.is_empty() {
+        if after == 0 {
             self.sessions.remove(&session_id);
             return Ok((Kind::Sessionless, last_of_each(wanted)));
         }
-        session.epoch = next_epoch(session.epoch);
-        session.last_used_ms = now;
-        let list = session.partitions.values().map(|cached| cached.wanted.clone()).collect();
         Ok((Kind::Incremental { session_id }, list))
     }
 
-    /// Records what is about to be answered. Returns the session id for the answer and, row by row, whether the row
-    /// goes into it.
-    pub fn finish(&mut self, kind: Kind, rows: &[(Wanted, Sent)], now: Timestamp) -> (i32, Vec<bool>) {
+    /// Records the rows of an answer ([`Kind::answers`]), and returns its session id.
+    pub fn finish(&mut self, kind: Kind, rows: &[(&Wanted, Sent)], now: Timestamp) -> i32 {
         match kind {
-            Kind::Sessionless => (NO_SESSION, vec![true; rows.len()]),
-            Kind::New { by_id, privileged } => (self.create(by_id, privileged, rows, now), vec![true; rows.len()]),
+            Kind::Sessionless => NO_SESSION,
+            Kind::New { by_id, privileged } => self.create(by_id, privileged, rows, now),
             Kind::Incremental { session_id } => {
-                // Evicted or closed meanwhile: the answer is still true, only the next one needs a new session.
-                let Some(session) = self.sessions.get_mut(&session_id) else {
-                    return (session_id, vec![true; rows.len()]);
-                };
-                let mut answered = Vec::with_capacity(rows.len());
-                for (wanted, sent) in rows {
-                    let key = (wanted.topic.clone(), wanted.partition);
-                    answered.push(session.note(&key, *sent));
-                    if sent.has_records {
-                        session.move_to_tail(&key);
+                // If it was evicted or closed meanwhile, the answer is still true. Only the next one needs a new session.
+                if let Some(session) = self.sessions.get_mut(&session_id) {
+                    for (wanted, sent) in rows {
+                        session.note(wanted, *sent);
                     }
                 }
-                (session_id, answered)
+                session_id
             }
         }
     }
 
-    fn create(&mut self, by_id: bool, privileged: bool, rows: &[(Wanted, Sent)], now: Timestamp) -> i32 {
+    fn create(&mut self, by_id: bool, privileged: bool, rows: &[(&Wanted, Sent)], now: Timestamp) -> i32 {
         if !self.make_room(privileged, rows.len(), now) {
             return NO_SESSION;
         }
@@ -287,9 +280,7 @@ impl FetchSessions {
             next_place: 0,
         };
         for (wanted, sent) in rows {
-            let key = (wanted.topic.clone(), wanted.partition);
-            session.insert(wanted.clone());
-            session.note(&key, *sent);
+            session.insert(Wanted { told: sent.told, ..(*wanted).clone() });
         }
         self.sessions.insert(id, session);
         id
@@ -348,7 +339,11 @@ pub fn next_epoch(epoch: i32) -> i32 {
 }
 
 /// A partition named twice counts once, with its last mention, in the place of its first.
-fn last_of_each(wanted: Vec<Wanted>) -> Vec<Wanted> {
+pub fn last_of_each(wanted: Vec<Wanted>) -> Vec<Wanted> {
+    if !may_repeat(&wanted) {
+        return wanted;
+    }
+
     let mut places: HashMap<Key, usize> = HashMap::with_capacity(wanted.len());
     let mut list: Vec<Wanted> = Vec::with_capacity(wanted.len());
     for partition in wanted {
@@ -363,6 +358,17 @@ fn last_of_each(wanted: Vec<Wanted>) -> Vec<Wanted> {
     list
 }
 
+/// False if no partition is named twice. It hashes each topic once, and no partition.
+fn may_repeat(wanted: &[Wanted]) -> bool {
+    let mut marks = Vec::with_capacity(wanted.len());
+    for of_topic in wanted.chunk_by(|one, next| one.topic == next.topic) {
+        let topic = BuildHasherDefault::<DefaultHasher>::default().hash_one(&of_topic[0].topic);
+        marks.extend(of_topic.iter().map(|wanted| topic.wrapping_add(wanted.partition as u64)));
+    }
+    marks.sort_unstable();
+    marks.windows(2).any(|pair| pair[0] == pair[1])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -374,13 +380,20 @@ mod tests {
             current_leader_epoch: -1,
             fetch_offset: 0,
             last_fetched_epoch: -1,
-            log_start_offset: -1,
             max_bytes: 1 << 20,
+            told: Told::NOTHING,
         }
     }
 
     fn sent(high_watermark: Offset, has_records: bool) -> Sent {
-        Sent { error_code: 0, has_records, has_news: false, high_watermark, log_start_offset: 0 }
+        Sent { told: Told { high_watermark, log_start_offset: 0 }, has_records, has_news: false }
+    }
+
+    /// The session's id, and for each row whether it is answered.
+    fn finish(sessions: &mut FetchSessions, kind: Kind, rows: &[(Wanted, Sent)], now: Timestamp) -> (i32, Vec<bool>) {
+        let rows = rows.iter().map(|(wanted, sent)| (wanted, *sent));
+        let answered: Vec<_> = rows.clone().filter(|(wanted, sent)| kind.answers(wanted, *sent)).collect();
+        (sessions.finish(kind, &answered, now), rows.map(|(wanted, sent)| kind.answers(wanted, sent)).collect())
     }
 
     fn request(session_id: i32, session_epoch: i32) -> SessionRequest {
@@ -391,7 +404,7 @@ mod tests {
         let list = partitions.iter().copied().map(wanted).collect();
         let (kind, list) = sessions.begin(request(0, 0), list, &[], now).unwrap();
         let rows: Vec<_> = list.into_iter().map(|wanted| (wanted, sent(0, false))).collect();
-        sessions.finish(kind, &rows, now).0
+        finish(sessions, kind, &rows, now).0
     }
 
     #[test]
@@ -406,7 +419,7 @@ mod tests {
                 (wanted, sent(hw, false))
             })
             .collect();
-        assert_eq!(sessions.finish(kind, &rows, 1), (id, vec![false, true, false]));
+        assert_eq!(finish(&mut sessions, kind, &rows, 1), (id, vec![false, true, false]));
     }
 
     #[test]
@@ -415,8 +428,9 @@ mod tests {
         let id = open(&mut sessions, &[0], 0);
         for (epoch, error_code, answered) in [(1, 3, true), (2, 3, true), (3, 0, true), (4, 0, false)] {
             let (kind, list) = sessions.begin(request(id, epoch), vec![], &[], 1).unwrap();
-            let rows = [(list[0].clone(), Sent { error_code, ..sent(0, false) })];
-            assert_eq!(sessions.finish(kind, &rows, 1).1, vec![answered], "epoch {epoch}");
+            let failed = Sent { told: Told::NOTHING, has_records: false, has_news: true };
+            let rows = [(list[0].clone(), if error_code == 0 { sent(0, false) } else { failed })];
+            assert_eq!(finish(&mut sessions, kind, &rows, 1).1, vec![answered], "epoch {epoch}");
         }
     }
 
@@ -432,7 +446,7 @@ mod tests {
                 (wanted, sent(0, first))
             })
             .collect();
-        sessions.finish(kind, &rows, 1);
+        finish(&mut sessions, kind, &rows, 1);
         let (_, list) = sessions.begin(request(id, 2), vec![], &[], 2).unwrap();
         assert_eq!(list.iter().map(|wanted| wanted.partition).collect::<Vec<_>>(), [1, 2, 0]);
     }
@@ -492,6 +506,15 @@ mod tests {
         assert_eq!(open(&mut sessions, &[0], EVICTION_MS), NO_SESSION);
         let second = open(&mut sessions, &[0], EVICTION_MS + 1);
         assert!(second != NO_SESSION && second != first && sessions.len() == 1);
+    }
+
+    #[test]
+    fn a_partition_that_is_named_twice_counts_once_with_its_last_offset() {
+        let (other, later) =
+            (Wanted { topic: TopicKey::Name("u".into()), ..wanted(0) }, Wanted { fetch_offset: 9, ..wanted(0) });
+        let distinct = vec![wanted(1), wanted(0), other.clone()];
+        assert!(!may_repeat(&distinct));
+        assert_eq!(last_of_each([distinct, vec![later.clone()]].concat()), [wanted(1), later, other]);
     }
 
     #[test]

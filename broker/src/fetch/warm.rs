@@ -7,6 +7,7 @@
 //!
 //! Without this a `sendfile` of a cold range would stall every connection on that thread (KAFKA-7504).
 
+use std::cell::Cell;
 use std::io;
 
 use bytes::BytesMut;
@@ -30,6 +31,11 @@ const PROBE_STEP_BYTES: usize = 128 * 1024;
 const MAGIC_OFFSET: usize = 16;
 /// Length of the part of a batch that tells its size and what it is.
 const HEADER_BYTES: usize = milena_protocol::record_batch::HEADER_BYTES_UP_TO_MAGIC;
+
+thread_local! {
+    /// A new buffer for each read would cost as much as the checksums. It goes with its thread, which ends when it is idle.
+    static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Why a cold range is not served.
 #[derive(Debug, thiserror::Error)]
@@ -71,11 +77,17 @@ pub(super) async fn ready(range: FileRange, just_written: bool, check: RangeChec
     }
     let path = check.path();
     let checked = crate::env::spawn_blocking(move || {
-        let mut reading = Reading { range: &range, check, buffer: Vec::new() };
+        let mut reading = Reading { range: &range, check, buffer: BUFFER.take(), filled: 0 };
         let verified = reading.read_and_check()?;
         reading.check_end(verified)?;
         reading.check.verified_up_to(verified);
-        Ok(range)
+        if reading.buffer.len() <= 2 * STEP_BYTES {
+            BUFFER.set(reading.buffer);
+        }
+
+        // The batch that the range ends in is left to the next fetch, which would read and check it again.
+        let whole = (verified - range.position) as usize;
+        Ok(FileRange { len: if whole > 0 { whole } else { range.len }, ..range })
     });
     match checked.await {
         Ok(result) => result.map(Chunk::File),
@@ -96,10 +108,12 @@ struct Reading<'a> {
     range: &'a FileRange,
     check: RangeCheck,
     buffer: Vec<u8>,
+    /// How much of `buffer` the last read has filled.
+    filled: usize,
 }
 
 impl Reading<'_> {
-    /// Reads what lies in the range, and verifies every batch that begins in it. Answers where the last whole one ends.
+    /// Reads what lies in the range, and verifies its first batch and all that are whole. Answers where the last whole one ends.
     fn read_and_check(&mut self) -> Result<u64, ColdReadError> {
         let end = self.range.position + self.range.len as u64;
         let mut position = self.range.position;
@@ -107,14 +121,17 @@ impl Reading<'_> {
             let step = ((end - position) as usize).min(STEP_BYTES);
             self.fill(position, step)?;
             let mut checked = 0;
-            while let Some(size) = self.buffer.get(checked..).and_then(batch_size) {
+            while let Some(size) = self.buffer.get(checked..self.filled).and_then(batch_size) {
                 let from = position + checked as u64;
                 if from + size as u64 > end {
-                    // A fetch may end within a batch; the client drops that part. A damaged length only looks like that.
+                    if from > self.range.position {
+                        return Ok(from);
+                    }
+                    // A range may end within its first batch. A damaged length only looks like that.
                     self.fill(from, size)?;
                     return self.verify(0, size, from).map(|()| from);
                 }
-                if checked + size > self.buffer.len() {
+                if checked + size > self.filled {
                     if checked > 0 {
                         break;
                     }
@@ -124,7 +141,7 @@ impl Reading<'_> {
                 checked += size;
             }
             if checked == 0 {
-                return if self.buffer.len() < HEADER_BYTES {
+                return if self.filled < HEADER_BYTES {
                     Ok(position)
                 } else {
                     Err(self.corrupt(position, "what stands here is no batch"))
@@ -157,8 +174,8 @@ impl Reading<'_> {
             if len > self.buffer.len() {
                 self.buffer = vec![0; len];
             }
-            self.buffer.truncate(len);
-            source.read_exact_at(&mut self.buffer, position)
+            self.filled = len;
+            source.read_exact_at(&mut self.buffer[..len], position)
         });
         read.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => self.corrupt(position, "the batch reaches beyond the end of the file"),
@@ -278,9 +295,10 @@ mod tests {
             let plan = open(&disk).reader().read(0, max_bytes, Offset::MAX, true).unwrap();
             let (range, check) = (plan.range.unwrap(), plan.check.unwrap());
             assert!(!check.is_verified());
-            let len = range.len;
-            let chunk = ready(range, false, check).await;
-            assert!(chunk.is_ok(), "{len} bytes: {chunk:?}");
+            let (len, check_again) = (range.len, check.clone());
+            let Ok(Chunk::File(sent)) = ready(range, false, check).await else { panic!("{len} bytes are refused") };
+            let mut whole = Reading { range: &sent, check: check_again, buffer: Vec::new(), filled: 0 };
+            assert_eq!(whole.read_and_check().unwrap(), sent.len as u64, "only whole batches of {len} bytes are sent");
         }
     }
 

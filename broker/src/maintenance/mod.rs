@@ -9,6 +9,7 @@ pub(crate) mod reports;
 mod single_replicas;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::Timestamp;
@@ -76,6 +77,7 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
         };
         let now_ms = node.clock.monotonic().as_millis() as i64;
         let due = Due {
+            flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
             retention: retention.take(now_ms) || makes_room,
             recovery_points: recovery_points.take(now_ms),
             log_starts: log_starts.take(now_ms),
@@ -87,10 +89,14 @@ pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::R
             // Only a panic makes it fail.
             let _ = crate::env::spawn_blocking(crate::process_memory::release_freed).await;
         }
-        let partitions: Arc<[_]> = node.replicas.all().into();
         for (log_dir, steps) in steps.iter_mut().enumerate() {
-            let (node, disk, partitions) = (Arc::clone(&node), Arc::clone(&disk), Arc::clone(&partitions));
-            steps.take(due, move |due| due.execute(&node, &*disk, log_dir, &partitions));
+            // An idle log dir costs nothing, however many partitions it has.
+            let high_watermarks = due.high_watermarks && node.replicas.directories().get(log_dir).take_moved();
+            let due = Due { high_watermarks, ..due };
+            if due != Due::default() || steps.owed != Due::default() || node.replicas.has_deletions() {
+                let (node, disk) = (Arc::clone(&node), Arc::clone(&disk));
+                steps.take(due, move |due| due.execute(&node, &*disk, log_dir));
+            }
         }
     }
     // The logs are closed when this ends.
@@ -113,6 +119,7 @@ impl Steps {
     fn take(&mut self, due: Due, execute: impl FnOnce(Due) + Send + 'static) {
         let owed = std::mem::take(&mut self.owed);
         let due = Due {
+            flushes: due.flushes,
             retention: due.retention || owed.retention,
             recovery_points: due.recovery_points || owed.recovery_points,
             log_starts: due.log_starts || owed.log_starts,
@@ -133,8 +140,9 @@ impl Steps {
 }
 
 /// What a step has to do.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Due {
+    flushes: bool,
     retention: bool,
     recovery_points: bool,
     log_starts: bool,
@@ -143,8 +151,8 @@ struct Due {
 }
 
 impl Due {
-    fn execute(self, node: &Node, disk: &dyn Disk, log_dir: usize, partitions: &[Arc<Partition>]) {
-        let now = node.now();
+    fn execute(self, node: &Node, disk: &dyn Disk, log_dir: usize) {
+        let (now, partitions) = (node.now(), &if self == Self::default() { Vec::new() } else { node.replicas.all() });
         for partition in partitions.iter().filter(|partition| partition.log_dir() == log_dir && !partition.is_offline())
         {
             partition.sync_if_older_than_flush_ms(now);
@@ -170,10 +178,11 @@ impl Due {
                 Some(partition.recovery_point())
             });
         }
-        if self.high_watermarks {
-            directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
-                Some(partition.high_watermark())
-            });
+        let high_watermark = |partition: &Partition| Some(partition.high_watermark());
+        if self.high_watermarks
+            && !directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, high_watermark)
+        {
+            directories.get(log_dir).note_moved();
         }
         if self.log_starts {
             directories.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {

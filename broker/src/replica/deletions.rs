@@ -28,6 +28,10 @@ impl Deletions {
         self.waiting.lock().push(Waiting { log_dir, deletion, due: None });
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.lock().is_empty()
+    }
+
     /// Takes the deletions of a log dir whose time has come, or all if it is full. `now` is the steady clock.
     pub(super) fn take_due(&self, log_dir: usize, now: Duration, is_full: bool) -> Vec<ScheduledDeletion> {
         let mut waiting = self.waiting.lock();

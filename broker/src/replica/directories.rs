@@ -33,6 +33,8 @@ pub struct Directory {
     partitions: AtomicUsize,
     /// What each checkpoint said when it was last written, as a hash: an idle broker writes nothing.
     checkpointed: Mutex<BTreeMap<OffsetCheckpoint, u64>>,
+    /// A high watermark may have moved since the last checkpoint.
+    has_moved: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.
     has_unlisted_holes: AtomicBool,
     /// Takes no new partitions (KIP-1066).
@@ -44,6 +46,19 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// The next checkpoint of the high watermarks is worth writing.
+    pub fn note_moved(&self) {
+        // Most calls only read, so processors do not compete for the flag.
+        if !self.has_moved.load(Ordering::SeqCst) {
+            self.has_moved.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Whether [`Directory::note_moved`] was called since the last call.
+    pub fn take_moved(&self) -> bool {
+        self.has_moved.swap(false, Ordering::SeqCst)
+    }
+
     /// Whether it takes no new partitions.
     pub fn is_cordoned(&self) -> bool {
         self.cordoned.load(Ordering::Relaxed)
@@ -130,6 +145,7 @@ impl Directories {
                     committer: Committer::start(index, env.clone())?,
                     partitions: AtomicUsize::new(0),
                     checkpointed: Mutex::default(),
+                    has_moved: AtomicBool::new(true),
                     has_unlisted_holes: AtomicBool::new(false),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),

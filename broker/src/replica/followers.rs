@@ -1,26 +1,23 @@
 //! Followers that wait for records of partitions which this broker leads.
 //!
-//! A follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
-//! has a row for it; after that it names the partition again. An append makes a partition ready for those who wait, so a
+//! Each fetcher of a follower has one session. It names a partition to say how far its log reaches, and then waits for it until an answer
+//! has a row for it; after that it names the partition again. A row with only a new high watermark does not end the wait. An append makes a partition ready for those who wait, so a
 //! fetch looks at nothing but what has news, however many partitions there are.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use milena_partition::FollowerFetch;
 use milena_protocol::Offset;
+use milena_protocol::fetch_request::Replica;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use uuid::Uuid;
 
+use super::following::{Key, key_of};
 use super::partition::Partition;
-
-/// A partition by its topic's id and its index.
-type Key = (Uuid, i32);
 
 /// The epoch of a session that has ended. No request of a session has it.
 const ENDED: i32 = -1;
@@ -62,7 +59,9 @@ pub struct FollowerSession {
     /// Its number on the wire.
     pub id: i32,
     /// Whether consumers may read from this follower.
-    pub serves_consumers: AtomicBool,
+    pub serves_consumers: bool,
+    /// Whether the follower understands rows that do not end its wait.
+    pub keeps_waiting: bool,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -77,9 +76,9 @@ impl State {
 }
 
 impl FollowerSession {
-    pub(crate) fn new(id: i32) -> Arc<Self> {
-        let serves_consumers = AtomicBool::new(false);
-        Arc::new(Self { id, serves_consumers, state: Mutex::default(), changed: Notify::new() })
+    pub(crate) fn new(id: i32, follower: &Replica) -> Arc<Self> {
+        let Replica { serves_consumers, keeps_waiting, .. } = *follower;
+        Arc::new(Self { id, serves_consumers, keeps_waiting, state: Mutex::default(), changed: Notify::new() })
     }
 
     /// The epoch of the newest request.
@@ -175,21 +174,27 @@ impl FollowerSession {
         state.throttled.get_or_insert_with(|| (now, Vec::new())).1.push(key);
     }
 
-    /// Partitions whose high watermark has moved and that have nothing else.
+    /// Partitions whose high watermark has moved and that have nothing else. The follower still waits for them.
     pub fn committed(&self) -> Vec<Waiting> {
         let mut state = self.state.lock();
         let keys = std::mem::take(&mut state.committed);
-        keys.iter().filter_map(|key| state.take(key)).collect()
+        let waiting = |key| {
+            let (partition, fetch, max_bytes) = state.waiting.get(key)?;
+            let has_readers = state.has_readers.contains(key);
+            Some(Waiting { partition: partition.upgrade()?, fetch: *fetch, max_bytes: *max_bytes, has_readers })
+        };
+        keys.iter().filter_map(waiting).collect()
+    }
+
+    /// The follower has its answer for a partition.
+    pub fn end_wait(&self, partition: &Partition) {
+        self.state.lock().take(&key_of(partition));
     }
 
     /// Waits until something is ready or a newer request has come. Cancel-safe.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }
-}
-
-fn key_of(partition: &Partition) -> Key {
-    (partition.topic_id, partition.topic_partition.partition)
 }
 
 /// The followers that wait for one partition.

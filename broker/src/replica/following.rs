@@ -7,20 +7,36 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use uuid::Uuid;
 
 use super::partition::Partition;
 
-/// A partition by its topic's id and its index.
-pub type Key = (Uuid, i32);
+/// A partition by its topic's id and its index. Numbers compare faster than the bytes of an id.
+pub type Key = (u128, i32);
 
-fn key_of(partition: &Partition) -> Key {
-    (partition.topic_id, partition.topic_partition.partition)
+/// The key of a partition.
+pub fn key_of(partition: &Partition) -> Key {
+    (partition.topic_id.as_u128(), partition.topic_partition.partition)
+}
+
+/// The partitions of one leader, divided among its fetchers. There is at least one.
+#[derive(Debug)]
+struct Lanes(Vec<Arc<Followed>>);
+
+impl Lanes {
+    fn new(count: u8) -> Self {
+        Self((0..count.max(1)).map(|_| Arc::default()).collect())
+    }
+
+    /// A leader has every third partition of a topic, or every n-th. A hash spreads these over any number of lanes.
+    fn of(&self, (topic, index): &Key) -> &Followed {
+        let hash = (*topic as u64).wrapping_add(*index as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+        &self.0[((hash * self.0.len() as u64) >> 32) as usize]
+    }
 }
 
 #[derive(Debug, Default)]
 struct Leaders {
-    all: BTreeMap<i32, Arc<Followed>>,
+    all: BTreeMap<i32, Lanes>,
     /// Who leads each partition.
     of: BTreeMap<Key, i32>,
     /// Leaders that nobody asks yet.
@@ -44,48 +60,56 @@ impl Following {
             None => leaders.of.remove(&key),
         };
         if before != leader
-            && let Some(followed) = before.and_then(|before| leaders.all.get(&before))
+            && let Some(lanes) = before.and_then(|before| leaders.all.get(&before))
         {
-            followed.forget(&key);
+            lanes.of(&key).forget(&key);
         }
         let Some(leader) = leader else { return };
-        let followed = leaders.all.entry(leader).or_insert_with(|| {
+        let lanes = leaders.all.entry(leader).or_insert_with(|| {
             leaders.new.push(leader);
-            Arc::default()
+            Lanes::new(1)
         });
-        followed.add(key, partition.weak());
+        lanes.of(&key).add(key, partition.weak());
     }
 
     /// The partition has something new to say to its leader.
     pub fn ask(&self, partition: &Partition) {
         let key = key_of(partition);
         let leaders = self.leaders.lock();
-        if let Some(followed) = leaders.of.get(&key).and_then(|leader| leaders.all.get(leader)) {
-            followed.ask([key]);
+        if let Some(lanes) = leaders.of.get(&key).and_then(|leader| leaders.all.get(leader)) {
+            lanes.of(&key).ask([key]);
         }
     }
 
     /// Leaders of partitions that have to be asked for hear of it, all at once.
     pub fn wake(&self) {
         let leaders = self.leaders.lock();
-        leaders.all.values().for_each(|followed| followed.wake());
+        leaders.all.values().flat_map(|lanes| &lanes.0).for_each(|followed| followed.wake());
         if !leaders.new.is_empty() {
             self.has_new.notify_one();
         }
     }
 
     /// The next broker that leads something here for the first time. There is one listener. Cancel-safe.
-    pub async fn next_leader(&self) -> (i32, Arc<Followed>) {
+    pub async fn next_leader(&self) -> i32 {
         loop {
-            {
-                let leaders = &mut *self.leaders.lock();
-                let next = leaders.new.pop();
-                if let Some((leader, followed)) = next.and_then(|id| Some((id, leaders.all.get(&id)?))) {
-                    return (leader, Arc::clone(followed));
-                }
+            let next = self.leaders.lock().new.pop();
+            match next {
+                Some(leader) => return leader,
+                None => self.has_new.notified().await,
             }
-            self.has_new.notified().await;
         }
+    }
+
+    /// Divides the partitions of a leader among `count` new fetchers. Its earlier fetchers have no partitions any more.
+    pub fn divide(&self, leader: i32, count: u8) -> Vec<Arc<Followed>> {
+        let (mut leaders, lanes) = (self.leaders.lock(), Lanes::new(count));
+        for before in leaders.all.remove(&leader).into_iter().flat_map(|before| before.0) {
+            for (key, partition) in std::mem::take(&mut *before.partitions.lock()).all {
+                lanes.of(&key).add(key, partition);
+            }
+        }
+        leaders.all.entry(leader).or_insert(lanes).0.clone()
     }
 }
 
@@ -97,7 +121,7 @@ struct OfLeader {
     forgotten: BTreeSet<Key>,
 }
 
-/// The partitions that this broker follows and one other leads.
+/// The partitions of one fetcher.
 #[derive(Debug, Default)]
 pub struct Followed {
     partitions: Mutex<OfLeader>,
@@ -162,5 +186,22 @@ impl Followed {
     /// Waits until something has to be asked for. There is one listener. Cancel-safe.
     pub async fn due(&self) {
         self.has_due.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_lane_gets_its_share_of_every_nth_partition() {
+        for (count, brokers) in (2..=8).flat_map(|count| (2..=6).map(move |brokers| (count, brokers))) {
+            let lanes = Lanes::new(count);
+            for key in (0..20 * i32::from(count)).map(|nth| (7, nth * brokers)) {
+                lanes.of(&key).add(key, Weak::new());
+            }
+            let shares: Vec<usize> = lanes.0.iter().map(|lane| lane.partitions.lock().all.len()).collect();
+            assert!(shares.iter().all(|share| (15..=25).contains(share)), "{brokers} brokers: {shares:?}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use arc_swap::ArcSwap;
 use milena_metadata::image::MetadataImage;
 use milena_partition::Context;
+use milena_protocol::Timestamp;
 use milena_storage::env::Clock;
 use tokio::sync::{Notify, watch};
 
@@ -37,6 +38,8 @@ pub struct Host {
     pub mandate: Mandate,
     /// Whether its controlled shutdown has begun.
     pub is_leaving: AtomicBool,
+    /// Whether one of its partitions has had a `flush.ms`.
+    pub flushes_by_time: AtomicBool,
     /// What its partitions ask the controller for.
     pub in_sync_changes: InSyncChanges,
     /// A broker came or went, and with it perhaps a follower for which acknowledgements wait.
@@ -72,6 +75,7 @@ impl Host {
             handovers: Handovers::default(),
             mandate: Mandate::new(Arc::clone(&clock)),
             is_leaving: AtomicBool::new(false),
+            flushes_by_time: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
             brokers_changed: Notify::new(),
             unreported: Unreported::default(),
@@ -93,6 +97,16 @@ impl Host {
     /// The metadata that partitions act on.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
+    }
+
+    /// Changes with [`Host::image`].
+    pub fn metadata_offset(&self) -> i64 {
+        self.image.load().offset
+    }
+
+    /// The wall clock.
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
     }
 
     /// Partitions act on this metadata from now on.

@@ -93,7 +93,8 @@ enum Opening {
 /// A partition that a start opens or creates.
 type Place = (Arc<TopicImage>, i32, Opening);
 
-type TopicPartitions = Arc<BTreeMap<i32, Arc<Partition>>>;
+/// The hosted partitions of a topic, by index.
+pub type TopicPartitions = Arc<BTreeMap<i32, Arc<Partition>>>;
 
 /// All partitions this broker hosts.
 #[derive(Debug)]
@@ -197,6 +198,11 @@ impl Replicas {
         }
     }
 
+    /// The hosted partitions of a topic, also those that are offline.
+    pub fn of_topic(&self, topic_id: Uuid) -> Option<TopicPartitions> {
+        self.topics.load().get(&topic_id).cloned()
+    }
+
     /// Every hosted partition, without those that are being deleted.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
@@ -212,6 +218,11 @@ impl Replicas {
     /// Files of a log dir whose time has come: on a full disk it has come for all. `now` is the steady clock.
     pub fn due_deletions(&self, log_dir: usize, now: Duration) -> Vec<ScheduledDeletion> {
         self.deletions.take_due(log_dir, now, self.directories.get(log_dir).health.is_full())
+    }
+
+    /// Whether files of any log dir wait to be removed.
+    pub fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
     }
 
     /// Remembers files to be removed later.

@@ -160,6 +160,7 @@ impl Partition {
         let core = PartitionCore::new(host.id, settings, log.position(), high_watermark);
         // Until the log knows the high watermark, readers wait for transactions that have ended.
         log.on_high_watermark(core.published().high_watermark);
+        syncing::note_config(host, log.config());
         Arc::new_cyclic(|this| Self {
             topic_partition: log.topic_partition().clone(),
             topic_id,
@@ -572,6 +573,7 @@ impl Partition {
             return;
         }
 
+        self.directory().note_moved();
         let stable = self.reader.last_stable_offset(now.high_watermark);
         let stable_before = self.told_stable_offset.swap(stable, Ordering::Relaxed);
         if !is_same_term || now.high_watermark < before.high_watermark {

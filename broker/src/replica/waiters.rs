@@ -4,7 +4,8 @@
 //! A partition tells its waiters how many bytes became readable; only the one whose count is reached wakes.
 //! Source: `kafka.server.DelayedFetch`.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::cell::LazyCell;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -41,7 +42,9 @@ impl FetchWaiter {
         self.woken.notified().await;
     }
 
-    fn arrived(&self, bytes: i64) {
+    fn arrived(&self, bytes: impl FnOnce() -> i64) {
+        // Most fetches wait for any byte at all.
+        let bytes = if self.count() <= 1 { 1 } else { bytes() };
         if self.missing_bytes.fetch_sub(bytes, Ordering::AcqRel) <= bytes {
             self.woken.notify_one();
         }
@@ -52,33 +55,45 @@ impl FetchWaiter {
 #[derive(Debug, Default)]
 pub struct FetchWaiters {
     waiting: Mutex<Vec<Weak<FetchWaiter>>>,
+    changes: AtomicU64,
 }
 
 impl FetchWaiters {
+    /// Grows whenever waiters are told of something. A plan that was made after a call holds until the number changes.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
     /// Adds a waiter, unless it stands here already; it leaves by being dropped.
     pub fn add(&self, waiter: &Arc<FetchWaiter>) {
-        let mut waiting = self.waiting.lock();
-        if waiting.iter().any(|other| std::ptr::eq(other.as_ptr(), Arc::as_ptr(waiter))) {
-            return;
+        let is_here = self.waiting.lock().iter().any(|other| std::ptr::eq(other.as_ptr(), Arc::as_ptr(waiter)));
+        if !is_here {
+            self.add_new(waiter);
         }
+    }
+
+    /// The same for a waiter that is not here yet. The cost does not grow with the other waiters.
+    pub fn add_new(&self, waiter: &Arc<FetchWaiter>) {
+        let mut waiting = self.waiting.lock();
         // Without this a partition that nobody writes to would gather the dead of every poll.
         if waiting.len() >= 8 && waiting.len() == waiting.capacity() {
             waiting.retain(|waiter| waiter.strong_count() > 0);
+            let living = waiting.len();
+            waiting.reserve(living);
         }
         waiting.push(Arc::downgrade(waiter));
     }
 
-    /// So many bytes more can be read; they are counted only if somebody waits.
+    /// So many bytes more can be read; they are counted only if somebody needs the number.
     pub fn arrived(&self, count_bytes: impl FnOnce() -> i64) {
-        let mut waiting = self.waiting.lock();
-        if !waiting.is_empty() {
-            let bytes = count_bytes();
-            waiting.retain(|waiter| waiter.upgrade().inspect(|waiter| waiter.arrived(bytes)).is_some());
-        }
+        self.changes.fetch_add(1, Ordering::Release);
+        let bytes = LazyCell::new(count_bytes);
+        self.waiting.lock().retain(|waiter| waiter.upgrade().inspect(|waiter| waiter.arrived(|| *bytes)).is_some());
     }
 
     /// Something every reader must look at: another leader, a moved log start, a failed or deleted log.
     pub fn wake_all(&self) {
+        self.changes.fetch_add(1, Ordering::Release);
         for waiter in self.waiting.lock().drain(..).filter_map(|waiter| waiter.upgrade()) {
             waiter.woken.notify_one();
         }
@@ -104,14 +119,24 @@ mod tests {
     /// Bytes that came while a fetch read were forgotten when it then said how many it missed: it slept to its deadline.
     #[test]
     fn what_arrives_during_a_read_counts() {
-        let waiters = FetchWaiters::default();
-        let waiter = FetchWaiter::new();
-        waiters.add(&waiter);
-        let count = waiter.count();
-        waiters.arrived(|| 100);
-        is_woken(&waiter);
-        waiter.expect(count, 100);
-        assert!(is_woken(&waiter));
+        for missed_before in [0, 1, 1_000] {
+            let (waiters, waiter) = (FetchWaiters::default(), FetchWaiter::new());
+            waiter.missing_bytes.store(missed_before, Ordering::Relaxed);
+            waiters.add(&waiter);
+            let count = waiter.count();
+            waiters.arrived(|| 100);
+            waiter.expect(count, 100);
+            assert!(is_woken(&waiter), "{missed_before}");
+        }
+    }
+
+    #[test]
+    fn bytes_are_not_counted_for_those_who_wait_for_any() {
+        let (waiters, waiter) = (FetchWaiters::default(), missing(1));
+        waiters.add_new(&waiter);
+        let changes = waiters.changes();
+        waiters.arrived(|| panic!("nobody needs the number"));
+        assert!(is_woken(&waiter) && waiters.changes() != changes);
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! Fetches from one leader for all partitions that this broker follows there, and passes the answers to them.
+//! Fetches from one leader for the partitions of one lane, and passes the answers to them.
 //!
 //! The fetcher has one connection and one fetch session. A request names only the partitions whose position has changed.
 //! If a position changes while a request waits at the leader, a second request is sent, and the leader answers the first.
 //! Source: `AbstractFetcherThread`, `ReplicaFetcherThread`.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use milena_net::PeerStream;
 use milena_partition::FollowerFetch;
 use milena_protocol::Offset;
+use milena_protocol::fetch_request::{Lane, Replica};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{self, Answer, Asked, Limits, Row, Session};
@@ -20,7 +22,7 @@ use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::Node;
-use crate::replica::following::{Followed, Key};
+use crate::replica::following::{Followed, Key, key_of};
 use crate::replica::partition::{LeadersAnswer, Partition};
 
 /// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
@@ -39,6 +41,7 @@ pub(super) struct Fetcher {
     pub(super) node: Arc<Node>,
     pub(super) brokers: Arc<Brokers>,
     pub(super) leader: i32,
+    pub(super) lane: Lane,
     pub(super) followed: Arc<Followed>,
 }
 
@@ -148,6 +151,8 @@ impl Fetcher {
         let (mut refused, mut throttled) = (Refused::default(), Throttled::default());
         let quota = &self.node.replication_quotas.follower;
         let mut limits = quota.changes();
+        // The partitions of the last answer. After it there is always room for a request.
+        let mut again = Vec::new();
         loop {
             if connection.stream.is_expiring() {
                 return Ok(());
@@ -160,27 +165,22 @@ impl Fetcher {
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
-                self.ask_for_due(&mut connection, &mut throttled).await?;
+                self.ask_for_due(&mut connection, &mut throttled, &mut again).await?;
             }
             let may_ask = connection.under_way < UNDER_WAY_MAX;
             tokio::select! {
                 biased;
                 rows = connection.answer(), if connection.under_way > 0 => {
-                    let rows = rows?;
-                    let mut again = Vec::with_capacity(rows.len());
-                    for row in rows {
+                    for row in rows? {
                         let Some((partition, fetch)) = connection.answered(&row) else { continue };
                         if self.take_over(&partition, &fetch, &row.answer, refused.count(&row.key)).await {
                             refused.served(&row.key);
-                            again.push(row.key);
+                            if again.len() < PARTITIONS_MAX { again.push(partition) } else { self.followed.ask([row.key]) }
                         } else {
                             refused.add(row.key, self.backoff(), Instant::now());
                         }
                     }
                     throttled.on_answer();
-                    if !again.is_empty() {
-                        self.followed.ask(again);
-                    }
                 }
                 () = self.followed.due(), if may_ask => {}
                 () = limits.next() => self.followed.ask(throttled.take_all()),
@@ -194,11 +194,23 @@ impl Fetcher {
         }
     }
 
-    /// Sends a request for the partitions that are due, except those that the throttle holds back.
-    async fn ask_for_due(&self, connection: &mut Connection, throttled: &mut Throttled) -> io::Result<()> {
+    /// Sends a request for the partitions of `again` and those that are due, except those that the throttle holds back.
+    async fn ask_for_due(
+        &self,
+        connection: &mut Connection,
+        throttled: &mut Throttled,
+        again: &mut Vec<Arc<Partition>>,
+    ) -> io::Result<()> {
+        let due = self.followed.take_due(PARTITIONS_MAX - again.len());
+        if !due.is_empty() {
+            again.extend(due);
+            again.sort_by_key(|partition| key_of(partition));
+            again.dedup_by_key(|partition| key_of(partition));
+        }
+
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
-        for partition in self.followed.take_due(PARTITIONS_MAX) {
+        for partition in again.drain(..) {
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;
@@ -238,15 +250,18 @@ impl Fetcher {
     async fn connect(&self) -> io::Result<Connection> {
         let settings = Arc::clone(&self.node.settings());
         let wait_ms = settings.replica_fetch_wait_max_ms.max(1);
+        let stream = self.brokers.connect(self.leader, settings.replica_socket_receive_buffer_bytes).await?;
+        let replica = Replica {
+            id: self.node.id,
+            epoch: self.node.broker_epoch,
+            incarnation_id: Some(self.node.controller.incarnation_id().unwrap_or_default()),
+            serves_consumers: true,
+            keeps_waiting: true,
+            lane: self.lane,
+        };
         let mut connection = Connection {
-            stream: self.brokers.connect(self.leader).await?,
-            session: Session {
-                broker_id: self.node.id,
-                broker_epoch: self.node.broker_epoch,
-                incarnation_id: self.node.controller.incarnation_id().unwrap_or_default(),
-                id: NO_SESSION,
-                epoch: INITIAL_EPOCH,
-            },
+            stream,
+            session: Session::new(replica, NO_SESSION, INITIAL_EPOCH)?,
             limits: Limits {
                 wait_ms,
                 response_bytes: settings.replica_fetch_response_max_bytes,
@@ -306,7 +321,7 @@ impl Fetcher {
 impl Question {
     fn new(partition: &Partition, fetch: FollowerFetch) -> Self {
         Self {
-            key: (partition.topic_id, partition.topic_partition.partition),
+            key: key_of(partition),
             partition: partition.weak(),
             fetch,
             high_watermark: partition.high_watermark(),
@@ -349,7 +364,7 @@ impl Connection {
     }
 
     async fn send(&mut self, asked: &[Asked], wait_ms: i32) -> io::Result<()> {
-        let request = messages::request(self.session, Limits { wait_ms, ..self.limits }, asked)?;
+        let request = messages::request(&self.session, Limits { wait_ms, ..self.limits }, asked);
         self.session.epoch = next_epoch(self.session.epoch);
         self.under_way += 1;
         timeout(self.answer_timeout, self.stream.send(&request)).await.map_err(|_| io::ErrorKind::TimedOut)?
@@ -364,13 +379,19 @@ impl Connection {
         let received = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, self.answer_timeout).await;
         let frame = received?.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.under_way -= 1;
-        messages::answer(frame)
+        messages::answer(&frame)
     }
 
-    /// Removes and returns the fetch that a row answers. `None` if the partition is gone or has another leader epoch now.
+    /// The fetch that a row answers. `None` if the partition is gone or has another leader epoch now.
     fn answered(&mut self, row: &Row) -> Option<(Arc<Partition>, FollowerFetch)> {
-        let is_answer = self.asked.get(&row.key).is_some_and(|asked| asked.fetch.leader_epoch == row.leader_epoch);
-        let question = if is_answer { self.asked.remove(&row.key) } else { None }?;
-        Some((question.partition.upgrade()?, question.fetch))
+        let Entry::Occupied(asked) = self.asked.entry(row.key) else { return None };
+        let (partition, fetch) = (asked.get().partition.upgrade(), asked.get().fetch);
+        if fetch.leader_epoch != row.leader_epoch {
+            return None;
+        }
+        if !row.keeps_waiting {
+            asked.remove();
+        }
+        Some((partition?, fetch))
     }
 }

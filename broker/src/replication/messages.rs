@@ -3,28 +3,28 @@
 //! Between our brokers an answer says a little more than Kafka's: every row names the leader epoch in which it was asked for,
 //! and a row with OFFSET_OUT_OF_RANGE has the bounds of the leader's log (its end in the place of the high watermark). A request
 //! says which partitions have readers at the follower, and proves that it comes from that broker. Both say how far
-//! replicas have compacted.
+//! replicas have compacted. A row with only offsets says that the follower need not name its partition again.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest, FetchResponse};
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::messages::ApiKey;
 use milena_partition::{FetchAnswer, FollowerFetch};
-use milena_protocol::fetch_response::CLEANED_EVERYWHERE;
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, Replica};
+use milena_protocol::fetch_response::{CLEANED_EVERYWHERE, KEEPS_WAITING};
+use milena_protocol::wire::{Encoding, Reader, WireError};
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
 use crate::brokers;
-use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
 use crate::replica::following::Key;
 
-const KEY: i16 = ApiKey::Fetch as i16;
-const VERSION: i16 = 18;
+/// Room for a request without its partitions, and for each partition with its topic.
+const REQUEST_BYTES: usize = 96;
+const PARTITION_BYTES: usize = 80;
 
 /// Limits of a fetch, from the configuration.
 #[derive(Debug, Clone, Copy)]
@@ -38,13 +38,20 @@ pub(super) struct Limits {
 }
 
 /// Who asks, and which request of its session this is.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Session {
-    pub(super) broker_id: i32,
-    pub(super) broker_epoch: i64,
-    pub(super) incarnation_id: Uuid,
+    replica: Replica,
+    /// The same in all requests.
+    header: BytesMut,
     pub(super) id: i32,
     pub(super) epoch: i32,
+}
+
+impl Session {
+    pub(super) fn new(replica: Replica, id: i32, epoch: i32) -> io::Result<Self> {
+        let header = brokers::request(replica.id, ApiKey::Fetch as i16, FetchRequest::FOLLOWERS_VERSION, &[])?;
+        Ok(Self { replica, header, id, epoch })
+    }
 }
 
 /// What a follower says of one partition.
@@ -58,40 +65,41 @@ pub(super) struct Asked {
     pub(super) has_readers: bool,
 }
 
-/// The frame of a fetch. `asked` is sorted by topic.
-pub(super) fn request(session: Session, limits: Limits, asked: &[Asked]) -> io::Result<BytesMut> {
-    let state =
-        ReplicaState::default().with_replica_id(BrokerId(session.broker_id)).with_replica_epoch(session.broker_epoch);
-    let topics = asked.chunk_by(|one, next| one.key.0 == next.key.0).map(|topic| {
-        let partitions = topic.iter().map(|Asked { key, fetch, high_watermark, has_readers }| {
-            let readers = has_readers.then(|| (HAS_READERS, Bytes::new()));
-            let cleaned = (fetch.cleaned > 0).then(|| (CLEANED, Bytes::copy_from_slice(&fetch.cleaned.to_be_bytes())));
-            let mut row = FetchPartition::default();
-            row.unknown_tagged_fields.extend(readers.into_iter().chain(cleaned));
-            row.with_partition(key.1)
-                .with_high_watermark(*high_watermark)
-                .with_current_leader_epoch(fetch.leader_epoch)
-                .with_fetch_offset(fetch.fetch_offset)
-                .with_last_fetched_epoch(fetch.last_fetched_epoch)
-                .with_log_start_offset(fetch.log_start_offset)
-                .with_partition_max_bytes(limits.partition_bytes)
-        });
-        let id = topic.first().map(|asked| asked.key.0).unwrap_or_default();
-        FetchTopic::default().with_topic_id(id).with_partitions(partitions.collect())
-    });
-    let proof = Bytes::copy_from_slice(session.incarnation_id.as_bytes());
-    let request = FetchRequest::default()
-        .with_unknown_tagged_fields([(SERVES_CONSUMERS, Bytes::new()), (PROOF, proof)].into())
-        .with_replica_state(state)
-        .with_max_wait_ms(limits.wait_ms)
-        .with_min_bytes(1)
-        .with_max_bytes(limits.response_bytes)
-        .with_session_id(session.id)
-        .with_session_epoch(session.epoch)
-        .with_topics(topics.collect());
-    let mut body = BytesMut::new();
-    request.encode(&mut body, VERSION).map_err(io::Error::other)?;
-    brokers::request(session.broker_id, KEY, VERSION, &body)
+/// The frame of a fetch. It is shortest if the partitions of a topic stand side by side.
+pub(super) fn request(session: &Session, limits: Limits, asked: &[Asked]) -> Vec<u8> {
+    let partition = |&Asked { key, fetch, high_watermark, has_readers }: &Asked| FetchPartition {
+        index: key.1,
+        current_leader_epoch: fetch.leader_epoch,
+        fetch_offset: fetch.fetch_offset,
+        last_fetched_epoch: fetch.last_fetched_epoch,
+        log_start_offset: fetch.log_start_offset,
+        max_bytes: limits.partition_bytes,
+        high_watermark,
+        cleaned: fetch.cleaned,
+        has_readers,
+    };
+    let topic = |of_topic: &[Asked]| FetchTopic {
+        name: Arc::default(),
+        id: Uuid::from_u128(of_topic[0].key.0),
+        partitions: of_topic.iter().map(partition).collect(),
+    };
+    let request = FetchRequest {
+        replica: session.replica,
+        max_wait_ms: limits.wait_ms,
+        min_bytes: 1,
+        max_bytes: limits.response_bytes,
+        isolation_level: 0,
+        session_id: session.id,
+        session_epoch: session.epoch,
+        topics: asked.chunk_by(|one, next| one.key.0 == next.key.0).map(topic).collect(),
+        forgotten: Vec::new(),
+        rack_id: Arc::default(),
+    };
+
+    let mut frame = Vec::with_capacity(REQUEST_BYTES + asked.len() * PARTITION_BYTES);
+    frame.extend_from_slice(&session.header);
+    request.encode(&mut frame);
+    frame
 }
 
 /// What a leader says of one partition.
@@ -100,6 +108,8 @@ pub(super) struct Row {
     pub(super) key: Key,
     /// The leader epoch in which it was asked for.
     pub(super) leader_epoch: LeaderEpoch,
+    /// Whether the leader still holds the question.
+    pub(super) keeps_waiting: bool,
     pub(super) answer: Answer,
 }
 
@@ -114,62 +124,106 @@ pub(super) enum Answer {
 ///
 /// # Errors
 /// The frame is no answer, or the leader has forgotten the session.
-pub(super) fn answer(frame: Bytes) -> io::Result<(i32, Vec<Row>)> {
-    let mut body = brokers::body_of_answer(frame, KEY, VERSION)?;
-    let response = FetchResponse::decode(&mut body, VERSION).map_err(io::Error::other)?;
-    if let Some(error) = ResponseError::try_from_code(response.error_code) {
-        return Err(io::Error::other(error.to_string()));
+pub(super) fn answer(frame: &Bytes) -> io::Result<(i32, Vec<Row>)> {
+    let mut rows = Vec::new();
+    let mut read = || {
+        let body = &mut Reader::new(frame, Encoding::Flexible);
+        let (_correlation_id, (), _throttle_time_ms) = (body.int32()?, body.skip_tagged_fields()?, body.int32()?);
+        let (error_code, session_id) = (body.int16()?, body.int32()?);
+        body.array(1, |body| {
+            let topic = body.uuid()?.as_u128();
+            body.array(1, |body| row(frame, body, topic).map(|row| rows.push(row)))?;
+            body.skip_tagged_fields()
+        })?;
+        Ok::<_, WireError>((error_code, session_id))
+    };
+    let (error_code, session_id) = read().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    match ResponseError::try_from_code(error_code) {
+        Some(error) => Err(io::Error::other(error.to_string())),
+        None => Ok((session_id, rows)),
     }
-    let rows = response.responses.into_iter().flat_map(|topic| {
-        let id = topic.topic_id;
-        topic.partitions.into_iter().map(move |row| Row {
-            key: (id, row.partition_index),
-            leader_epoch: row.current_leader.leader_epoch,
-            answer: answer_of(row),
-        })
-    });
-    Ok((response.session_id, rows.collect()))
 }
 
-fn answer_of(row: PartitionData) -> Answer {
-    match ResponseError::try_from_code(row.error_code) {
-        Some(ResponseError::OffsetOutOfRange) => Answer::Other(FetchAnswer::OutOfRange {
-            log_start_offset: row.log_start_offset,
-            log_end_offset: row.high_watermark,
-        }),
-        Some(error) => Answer::Refused(error),
-        None if row.diverging_epoch.end_offset >= 0 => Answer::Other(FetchAnswer::Diverging(EpochEndOffset {
-            leader_epoch: row.diverging_epoch.epoch,
-            end_offset: row.diverging_epoch.end_offset,
-        })),
-        None => Answer::Records {
-            records: row.records.unwrap_or_default(),
-            high_watermark: row.high_watermark,
-            log_start_offset: row.log_start_offset,
-            cleaned_everywhere: tagged_offset(&row.unknown_tagged_fields, CLEANED_EVERYWHERE),
-        },
-    }
+/// Reads one partition of `frame`. Its records are not copied.
+fn row(frame: &Bytes, body: &mut Reader<'_>, topic: u128) -> Result<Row, WireError> {
+    let (index, error_code, high_watermark) = (body.int32()?, body.int16()?, body.int64()?);
+    let (_last_stable_offset, log_start_offset) = (body.int64()?, body.int64()?);
+    let _aborted = body.nullable_array(1, |body| body.take(16).and_then(|_| body.skip_tagged_fields()))?;
+    let (_preferred_replica, record_bytes) = (body.int32()?, body.unsigned_varint()?.saturating_sub(1));
+    let records = frame.slice_ref(body.take(record_bytes as usize)?);
+
+    let (mut diverging, mut leader_epoch, mut cleaned_everywhere, mut keeps_waiting) = (None, -1, 0, false);
+    body.tagged_fields(|tag, field| {
+        match tag {
+            0 => diverging = Some(EpochEndOffset { leader_epoch: field.int32()?, end_offset: field.int64()? }),
+            1 => (_, leader_epoch) = (field.int32()?, field.int32()?),
+            CLEANED_EVERYWHERE => cleaned_everywhere = field.int64()?,
+            KEEPS_WAITING => keeps_waiting = true,
+            _ => {}
+        }
+        Ok(())
+    })?;
+
+    let answer = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
+        (Some(ResponseError::OffsetOutOfRange), _) => {
+            Answer::Other(FetchAnswer::OutOfRange { log_start_offset, log_end_offset: high_watermark })
+        }
+        (Some(error), _) => Answer::Refused(error),
+        (None, Some(end)) => Answer::Other(FetchAnswer::Diverging(end)),
+        (None, None) => Answer::Records { records, high_watermark, log_start_offset, cleaned_everywhere },
+    };
+    Ok(Row { key: (topic, index), leader_epoch, keeps_waiting, answer })
 }
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::fetch_response::EpochEndOffset as Diverging;
+    use milena_protocol::Chunk;
+    use milena_protocol::fetch_response::{
+        EpochEndOffset as Diverging, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
+    };
 
     use super::*;
 
+    /// What a follower receives of an answer with this row.
+    fn frame(row: PartitionResponse) -> Bytes {
+        let topic = TopicResponse { topic: Arc::default(), topic_id: Uuid::from_u128(7), partitions: vec![row] };
+        let response = FetchResponse { session_id: 5, responses: vec![topic], ..FetchResponse::default() };
+        let chunks = response.encode_frame(FetchRequest::FOLLOWERS_VERSION, 0).into_iter();
+        chunks.flat_map(|chunk| if let Chunk::Bytes(bytes) = chunk { bytes } else { unreachable!() }).skip(4).collect()
+    }
+
+    fn row(error_code: i16) -> PartitionResponse {
+        PartitionResponse { high_watermark: 9, log_start_offset: 4, ..PartitionResponse::new(3, error_code) }
+    }
+
+    #[test]
+    fn an_answer_is_read_whole_or_not_at_all() {
+        let records = Bytes::from_static(b"batches");
+        let frame = frame(PartitionResponse {
+            current_leader: Some(LeaderIdAndEpoch { leader_id: -1, leader_epoch: 2 }),
+            cleaned_everywhere: 6,
+            keeps_waiting: true,
+            records: vec![Chunk::Bytes(records.clone())],
+            ..row(0)
+        });
+        let expected = Answer::Records { records, high_watermark: 9, log_start_offset: 4, cleaned_everywhere: 6 };
+        let expected = Row { key: (7, 3), leader_epoch: 2, keeps_waiting: true, answer: expected };
+        assert_eq!(answer(&frame).unwrap(), (5, vec![expected]));
+        assert!((0..frame.len() - 1).all(|end| answer(&frame.slice(..end)).is_err()));
+    }
+
     #[test]
     fn a_row_is_told_by_its_error_and_its_diverging_epoch() {
-        let row = PartitionData::default().with_high_watermark(9).with_log_start_offset(4);
+        let answer_of = |row| answer(&frame(row)).unwrap().1.remove(0).answer;
         let records =
             Answer::Records { records: Bytes::new(), high_watermark: 9, log_start_offset: 4, cleaned_everywhere: 0 };
-        assert_eq!(answer_of(row.clone()), records);
-        let diverging = row.clone().with_diverging_epoch(Diverging::default().with_epoch(2).with_end_offset(6));
+        assert_eq!(answer_of(row(0)), records);
+        let diverging = PartitionResponse { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..row(0) };
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
         assert_eq!(answer_of(diverging), Answer::Other(FetchAnswer::Diverging(end)));
-        let out_of_range = row.clone().with_error_code(ResponseError::OffsetOutOfRange.code());
         let bounds = FetchAnswer::OutOfRange { log_start_offset: 4, log_end_offset: 9 };
-        assert_eq!(answer_of(out_of_range), Answer::Other(bounds));
-        let fenced = row.with_error_code(ResponseError::FencedLeaderEpoch.code());
-        assert_eq!(answer_of(fenced), Answer::Refused(ResponseError::FencedLeaderEpoch));
+        assert_eq!(answer_of(row(ResponseError::OffsetOutOfRange.code())), Answer::Other(bounds));
+        let fenced = ResponseError::FencedLeaderEpoch;
+        assert_eq!(answer_of(row(fenced.code())), Answer::Refused(fenced));
     }
 }

@@ -1,7 +1,7 @@
 //! Replicas of this broker keep up with their leaders, and its own followers stay in sync or do not.
 //!
 //! ```text
-//!  partitions that follow ──> fetcher, one for each leader ──> that broker's `handlers/fetch/follower.rs`
+//!  partitions that follow ──> fetchers of each leader ──────> that broker's `handlers/fetch/follower.rs`
 //!  partitions that lead ────> in_sync ──> AlterPartition ──> the controller
 //! ```
 //!
@@ -13,10 +13,13 @@ mod in_sync;
 mod messages;
 mod throttled;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_metadata::image::FETCH_LANES;
+use milena_protocol::fetch_request::Lane;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::brokers::Brokers;
 use crate::node::Node;
@@ -27,25 +30,40 @@ pub(crate) async fn run(node: Arc<Node>, brokers: Arc<Brokers>, mut stop: watch:
     let mut duties = JoinSet::new();
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
     duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
-    let (host, mut fetchers) = (node.replicas.host(), Vec::new());
-    let fetch = |leader, followed: &Arc<_>| {
-        Fetcher { node: Arc::clone(&node), brokers: Arc::clone(&brokers), leader, followed: Arc::clone(followed) }.run()
-    };
+    let (host, mut settings, mut metadata) = (node.replicas.host(), node.live.changes(), node.replicas.changes());
+    let mut fetchers: BTreeMap<i32, Vec<AbortHandle>> = BTreeMap::new();
     loop {
+        let mut may_be_stuck = false;
         tokio::select! {
+            biased;
             _ = stop.wait_for(|stop| *stop) => break,
-            (leader, followed) = host.following.next_leader() => {
-                let task = duties.spawn(fetch(leader, &followed));
-                fetchers.push((leader, followed, task));
+            leader = host.following.next_leader() => {
+                fetchers.entry(leader).or_default();
             }
             // A fetcher may be stuck in a write. A new one asks for the partitions of all log dirs that do not hang.
-            () = host.hanging_changed.notified() => {
-                while duties.try_join_next().is_some() {}
-                for (leader, followed, task) in &mut fetchers {
-                    std::mem::replace(task, duties.spawn(fetch(*leader, followed))).abort();
-                }
+            () = host.hanging_changed.notified() => may_be_stuck = true,
+            Ok(()) = settings.changed() => {}
+            Ok(()) = metadata.changed() => {}
+        }
+
+        while duties.try_join_next().is_some() {}
+        for (&leader, tasks) in &mut fetchers {
+            let count = lanes(&node, leader);
+            if tasks.len() == usize::from(count) && !may_be_stuck {
+                continue;
+            }
+            tasks.drain(..).for_each(|task| task.abort());
+            for (followed, index) in host.following.divide(leader, count).into_iter().zip(0..count) {
+                let (node, brokers, lane) = (Arc::clone(&node), Arc::clone(&brokers), Lane { index, count });
+                tasks.push(duties.spawn(Fetcher { node, brokers, leader, lane, followed }.run()));
             }
         }
     }
     duties.shutdown().await;
+}
+
+/// `num.replica.fetchers`. A leader of an earlier release has one session for each follower.
+fn lanes(node: &Node, leader: i32) -> u8 {
+    let has_lanes = node.image().brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES));
+    if has_lanes { node.settings().num_replica_fetchers } else { 1 }
 }

@@ -69,14 +69,12 @@ impl Throttled {
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
 
     /// Sixty partitions were named at once, and the leader sent a megabyte of each, whatever the rate was.
     #[test]
     fn partitions_take_turns_and_each_turn_waits_for_its_answer() {
-        let key = |index| (Uuid::from_u128(1), index);
+        let key = |index| (1, index);
         let mut throttled = Throttled::default();
         assert!((0..3).all(|index| !throttled.admits(key(index))));
         for expected in [[0, 1], [2, 0], [1, 2]] {

@@ -41,7 +41,7 @@ pub(super) struct Counting {
 /// A request that is not answered yet.
 #[derive(Clone, Copy)]
 pub(super) struct Received {
-    key: i16,
+    pub(super) key: i16,
     version: i16,
     at: Duration,
 }
@@ -58,10 +58,15 @@ impl Counting {
         }
     }
 
-    pub(super) fn sent(&self, Received { key, version, at }: Received, outcome: &Outcome, bytes: usize) {
+    /// How long ago a request came.
+    pub(super) fn age(&self, request: Received) -> Duration {
+        self.counters.clock.monotonic().saturating_sub(request.at)
+    }
+
+    pub(super) fn sent(&self, request: Received, outcome: &Outcome, bytes: usize) {
+        let Received { key, version, .. } = request;
         self.connected.bytes_out.add(bytes as u64);
-        let took = self.counters.clock.monotonic().saturating_sub(at);
-        self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, took);
+        self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, self.age(request));
 
         for (code, _) in outcome.errors.iter().filter(|(code, _)| REFUSED.iter().any(|error| error.code() == *code)) {
             let api = api::find(key).map_or("A request", |api| api.name);

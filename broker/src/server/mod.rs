@@ -1,5 +1,6 @@
 //! Accepting and serving connections: the only module that imports handlers.
 
+mod answers;
 mod authentication;
 mod connection;
 mod counting;
@@ -8,6 +9,7 @@ mod handshake;
 mod log;
 mod memory_limit;
 mod quotas;
+mod seldom;
 mod weight;
 
 use std::io;

@@ -19,7 +19,7 @@ use super::batches::Batches;
 use super::partition::{SharePartition, Stored};
 use crate::coordinators::StateError;
 use crate::fetch::read::{Read, Source, Wait, checked};
-use crate::fetch::session::{TopicKey, Wanted};
+use crate::fetch::session::{Told, TopicKey, Wanted};
 use crate::metrics::traffic::Counted;
 use crate::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
 use crate::replica::waiters::FetchWaiter;
@@ -214,8 +214,8 @@ impl Fetch<'_> {
             current_leader_epoch: -1,
             fetch_offset: one.from,
             last_fetched_epoch: -1,
-            log_start_offset: -1,
             max_bytes: self.max_bytes,
+            told: Told::NOTHING,
         };
         let read = Read {
             wanted: &open.iter().map(wanted).collect::<Vec<_>>(),
@@ -226,7 +226,7 @@ impl Fetch<'_> {
             max_bytes: self.max_bytes,
             each_bytes_max: None,
             wait: self.wait,
-            clock: &*self.shares.clock,
+            host: self.shares.replicas.host(),
         };
         read.missing_bytes()
     }

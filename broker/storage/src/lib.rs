@@ -46,4 +46,4 @@ pub use open_log::{OpenLog, RecoveryReport};
 pub use sync::{SyncHandle, Synced};
 pub use transaction_index::AbortedTransaction;
 pub use verification::{TransactionalWriter, Verification, VerificationGuard};
-pub use view::{Cuts, LogReader, RangeCheck, ReadPlan, TimestampOffset};
+pub use view::{Bounds, Cuts, LogReader, RangeCheck, ReadPlan, TimestampOffset};

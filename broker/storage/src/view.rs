@@ -72,6 +72,19 @@ pub struct LogReader {
     cuts: AtomicU64,
 }
 
+/// Where a log begins and ends at one moment: all that a reader at its end needs.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// First offset of the log.
+    pub log_start_offset: Offset,
+    /// End of the log, exclusive.
+    pub log_end_offset: Offset,
+    /// See [`LogReader::last_stable_offset`].
+    pub last_stable_offset: Offset,
+    /// See [`LogReader::end_offset_for_epoch`].
+    pub epoch_end: Option<EpochEndOffset>,
+}
+
 /// A moment in the truncations of a log: see [`LogReader::was_cut_since`].
 #[derive(Clone, Copy, Debug)]
 pub struct Cuts(u64);
@@ -112,6 +125,17 @@ impl LogReader {
     /// End of the log, exclusive.
     pub fn log_end_offset(&self) -> Offset {
         self.view.read().log_end_offset
+    }
+
+    /// The bounds for a reader whose last record is of `leader_epoch`; -1 if it does not know.
+    pub fn bounds(&self, high_watermark: Offset, leader_epoch: LeaderEpoch) -> Bounds {
+        let view = self.view.read();
+        Bounds {
+            log_start_offset: view.log_start_offset,
+            log_end_offset: view.log_end_offset,
+            last_stable_offset: view.first_unstable_offset.map_or(high_watermark, |it| it.min(high_watermark)),
+            epoch_end: view.leader_epochs.end_offset_for(leader_epoch.max(-1), view.log_end_offset),
+        }
     }
 
     /// First offset of the oldest transaction that is open, or decided but above the high watermark.

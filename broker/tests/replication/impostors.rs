@@ -1,7 +1,7 @@
 //! A client that fetches in the name of a follower.
 
 use kafka_protocol::messages::fetch_request::ReplicaState;
-use milena::fetch::followers::PROOF;
+use milena_protocol::fetch_request::PROOF;
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn cve_2018_1288_a_client_cannot_report_records_as_replicated() {
     for guess in [None, Some(vec![]), Some(vec![0; 16])] {
         let request = FetchRequest::default()
             .with_replica_state(ReplicaState::default().with_replica_id(follower.into()).with_replica_epoch(i64::MAX))
-            .with_unknown_tagged_fields(guess.map(|guess| (PROOF, guess.into())).into_iter().collect())
+            .with_unknown_tagged_fields(guess.map(|guess| (PROOF as i32, guess.into())).into_iter().collect())
             .with_topics(vec![topic.clone()]);
         let opened: FetchResponse =
             cluster.ask(leader, ApiKey::Fetch, 18, &request.clone().with_session_epoch(0)).unwrap();

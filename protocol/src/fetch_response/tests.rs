@@ -1,6 +1,6 @@
 //! The bytes of the `kafka-protocol` crate are the reference.
 
-use bytes::Bytes;
+use bytes::BytesMut;
 use kafka_protocol::messages::fetch_response as theirs;
 use kafka_protocol::messages::{FetchResponse as TheirResponse, ResponseHeader};
 use kafka_protocol::protocol::{Encodable, StrBytes};

@@ -6,13 +6,11 @@
 //! Source: `ReplicaManager.fetchMessages` with a `FetchParams` of a follower.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::FetchPartition;
 use milena_metadata::image::FETCH_PROOF;
 use milena_partition::{FollowerFetch, ReadPosition, Refusal};
+use milena_protocol::fetch_request::{FetchPartition, FetchRequest};
 use milena_protocol::fetch_response::{
     EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
 };
@@ -23,14 +21,13 @@ use uuid::Uuid;
 use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
 use super::super::outcome::{HasOutcome as _, Outcome};
-use super::{Reply, empty_response, respond};
-use crate::fetch::followers::{CLEANED, HAS_READERS, PROOF, SERVES_CONSUMERS, tagged_offset};
+use super::{Reply, respond};
 use crate::fetch::read::checked;
 use crate::fetch::session::INITIAL_EPOCH;
 use crate::metrics::traffic::Counted;
 use crate::node::Node;
 use crate::replica::followers::{FollowerSession, Waiting};
-use crate::replica::partition::{Found, Partition, PartitionError};
+use crate::replica::partition::{Partition, PartitionError};
 
 /// First version with a follower's broker epoch (KIP-903).
 const REPLICA_STATE: i16 = 15;
@@ -38,13 +35,13 @@ const REPLICA_STATE: i16 = 15;
 /// Whether the request comes from a registered broker. A client that posed as a follower could make the leader acknowledge
 /// records that are not replicated (CVE-2018-1288).
 pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool {
-    let (state, image) = (&request.replica_state, context.node.image());
-    let Some(broker) = image.brokers.get(state.replica_id.0) else { return false };
-    let proof = request.unknown_tagged_fields.get(&PROOF);
-    let is_proven = proof.is_some_and(|proof| proof.ct_eq(broker.incarnation_id.as_bytes()).into());
+    let (replica, image) = (&request.replica, context.node.image());
+    let Some(broker) = image.brokers.get(replica.id) else { return false };
+    let proof = replica.incarnation_id;
+    let is_proven = proof.is_some_and(|proof| proof.as_bytes().ct_eq(broker.incarnation_id.as_bytes()).into());
     context.version >= REPLICA_STATE
         && broker.id != context.node.id
-        && broker.epoch <= state.replica_epoch
+        && broker.epoch <= replica.epoch
         && (is_proven || !(broker.has_feature(FETCH_PROOF) || image.is_left_by_kafka(broker)))
 }
 
@@ -78,38 +75,35 @@ impl Row {
 
 pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Reply {
     let node = context.node;
-    let (id, epoch) = (request.session_id, request.session_epoch);
-    let session = match node.followers.begin(request.replica_state.replica_id.0, id, epoch) {
+    let FetchRequest { replica, session_id, session_epoch: epoch, max_bytes, .. } = request;
+    let session = match node.followers.begin(&replica, session_id, epoch) {
         Ok(session) => session,
-        Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..empty_response() }),
+        Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
     };
-    if request.unknown_tagged_fields.contains_key(&SERVES_CONSUMERS) {
-        session.serves_consumers.store(true, Ordering::Relaxed);
-    }
     if epoch == INITIAL_EPOCH {
-        return respond(context, FetchResponse { session_id: session.id, ..empty_response() });
+        return respond(context, FetchResponse { session_id: session.id, ..FetchResponse::default() });
     }
     let mut rows = Vec::new();
     for topic in &request.topics {
         for asked in &topic.partitions {
             let fetch = FollowerFetch {
-                replica_id: request.replica_state.replica_id.0,
-                broker_epoch: request.replica_state.replica_epoch,
+                replica_id: replica.id,
+                broker_epoch: replica.epoch,
                 leader_epoch: asked.current_leader_epoch,
                 fetch_offset: asked.fetch_offset,
                 last_fetched_epoch: asked.last_fetched_epoch,
                 log_start_offset: asked.log_start_offset,
-                cleaned: tagged_offset(&asked.unknown_tagged_fields, CLEANED),
+                cleaned: asked.cleaned,
             };
-            rows.extend(ask(node, &session, topic.topic_id, asked, fetch).await);
+            rows.extend(ask(node, &session, topic.id, asked, fetch).await);
         }
     }
     let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
     let (node, version, correlation_id) = (Arc::clone(node), context.version, context.correlation_id);
     // The next request is read meanwhile.
     Reply::Later(Box::pin(async move {
-        let responses = by_topic(gather(&node, &session, epoch, rows, request.max_bytes, deadline).await);
-        let response = FetchResponse { session_id: session.id, responses, ..empty_response() };
+        let responses = by_topic(gather(&node, &session, epoch, rows, max_bytes, deadline).await);
+        let response = FetchResponse { session_id: session.id, responses, ..FetchResponse::default() };
         let outcome = Outcome { is_replication: true, ..response.outcome() };
         Reply::Chunks(response.encode_frame(version, correlation_id), outcome)
     }))
@@ -123,7 +117,7 @@ async fn ask(
     asked: &FetchPartition,
     fetch: FollowerFetch,
 ) -> Option<Row> {
-    let index = asked.partition;
+    let FetchPartition { index, max_bytes, has_readers, .. } = *asked;
     let partition = match node.replicas.get(topic_id, index) {
         Ok(partition) => partition,
         Err(refusal) => return Some(Row::new(topic_id, index, fetch.leader_epoch, code_of_refusal(refusal).code())),
@@ -131,9 +125,7 @@ async fn ask(
     partition.count(Counted::FetchRequests, 1);
     match partition.on_follower_fetch(&fetch, asked.high_watermark).await {
         Ok(ReadPosition::Agrees) => {
-            let has_readers = asked.unknown_tagged_fields.contains_key(&HAS_READERS);
-            let waiting = Waiting { partition, fetch, max_bytes: asked.partition_max_bytes, has_readers };
-            session.wait(waiting, asked.high_watermark);
+            session.wait(Waiting { partition, fetch, max_bytes, has_readers }, asked.high_watermark);
             None
         }
         Ok(ReadPosition::Diverges(end)) => {
@@ -179,7 +171,12 @@ async fn gather(
         session.put_back(waiting, Instant::now());
     }
     for waiting in session.committed() {
-        rows.push(read(node, &waiting, 0, false).await);
+        let mut row = read(node, &waiting, 0, false).await;
+        row.response.keeps_waiting = session.keeps_waiting && row.response.error_code == 0;
+        if !row.response.keeps_waiting {
+            session.end_wait(&waiting.partition);
+        }
+        rows.push(row);
     }
     rows
 }
@@ -194,7 +191,7 @@ fn is_throttled(node: &Node, Waiting { partition, fetch, .. }: &Waiting) -> bool
 async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) -> Row {
     let Waiting { partition, fetch, max_bytes, .. } = waiting;
     let max_bytes = left.min((*max_bytes).max(0) as usize);
-    let fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
+    let mut fetched = match partition.read_for_follower(fetch, max_bytes, min_one_batch, node.now()) {
         Ok(fetched) => fetched,
         Err(error) => return Row::refused(partition, fetch.leader_epoch, &error),
     };
@@ -206,7 +203,7 @@ async fn read(node: &Node, waiting: &Waiting, left: usize, min_one_batch: bool) 
     if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
         row.response.cleaned_everywhere = cleaned_everywhere;
     }
-    if let Found::Local(local) = fetched.found {
+    if let Some(local) = fetched.found.take_local() {
         match checked(partition, local).await {
             Ok(chunk) => {
                 let (name, now) = (&partition.topic_partition, node.clock.monotonic());
@@ -227,7 +224,7 @@ fn by_topic(rows: Vec<Row>) -> Vec<TopicResponse> {
     for Row { topic_id, response } in rows {
         match topics.last_mut() {
             Some(last) if last.topic_id == topic_id => last.partitions.push(response),
-            _ => topics.push(TopicResponse { topic: Arc::from(""), topic_id, partitions: vec![response] }),
+            _ => topics.push(TopicResponse { topic: Arc::default(), topic_id, partitions: vec![response] }),
         }
     }
     topics

@@ -75,8 +75,12 @@ impl Partition {
     ) -> Result<Fetched, PartitionError> {
         let published = self.published();
         published.check_leader(fetch.leader_epoch)?;
-        let (cuts, log_end_offset) = (self.reader.cuts(), self.reader.log_end_offset());
-        let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, log_end_offset, min_one_batch))?;
+        if max_bytes == 0 && !min_one_batch {
+            return Ok(self.nothing_fetched(&published));
+        }
+
+        let cuts = self.reader.cuts();
+        let plan = self.read(|reader| reader.read(fetch.fetch_offset, max_bytes, Offset::MAX, min_one_batch))?;
         Ok(Fetched { found: self.found(plan, cuts, max_bytes, now), ..self.nothing_fetched(&published) })
     }
 

@@ -32,6 +32,7 @@ impl Partition {
     /// The log lies in another log dir from now on. Call it under the append lock.
     pub fn set_log_dir(&self, log_dir: usize) {
         self.log_dir.store(log_dir, Ordering::Release);
+        self.directory().note_moved();
     }
 
     /// Whether a read or sync failed on a file that the log has left behind in another log dir: that one is offline then, and the log is not.

@@ -73,6 +73,7 @@ impl Partition {
     fn act_on_pending(&self, log: &mut Log) {
         let Pending { metadata, config, .. } = std::mem::take(&mut *self.pending.lock());
         if let Some((config, settings, producer_id_expiration_ms)) = config {
+            super::syncing::note_config(&self.host, &config);
             self.config.store(Arc::clone(&config));
             log.set_config(config);
             log.set_producer_id_expiration_ms(producer_id_expiration_ms);

@@ -53,6 +53,7 @@ impl Partition {
 
     /// Whether consumers read from this follower.
     pub fn has_readers(&self) -> bool {
-        self.has_readers_until_ms.load(Ordering::Relaxed) > self.host.with_context(|context| context.now)
+        let until = self.has_readers_until_ms.load(Ordering::Relaxed);
+        until > 0 && until > self.host.with_context(|context| context.now)
     }
 }

@@ -8,7 +8,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::error::{CorruptFile, DiskError};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::planted::{self, Bug};
-use milena_storage::{AbortedTransaction, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
+use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
 
@@ -54,6 +54,8 @@ pub struct Fetched {
     pub log_start_offset: Offset,
     /// For readers of committed data: the aborted transactions among the records.
     pub aborted: Option<Vec<AbortedTransaction>>,
+    /// Whether this broker follows another one.
+    pub is_followed: bool,
     /// What the reader gets.
     pub found: Found,
 }
@@ -64,7 +66,7 @@ pub enum Found {
     /// No batch lies between the fetch offset and the reader's bound, or the first one does not fit.
     Nothing,
     /// Batches in a segment of this broker.
-    Local(LocalRange),
+    Local(Box<LocalRange>),
     /// The reader's log differs from this one behind this offset (KIP-595).
     Diverging(EpochEndOffset),
     /// The consumer should read from this broker instead (KIP-392).
@@ -85,6 +87,17 @@ pub struct LocalRange {
 }
 
 impl Fetched {
+    fn nothing(published: &Published, bounds: &Bounds) -> Self {
+        Self {
+            high_watermark: published.high_watermark,
+            last_stable_offset: bounds.last_stable_offset,
+            log_start_offset: bounds.log_start_offset,
+            aborted: None,
+            is_followed: published.followed_leader().is_some(),
+            found: Found::Nothing,
+        }
+    }
+
     /// Exclusive end of what a consumer may read.
     pub fn bound(&self, isolation: Isolation) -> Offset {
         match isolation {
@@ -108,7 +121,7 @@ impl Found {
     /// Takes the planned range, and leaves `Nothing` in its place.
     pub fn take_local(&mut self) -> Option<LocalRange> {
         match std::mem::replace(self, Self::Nothing) {
-            Self::Local(local) => Some(local),
+            Self::Local(local) => Some(*local),
             other => {
                 *self = other;
                 None
@@ -127,20 +140,14 @@ impl Partition {
 
     /// An answer without records.
     pub(super) fn nothing_fetched(&self, published: &Published) -> Fetched {
-        Fetched {
-            high_watermark: published.high_watermark,
-            last_stable_offset: self.reader.last_stable_offset(published.high_watermark),
-            log_start_offset: self.reader.log_start_offset(),
-            aborted: None,
-            found: Found::Nothing,
-        }
+        Fetched::nothing(published, &self.reader.bounds(published.high_watermark, -1))
     }
 
     /// What a plan for at most `max_bytes` has found. It was made after `cuts`.
     pub(super) fn found(&self, plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
         let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
         let just_written = range.len < max_bytes && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS;
-        Found::Local(LocalRange { range, check, just_written, cuts })
+        Found::Local(Box::new(LocalRange { range, check, just_written, cuts }))
     }
 
     /// `bound`, unless a test has planted a bug.
@@ -156,19 +163,22 @@ impl Partition {
 
     /// Plans a read of what is committed, as far as this replica knows.
     pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
-        let (mut fetched, cuts) = (self.nothing_fetched(published), self.reader.cuts());
-        let (epoch, log_start_offset) = (spec.last_fetched_epoch, fetched.log_start_offset);
-        let epoch_end = if epoch < 0 { None } else { self.reader.end_offset_for_epoch(epoch) };
-        if let ReadPosition::Diverges(end) = read_position(spec.fetch_offset, epoch, log_start_offset, epoch_end)? {
+        let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
+        let bounds = self.reader.bounds(published.high_watermark, epoch);
+        let mut fetched = Fetched::nothing(published, &bounds);
+        if let ReadPosition::Diverges(end) = read_position(start, epoch, bounds.log_start_offset, bounds.epoch_end)? {
             fetched.found = Found::Diverging(end);
             return Ok(fetched);
         }
 
         let upper_bound = self.with_planted_bugs(fetched.bound(spec.isolation), &fetched);
-        let max_bytes = spec.max_bytes.max(0) as usize;
-        let (start, min_one_batch) = (spec.fetch_offset, spec.min_one_batch);
-        // The answer is full. Only the offset is checked: a search in each further partition would cost more than the records.
-        let upper_bound = if max_bytes == 0 && !min_one_batch { start } else { upper_bound };
+        let (max_bytes, min_one_batch) = (spec.max_bytes.max(0) as usize, spec.min_one_batch);
+        // Where the reader is at the end or the answer is full, only the offset is checked.
+        if start <= bounds.log_end_offset && (start >= upper_bound || (max_bytes == 0 && !min_one_batch)) {
+            fetched.aborted = (spec.isolation == Isolation::ReadCommitted).then(Vec::new);
+            return Ok(fetched);
+        }
+
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
                 self.read(|reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch))?;

@@ -7,13 +7,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{Log, StorageError};
+use milena_storage::{Log, LogConfig, StorageError};
 
 use super::Partition;
 use crate::replica::committer::Commit;
+use crate::replica::host::Host;
 
 /// How long a sync waits for a descriptor before it asks again.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(100);
+
+/// Maintenance visits the partitions every second only if one of them has a `flush.ms`.
+pub(super) fn note_config(host: &Host, config: &LogConfig) {
+    if config.flush_ms != i64::MAX {
+        host.flushes_by_time.store(true, Ordering::Relaxed);
+    }
+}
 
 impl Partition {
     pub(super) fn request_commit(&self) {
@@ -82,6 +90,9 @@ impl Partition {
 
     /// `flush.ms`: what has waited that long for a sync gets one, without any acknowledgement waiting for it.
     pub fn sync_if_older_than_flush_ms(&self, now: Timestamp) {
+        if self.config.load().flush_ms == i64::MAX {
+            return;
+        }
         let due = self.with_log_blocking(|log| {
             log.unflushed_records() > 0 && now.saturating_sub(log.last_flush_time()) >= log.config().flush_ms
         });

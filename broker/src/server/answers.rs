@@ -1,0 +1,267 @@
+//! The sending direction of a connection: answers wait in the order of their requests, and those that are ready leave in one write.
+
+use std::collections::VecDeque;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::poll_immediate;
+use kafka_protocol::messages::ApiKey;
+use milena_net::memory::Answering;
+use milena_net::{Seat, Sender};
+use milena_protocol::file_range::Chunk;
+
+use super::connection::End;
+use super::counting::{Counting, Received};
+use crate::handlers::{Outcome, Reply};
+
+/// Answers that may wait on one connection before its next frame is left in the socket.
+const MAX_WAITING: usize = 64;
+/// Bytes of answers that are ready and wait for one before them, before the next frame is left in the socket.
+const READY_BYTES_MAX: usize = 64 * 1024;
+/// Answers are held back for the next request only while the oldest one's request is younger than this.
+const GATHER_MAX: Duration = Duration::from_millis(1);
+
+/// An answer that waits for its turn.
+pub(super) enum Waiting {
+    /// It waits for replicas or a disk, too.
+    Later(Received, Pin<Box<dyn Future<Output = Reply> + Send>>),
+    /// It waits for those before it.
+    Ready(Ready),
+}
+
+impl Waiting {
+    pub(super) fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
+        match reply {
+            Reply::Later(later) => Self::Later(request, later),
+            now => Self::Ready(Ready::new(seat, request, now)),
+        }
+    }
+}
+
+/// An answer in memory, counted as long as its client has not taken it.
+pub(super) struct Ready {
+    request: Received,
+    reply: Reply,
+    bytes: usize,
+    counted: Option<Answering>,
+}
+
+impl Ready {
+    fn new(seat: &Arc<Seat>, request: Received, reply: Reply) -> Self {
+        let bytes = match &reply {
+            Reply::Answer(bytes, _) => bytes.len(),
+            Reply::Chunks(chunks, _) => chunks.iter().map(in_memory).sum(),
+            Reply::Later(_) | Reply::Nothing | Reply::Close(_) => 0,
+        };
+        Self { request, reply, bytes, counted: seat.answering(bytes) }
+    }
+}
+
+/// A file range costs no memory.
+fn in_memory(chunk: &Chunk) -> usize {
+    match chunk {
+        Chunk::Bytes(bytes) => bytes.len(),
+        Chunk::File(_) => 0,
+    }
+}
+
+/// The sending direction, and the answers that wait for it in the order of their requests.
+pub(super) struct Answers {
+    pub(super) sender: Sender,
+    pub(super) counting: Counting,
+    pub(super) seat: Arc<Seat>,
+    waiting: VecDeque<Waiting>,
+    /// Of those that wait, the bytes of those that are ready.
+    ready_bytes: usize,
+    /// Whether the system is to size the send buffer if the peer turns out to be a follower.
+    unlocks_buffer: bool,
+}
+
+impl Answers {
+    pub(super) fn new(sender: Sender, counting: Counting, seat: Arc<Seat>, unlocks_buffer: bool) -> Self {
+        Self { sender, counting, seat, waiting: VecDeque::new(), ready_bytes: 0, unlocks_buffer }
+    }
+
+    /// Whether the next frame may be read.
+    pub(super) fn has_room(&self) -> bool {
+        self.waiting.len() < MAX_WAITING && self.ready_bytes < READY_BYTES_MAX
+    }
+
+    /// Whether the answers may wait for a quick request that has arrived already. One that closes the connection may not.
+    pub(super) fn may_gather(&self) -> bool {
+        let (Some(oldest), Some(newest)) = (self.waiting.front(), self.waiting.back()) else { return false };
+        let (Waiting::Later(request, _) | Waiting::Ready(Ready { request, .. })) = oldest;
+        !matches!(newest, Waiting::Ready(Ready { reply: Reply::Close(_), .. }))
+            && self.counting.age(*request) < GATHER_MAX
+    }
+
+    /// Writes an answer, or has it wait for its turn. With `is_followed` a quick request has arrived behind its own.
+    pub(super) async fn add(&mut self, answer: Waiting, is_followed: bool) -> Result<(), End> {
+        match answer {
+            Waiting::Ready(ready) if self.waiting.is_empty() && !is_followed => return self.write(ready).await,
+            Waiting::Ready(Ready { bytes, .. }) => self.ready_bytes += bytes,
+            Waiting::Later(..) => {}
+        }
+        self.waiting.push_back(answer);
+        Ok(())
+    }
+
+    /// Takes the oldest waiting answer when it is ready; pending for ever if there is none. Cancel-safe.
+    pub(super) async fn oldest(&mut self) -> Ready {
+        let later = match self.waiting.front_mut() {
+            None => return std::future::pending().await,
+            Some(Waiting::Ready(_)) => None,
+            Some(Waiting::Later(request, later)) => Some((*request, settled(later).await)),
+        };
+        match (self.waiting.pop_front(), later) {
+            (Some(Waiting::Ready(ready)), _) => {
+                self.ready_bytes -= ready.bytes;
+                ready
+            }
+            (_, Some((request, reply))) => Ready::new(&self.seat, request, reply),
+            _ => unreachable!("it was the front just now"),
+        }
+    }
+
+    /// Writes answers that become ready until `dispatched` is done.
+    ///
+    /// It goes on while an answer is being written: it may have been handed a partition's append lock, and a peer that
+    /// does not read what it asked for must not keep that from everybody else.
+    pub(super) async fn write_while<T>(&mut self, mut dispatched: Pin<&mut impl Future<Output = T>>) -> Result<T, End> {
+        loop {
+            let ready = tokio::select! {
+                biased;
+                done = &mut dispatched => return Ok(done),
+                ready = self.oldest() => ready,
+            };
+            let mut written = pin!(self.write(ready));
+            tokio::select! {
+                biased;
+                done = &mut dispatched => return written.await.map(|()| done),
+                result = &mut written => result?,
+            }
+        }
+    }
+
+    /// Writes an answer, and with it those behind it that are ready.
+    pub(super) async fn write(&mut self, first: Ready) -> Result<(), End> {
+        let (mut chunks, mut answered, mut end) = (Vec::new(), Vec::new(), Ok(()));
+        let (mut next, mut all_bytes) = (Some(first), 0);
+        while let Some(Ready { request, reply, counted, .. }) = next {
+            let before = chunks.len();
+            let outcome = match reply {
+                Reply::Answer(bytes, outcome) => {
+                    chunks.push(Chunk::Bytes(bytes));
+                    outcome
+                }
+                Reply::Chunks(more, outcome) => {
+                    chunks.extend(more);
+                    outcome
+                }
+                Reply::Nothing => Outcome::default(),
+                Reply::Later(_) => unreachable!("a later answer is settled before it is ready"),
+                Reply::Close(reason) => {
+                    end = Err(End::Said(reason));
+                    break;
+                }
+            };
+            if outcome.is_replication && std::mem::take(&mut self.unlocks_buffer) {
+                self.sender.unlock_buffer();
+            }
+
+            let bytes: usize = chunks[before..].iter().map(Chunk::len).sum();
+            answered.push((request, outcome, bytes, counted));
+            all_bytes += bytes;
+            next = if all_bytes < READY_BYTES_MAX { self.oldest_if_ready().await } else { None };
+        }
+
+        if all_bytes > 0 {
+            self.sender.send(chunks).await.map_err(|_| End::Quiet)?;
+        }
+        for (request, outcome, bytes, _counted) in answered {
+            self.counting.sent(request, &outcome, bytes);
+        }
+        end
+    }
+
+    /// Only the answer to a Produce is looked at early. Another one could begin to wait for a lock, and keep it during the write.
+    async fn oldest_if_ready(&mut self) -> Option<Ready> {
+        match self.waiting.front()? {
+            Waiting::Later(request, _) if request.key != ApiKey::Produce as i16 => None,
+            Waiting::Later(..) | Waiting::Ready(_) => poll_immediate(self.oldest()).await,
+        }
+    }
+
+    /// Writes all waiting answers: what stands in the logs is still acknowledged.
+    pub(super) async fn drain(&mut self) -> Result<(), End> {
+        while !self.waiting.is_empty() {
+            let ready = self.oldest().await;
+            self.write(ready).await?;
+        }
+        Ok(())
+    }
+}
+
+/// What a later answer comes to in the end.
+async fn settled(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Reply {
+    loop {
+        match later.as_mut().await {
+            Reply::Later(next) => *later = next,
+            reply => return reply,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use bytes::Bytes;
+    use milena_net::listener::{Listener, SocketOptions};
+    use milena_net::{Accepted, Memory, Room};
+    use tokio::sync::Mutex;
+
+    use super::*;
+    use crate::metrics::Counters;
+
+    /// More than the buffers of two sockets hold.
+    const LARGE_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+
+    /// A Produce waited for the append lock while an answer before it was being sent to a peer that did not read. The
+    /// lock came to it, but nobody looked: the partition stood still for every client until that peer read on.
+    #[tokio::test]
+    async fn a_peer_that_does_not_read_keeps_no_lock_from_others() {
+        let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 50 };
+        let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
+        let mut peer = std::net::TcpStream::connect(listener.address()).unwrap();
+        let Accepted { sender, seat, .. } = listener.accept().await.unwrap().open(&Memory::new(Room::UNLIMITED));
+
+        let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
+        let counting = Counting { counters: Counters::new(&crate::env::system().clock), connected: Arc::default() };
+        let waiting: VecDeque<Waiting> =
+            [Waiting::Later(counting.received(&[]), Box::pin(std::future::ready(large)))].into();
+        let append_lock = Arc::new(Mutex::new(()));
+        let held = Arc::clone(&append_lock).lock_owned().await;
+        let dispatched = Arc::clone(&append_lock);
+        let connection = tokio::spawn(async move {
+            let mut answers = Answers { waiting, ..Answers::new(sender, counting, seat, false) };
+            let dispatched = pin!(async { drop(dispatched.lock().await) });
+            answers.write_while(dispatched).await.is_ok()
+        });
+        // The answer is on its way, so what is dispatched waits for the lock already.
+        let (mut peer, first) = tokio::task::spawn_blocking(move || {
+            let mut first = [0; 1];
+            peer.read_exact(&mut first).unwrap();
+            (peer, first)
+        })
+        .await
+        .unwrap();
+        drop(held);
+        drop(tokio::time::timeout(Duration::from_secs(20), append_lock.lock()).await.expect("the lock is passed on"));
+
+        let rest = tokio::task::spawn_blocking(move || peer.read_exact(&mut vec![0; LARGE_ANSWER_BYTES - first.len()]));
+        rest.await.unwrap().unwrap();
+        assert!(connection.await.unwrap());
+    }
+}
