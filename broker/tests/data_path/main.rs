@@ -9,6 +9,7 @@ mod earlier;
 mod growing;
 mod neighbours;
 mod node;
+mod pipelines;
 mod restarts;
 mod retries;
 

@@ -10,6 +10,7 @@ mod coordinators;
 mod damaged;
 mod degraded;
 mod earlier;
+mod fetchers;
 mod hanging;
 mod hints;
 mod impostors;

@@ -1,0 +1,62 @@
+//! A follower copies the partitions of one leader with several fetchers.
+
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+
+use super::*;
+
+const PARTITIONS: i32 = 32;
+
+#[test]
+fn the_number_of_fetchers_changes_while_records_are_acknowledged() {
+    let cluster = Cluster::start_with("num.replica.fetchers=4\nmin.insync.replicas=2\n");
+    let assignment = |index| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(index)
+            .with_broker_ids(vec![BrokerId(1), BrokerId(2)])
+    };
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..PARTITIONS).map(assignment).collect());
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+    eventually("both brokers take part", || {
+        let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
+        (created.topics[0].error_code == 0).then_some(())
+    });
+
+    for (value, fetchers) in [(None, 4), (Some("2"), 2), (Some("3"), 3), (Some("1"), 1), (None, 4)] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| (0..5).for_each(|_| produce_to_all(&cluster)));
+            cluster.alter_config(ConfigResourceType::Broker, "num.replica.fetchers", value);
+        });
+        eventually("each fetcher has a connection", || (connections_to(cluster.ports[0]) == fetchers).then_some(()));
+        produce_to_all(&cluster);
+    }
+
+    for partition in 0..PARTITIONS {
+        let log = |id| std::fs::read(cluster.log_of(id, partition).join("00000000000000000000.log")).unwrap();
+        assert!(batches(&log(2)).count() >= 30);
+        assert_eq!(log(1), log(2));
+    }
+}
+
+/// Sends a record to each partition, until the leader says that its follower has them.
+fn produce_to_all(cluster: &Cluster) {
+    let mut request = produce_request(BatchBuilder::new(), -1, "a");
+    let data = request.topic_data[0].partition_data.remove(0);
+    request.topic_data[0].partition_data = (0..PARTITIONS).map(|index| data.clone().with_index(index)).collect();
+    eventually("the records are acknowledged", || {
+        let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
+        answer.responses[0].partition_responses.iter().all(|row| row.error_code == 0).then_some(())
+    });
+}
+
+/// The established connections to a port of this machine.
+fn connections_to(port: u16) -> usize {
+    let is_to_port = |line: &&str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        fields[2] == format!("0100007F:{port:04X}") && fields[3] == "01"
+    };
+    std::fs::read_to_string("/proc/net/tcp").unwrap().lines().filter(is_to_port).count()
+}
