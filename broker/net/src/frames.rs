@@ -104,12 +104,6 @@ impl FrameReader {
         }
     }
 
-    /// The frame that [`next`](Self::next) would return without another read.
-    pub fn peek(&self, max_bytes: i32) -> Option<&[u8]> {
-        let size = self.announced(max_bytes).ok()??;
-        self.buffer.get(LENGTH_BYTES..LENGTH_BYTES + size)
-    }
-
     /// Takes the empty frame that [`next`](Self::next) has refused, if that was the reason.
     pub fn take_empty(&mut self) -> Option<Frame> {
         (self.large.is_empty() && self.buffer.starts_with(&[0; LENGTH_BYTES])).then(|| self.cut(0))

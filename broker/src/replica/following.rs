@@ -3,6 +3,7 @@
 //! A partition has to be asked for when it gets another leader or leader epoch, and after each answer about it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -117,8 +118,23 @@ impl Following {
 struct OfLeader {
     all: BTreeMap<Key, Weak<Partition>>,
     due: BTreeSet<Key>,
+    /// The last one that was taken from `due`.
+    turn: Key,
     /// Left since the fetcher has last looked. The leader may never answer for them.
     forgotten: BTreeSet<Key>,
+}
+
+impl OfLeader {
+    /// Takes due partitions in turn, so that busy ones do not keep the others out of every request.
+    fn next_turn(&mut self, most: usize) -> Vec<Key> {
+        let in_turn = self.due.range((Excluded(self.turn), Unbounded)).chain(self.due.range(..=self.turn));
+        let keys: Vec<Key> = in_turn.take(most).copied().collect();
+        for key in &keys {
+            self.due.remove(key);
+            self.turn = *key;
+        }
+        keys
+    }
 }
 
 /// The partitions of one fetcher.
@@ -172,15 +188,19 @@ impl Followed {
         self.partitions.lock().all.is_empty()
     }
 
-    /// What has to be asked for now, as far as it fits into one request.
-    pub fn take_due(&self, most: usize) -> Vec<Arc<Partition>> {
+    /// The next request's partitions, at most `most`. Those of the last answer, `again`, wait for their turn if others are due.
+    pub fn take_due(&self, again: Vec<Arc<Partition>>, most: usize) -> Vec<Arc<Partition>> {
         let partitions = &mut *self.partitions.lock();
-        let mut due = std::mem::take(&mut partitions.due);
-        if let Some(next) = due.iter().nth(most).copied() {
-            partitions.due = due.split_off(&next);
+        if partitions.due.is_empty() && again.len() <= most {
+            return again;
+        }
+
+        partitions.due.extend(again.iter().map(|it| key_of(it)).filter(|key| partitions.all.contains_key(key)));
+        let keys = partitions.next_turn(most);
+        if !partitions.due.is_empty() {
             self.has_due.notify_one();
         }
-        due.iter().filter_map(|key| partitions.all.get(key)?.upgrade()).collect()
+        keys.iter().filter_map(|key| partitions.all.get(key)?.upgrade()).collect()
     }
 
     /// Waits until something has to be asked for. There is one listener. Cancel-safe.
@@ -192,6 +212,19 @@ impl Followed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Two requests of 1,000 busy partitions were always in flight, and all other partitions fell out of sync.
+    #[test]
+    fn partitions_that_are_always_due_take_turns() {
+        let (mut partitions, mut asked) = (OfLeader::default(), BTreeMap::<Key, u32>::new());
+        for _ in 0..10 {
+            partitions.due.extend((0..25).map(|index| (7, index)));
+            for key in partitions.next_turn(10) {
+                *asked.entry(key).or_default() += 1;
+            }
+        }
+        assert_eq!(asked.into_values().collect::<Vec<_>>(), [4; 25]);
+    }
 
     #[test]
     fn every_lane_gets_its_share_of_every_nth_partition() {

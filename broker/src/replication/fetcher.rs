@@ -165,7 +165,7 @@ impl Fetcher {
                     // The partition may have returned to this leader, and its new fetch was removed just now.
                     self.followed.ask([key]);
                 }
-                self.ask_for_due(&mut connection, &mut throttled, &mut again).await?;
+                self.ask_for_due(&mut connection, &mut throttled, std::mem::take(&mut again)).await?;
             }
             let may_ask = connection.under_way < UNDER_WAY_MAX;
             tokio::select! {
@@ -175,7 +175,7 @@ impl Fetcher {
                         let Some((partition, fetch)) = connection.answered(&row) else { continue };
                         if self.take_over(&partition, &fetch, &row.answer, refused.count(&row.key)).await {
                             refused.served(&row.key);
-                            if again.len() < PARTITIONS_MAX { again.push(partition) } else { self.followed.ask([row.key]) }
+                            again.push(partition);
                         } else {
                             refused.add(row.key, self.backoff(), Instant::now());
                         }
@@ -199,18 +199,11 @@ impl Fetcher {
         &self,
         connection: &mut Connection,
         throttled: &mut Throttled,
-        again: &mut Vec<Arc<Partition>>,
+        again: Vec<Arc<Partition>>,
     ) -> io::Result<()> {
-        let due = self.followed.take_due(PARTITIONS_MAX - again.len());
-        if !due.is_empty() {
-            again.extend(due);
-            again.sort_by_key(|partition| key_of(partition));
-            again.dedup_by_key(|partition| key_of(partition));
-        }
-
         let reports_compaction = self.node.image().features.replicas_report_compaction();
         let (mut questions, mut has_throttled) = (Vec::new(), false);
-        for partition in again.drain(..) {
+        for partition in self.followed.take_due(again, PARTITIONS_MAX) {
             let Some((leader, mut fetch)) = partition.next_fetch() else { continue };
             if !reports_compaction {
                 fetch.cleaned = 0;

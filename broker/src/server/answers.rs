@@ -1,9 +1,10 @@
 //! The sending direction of a connection: answers wait in the order of their requests, and those that are ready leave in one write.
+//!
+//! A ready answer never waits for a later request, whose disk may hang.
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::poll_immediate;
 use kafka_protocol::messages::ApiKey;
@@ -19,8 +20,6 @@ use crate::handlers::{Outcome, Reply};
 const MAX_WAITING: usize = 64;
 /// Bytes of answers that are ready and wait for one before them, before the next frame is left in the socket.
 const READY_BYTES_MAX: usize = 64 * 1024;
-/// Answers are held back for the next request only while the oldest one's request is younger than this.
-const GATHER_MAX: Duration = Duration::from_millis(1);
 
 /// An answer that waits for its turn.
 pub(super) enum Waiting {
@@ -88,18 +87,10 @@ impl Answers {
         self.waiting.len() < MAX_WAITING && self.ready_bytes < READY_BYTES_MAX
     }
 
-    /// Whether the answers may wait for a quick request that has arrived already. One that closes the connection may not.
-    pub(super) fn may_gather(&self) -> bool {
-        let (Some(oldest), Some(newest)) = (self.waiting.front(), self.waiting.back()) else { return false };
-        let (Waiting::Later(request, _) | Waiting::Ready(Ready { request, .. })) = oldest;
-        !matches!(newest, Waiting::Ready(Ready { reply: Reply::Close(_), .. }))
-            && self.counting.age(*request) < GATHER_MAX
-    }
-
-    /// Writes an answer, or has it wait for its turn. With `is_followed` a quick request has arrived behind its own.
-    pub(super) async fn add(&mut self, answer: Waiting, is_followed: bool) -> Result<(), End> {
+    /// Writes an answer, or has it wait for its turn.
+    pub(super) async fn add(&mut self, answer: Waiting) -> Result<(), End> {
         match answer {
-            Waiting::Ready(ready) if self.waiting.is_empty() && !is_followed => return self.write(ready).await,
+            Waiting::Ready(ready) if self.waiting.is_empty() => return self.write(ready).await,
             Waiting::Ready(Ready { bytes, .. }) => self.ready_bytes += bytes,
             Waiting::Later(..) => {}
         }
@@ -216,6 +207,7 @@ async fn settled(later: &mut Pin<Box<dyn Future<Output = Reply> + Send>>) -> Rep
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
+    use std::time::Duration;
 
     use bytes::Bytes;
     use milena_net::listener::{Listener, SocketOptions};

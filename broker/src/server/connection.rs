@@ -17,7 +17,7 @@ use super::authentication::{Authentication, Lease};
 use super::counting::Counting;
 use super::log;
 use super::seldom::{Seldom, Stop};
-use super::weight::{Weight, ends_with_peer, is_quick, reads_offsets, weight};
+use super::weight::{Weight, ends_with_peer, reads_offsets, weight};
 use crate::handlers;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
@@ -145,7 +145,7 @@ impl Connection {
                 Ok(reply) => reply,
                 Err(end) => return end,
             };
-            if let Err(end) = self.answers.add(reply, self.has_quick_request()).await {
+            if let Err(end) = self.answers.add(reply).await {
                 return end;
             }
             if let Some(time) = self.info.state.mute.take()
@@ -179,21 +179,15 @@ impl Connection {
         self.answers.write_while(pin!(tokio::time::timeout(time, self.stop.begun()))).await.map(drop)
     }
 
-    /// Whether the next request is a quick one, and has arrived whole.
-    fn has_quick_request(&self) -> bool {
-        self.frames.peek(self.max_frame).is_some_and(is_quick)
-    }
-
     async fn next_event(&mut self) -> Event {
         let room = self.answers.has_room();
         if let Some(frame) = self.ahead.take_if(|_| room) {
             return Event::Received(Ok(Some(*frame)));
         }
-        let gathers = room && self.has_quick_request() && self.answers.may_gather();
         tokio::select! {
             biased;
             () = self.stop.begun() => Event::Stopping,
-            answer = self.answers.oldest(), if !gathers => Event::Answered(answer),
+            answer = self.answers.oldest() => Event::Answered(answer),
             frame = self.frames.next(self.max_frame), if room => Event::Received(frame),
         }
     }

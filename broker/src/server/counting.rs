@@ -58,15 +58,10 @@ impl Counting {
         }
     }
 
-    /// How long ago a request came.
-    pub(super) fn age(&self, request: Received) -> Duration {
-        self.counters.clock.monotonic().saturating_sub(request.at)
-    }
-
-    pub(super) fn sent(&self, request: Received, outcome: &Outcome, bytes: usize) {
-        let Received { key, version, .. } = request;
+    pub(super) fn sent(&self, Received { key, version, at }: Received, outcome: &Outcome, bytes: usize) {
         self.connected.bytes_out.add(bytes as u64);
-        self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, self.age(request));
+        let took = self.counters.clock.monotonic().saturating_sub(at);
+        self.counters.requests.add(key, version, outcome.is_replication, &outcome.errors, took);
 
         for (code, _) in outcome.errors.iter().filter(|(code, _)| REFUSED.iter().any(|error| error.code() == *code)) {
             let api = api::find(key).map_or("A request", |api| api.name);

@@ -4,8 +4,6 @@ use kafka_protocol::messages::ApiKey;
 
 /// First version of Fetch whose answer is file ranges only; older ones are converted.
 const FETCH_AS_STORED: i16 = 4;
-/// For a larger Produce request, the call that sends its answer is a small part of the cost.
-const QUICK_BYTES_MAX: usize = 4096;
 
 /// What a request may cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,11 +51,6 @@ pub(super) fn reads_offsets(frame: &[u8]) -> bool {
 /// Whether the request must end as soon as its peer has gone. A ShareFetch would otherwise lock records for nobody.
 pub(super) fn ends_with_peer(frame: &[u8]) -> bool {
     key(frame) == Some(ApiKey::ShareFetch)
-}
-
-/// Whether the request takes so little time that the answers before it may wait, and leave together with its own.
-pub(super) fn is_quick(frame: &[u8]) -> bool {
-    frame.len() <= QUICK_BYTES_MAX && key(frame) == Some(ApiKey::Produce)
 }
 
 fn key(frame: &[u8]) -> Option<ApiKey> {

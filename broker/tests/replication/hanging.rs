@@ -135,6 +135,24 @@ fn a_broker_serves_its_other_log_dir_while_one_hangs_and_resumes_by_itself() {
 }
 
 #[test]
+fn an_answer_does_not_wait_for_a_later_request_whose_disk_hangs() {
+    let node = Hanging::start();
+    node.create(TOPIC, 2, &[1]);
+    (0..2).for_each(|index| node.until_served(1, TOPIC, index));
+    assert_ne!(node.log_dir_of(TOPIC, 0), node.log_dir_of(TOPIC, 1));
+    let produce = |index| {
+        let mut request = produce_request(BatchBuilder::new(), 1, "record");
+        request.topic_data[0].partition_data[0].index = index;
+        client::frame(ApiKey::Produce as i16, 9, &client::encoded(&request, 9))
+    };
+
+    node.disk.hang(&node.log_dir_of(TOPIC, 1), Calls::All);
+    let mut client = Client::connect(("127.0.0.1", node.cluster.ports[0]));
+    client.offer(&[produce(0), produce(1)].concat());
+    assert_eq!(error_of(client), 0);
+}
+
+#[test]
 fn a_follower_keeps_up_in_its_other_log_dir() {
     let node = Hanging::start();
     node.create("stuck", 1, &[2, 1]);
