@@ -25,7 +25,8 @@ fn the_number_of_fetchers_changes_while_records_are_acknowledged() {
         (created.topics[0].error_code == 0).then_some(())
     });
 
-    for (value, fetchers) in [(None, 4), (Some("2"), 2), (Some("3"), 3), (Some("1"), 1), (None, 4)] {
+    // As in Kafka, a change at most doubles or halves the number.
+    for (value, fetchers) in [(None, 4), (Some("2"), 2), (Some("1"), 1), (Some("2"), 2), (None, 4)] {
         std::thread::scope(|scope| {
             scope.spawn(|| (0..5).for_each(|_| produce_to_all(&cluster)));
             cluster.alter_config(ConfigResourceType::Broker, "num.replica.fetchers", value);
