@@ -32,10 +32,10 @@ pub(super) const CHARTS: [Chart; 3] = [
         file: "overview",
         title: "Milena beside Apache Kafka (less is better)",
         rows: &[
-            row("W40", CORE, "CPU, 3 nodes, 100 partitions, 2,000 records/s"),
-            row("W40/low", CORE, "CPU, 3 nodes, 100 partitions, 200 records/s"),
+            row("W41", CORE, "CPU, 3 nodes, 500 records/s"),
             row("W1", GIGABYTE, "CPU to receive large batches"),
             row("W6", GIGABYTE, "CPU to send from the page cache"),
+            row("W43", GIGABYTE, "CPU to send from the device"),
             row("W8", ("ack p99", "µs"), "Acknowledgement, 99th percentile"),
             row("W17", MEMORY, "Memory without load"),
             row("W18", START, "From start to the first answer"),
