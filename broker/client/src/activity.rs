@@ -33,6 +33,8 @@ pub struct Activity {
     pub refusals: Vec<Refusal>,
     /// The certificate of each listener with TLS.
     pub certificates: Vec<Certificate>,
+    /// Tiered storage; `None` if the broker has no store.
+    pub tiering: Option<Tiering>,
 }
 
 /// A broker's traffic in five seconds. Replication does not count.
@@ -159,6 +161,70 @@ pub struct Certificate {
     pub listener: String,
     /// When the first certificate of its chain expires.
     pub expires_ms: i64,
+}
+
+/// A broker's remote store, and the tiered partitions that it leads.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tiering {
+    /// `s3://bucket/prefix`, or the directory.
+    pub store: String,
+    /// The outcome of the last request to the store.
+    pub state: StoreState,
+    /// Why that request failed. It contains no secret.
+    pub error: String,
+    /// When this state began.
+    pub since_ms: i64,
+    /// Whether the removal of objects waits for the operator's consent.
+    pub is_removal_paused: bool,
+    /// The tiered partitions that the broker leads and the client may describe.
+    pub partitions: Vec<TieredPartition>,
+}
+
+/// Whether a store works.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StoreState {
+    /// It answers.
+    Ok,
+    /// It refuses the key, or the key lacks a permission.
+    Denied,
+    /// The bucket or the directory does not exist.
+    NoBucket,
+    /// It cannot be reached, or does not answer in time.
+    NoAnswer,
+    /// It answers with another error.
+    Failed,
+    /// No request has ended yet.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// Where the records of a tiered partition are.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TieredPartition {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The first offset of the whole log.
+    pub log_start_offset: i64,
+    /// The first offset on the leader's disk.
+    pub local_start_offset: i64,
+    /// The end of the records in the store, exclusive.
+    pub tiered_end_offset: i64,
+    /// Bytes on the leader's disk.
+    pub local_bytes: u64,
+    /// Bytes in the store.
+    pub remote_bytes: u64,
+    /// Segments in the store.
+    pub remote_segments: u64,
+    /// Bytes of closed segments that are not in the store yet.
+    pub lag_bytes: u64,
+    /// The number of these segments.
+    pub lag_segments: u64,
 }
 
 impl Client {

@@ -95,6 +95,7 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         connections,
         refusals,
         certificates: node.certificates(),
+        tiering: None,
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
 }
