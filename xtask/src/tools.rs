@@ -1,6 +1,6 @@
 //! What the full test run needs beside a Rust toolchain, and how it comes onto a fresh Debian machine: Debian
-//! packages by `apt-get`, Kafka and its Java clients by Maven, kafka-python by pip, kafkajs by npm, Telegraf by Go. All of it
-//! is kept in `target/tools`, so that a second run installs nothing. A download that fails is tried again.
+//! packages by `apt-get`, Kafka and its Java clients by Maven, kafka-python by pip, kafkajs by npm, Telegraf by Go, SeaweedFS by
+//! micromamba. All of it is kept in `target/tools`, so that a second run installs nothing. A download that fails is tried again.
 //!
 //! The machine's own package clients decide where things come from: no address is written here.
 
@@ -8,6 +8,7 @@ mod cargo_deny;
 mod containers;
 mod kdc;
 mod prometheus;
+mod seaweedfs;
 
 use std::{
     fmt::Write as _,
@@ -141,6 +142,7 @@ impl Tools {
         tools.install_cargo_deny()?;
         tools.install_prometheus()?;
         tools.install_kdc()?;
+        tools.install_seaweedfs()?;
         Ok(tools)
     }
 
@@ -308,6 +310,15 @@ fn download(command: &mut Command) -> Outcome {
         }
     }
     run(command)
+}
+
+/// The command that installs packages of conda-forge below `root`. Their names come behind it.
+fn conda_forge(root: &Path) -> Command {
+    let mut create = Command::new("micromamba");
+    create
+        .args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
+        .arg(root);
+    create
 }
 
 /// Whether a program runs to a successful end.

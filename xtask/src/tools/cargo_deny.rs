@@ -1,8 +1,8 @@
 //! cargo-deny, which checks the dependencies against `deny.toml`.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, path::PathBuf};
 
-use super::{Tools, download};
+use super::{Tools, conda_forge, download};
 use crate::shell::{Outcome, cargo, is_installed, say};
 
 const VERSION: &str = "0.19.0";
@@ -24,9 +24,7 @@ impl Tools {
         }
 
         if is_installed("micromamba") {
-            let mut create = Command::new("micromamba");
-            create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-            match download(create.arg(&root).arg(format!("cargo-deny={VERSION}"))) {
+            match download(conda_forge(&root).arg(format!("cargo-deny={VERSION}"))) {
                 Ok(()) => return Ok(()),
                 Err(error) => say(&format!("{error}; compiling cargo-deny instead")),
             }
