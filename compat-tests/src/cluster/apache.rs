@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Cluster, Config, Program, Release, SOURCES, Tools, node::Node};
+use super::{Cluster, Config, Program, Release, SOURCES, TIER_DIR, Tools, node::Node};
 use crate::Outcome;
 
 /// Where the broker of 3.9.1 logs to; that of 4.3.1 needs a level only.
@@ -13,6 +13,9 @@ const LOG4J_1: &str = "log4j.rootLogger=INFO, stdout\n\
                        log4j.appender.stdout=org.apache.log4j.ConsoleAppender\n\
                        log4j.appender.stdout.layout=org.apache.log4j.PatternLayout\n\
                        log4j.appender.stdout.layout.ConversionPattern=[%d] %p %m (%c)%n\n";
+
+/// The jar with the only store for tiered storage that Kafka has.
+const LOCAL_TIERED_STORAGE: &str = "kafka-tests-4.3.1/libs/kafka-storage-4.3.1-test.jar";
 
 /// Lets a Kafka before 4 log to its standard output.
 pub(crate) fn write_log4j_file(node: &Node) -> Outcome {
@@ -31,7 +34,12 @@ impl ApacheKafka {
     pub(crate) fn create(tools: &Tools, release: Release, config: Config) -> Outcome<Self> {
         let node = Node::create(config)?;
         write_log4j_file(&node)?;
-        Ok(Self { scratch: node.scratch_dir(), node, program: Program::kafka(tools, release), formatted: false })
+
+        let mut class_path = tools.kafka_class_path(release);
+        if config.iter().any(|(key, _)| *key == TIER_DIR) {
+            class_path = format!("{class_path}:{}", tools.dir.join(LOCAL_TIERED_STORAGE).display());
+        }
+        Ok(Self { scratch: node.scratch_dir(), node, program: Program::Kafka(class_path), formatted: false })
     }
 }
 

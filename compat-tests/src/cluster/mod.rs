@@ -28,6 +28,9 @@ pub(crate) type Config = &'static [(&'static str, &'static str)];
 /// The folder of keystores and truststores for tests; `(stores)` in a setting.
 pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tls/testdata");
 
+/// The key that names the directory of tiered storage. Three nodes share that of the first.
+const TIER_DIR: &str = "rsm.config.dir";
+
 /// Which Apache Kafka a scenario is compared with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Release {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 
 use uuid::Uuid;
 
-use super::{CLUSTER_ID, Cluster, Config, Placement, Program, Tools, node::Node};
+use super::{CLUSTER_ID, Cluster, Config, Placement, Program, TIER_DIR, Tools, node::Node};
 use crate::{
     Outcome,
     context::kafka_text,
@@ -63,6 +63,9 @@ impl ThreeMilenas {
             let has = |key: &str| config.iter().any(|(name, _)| *name == key);
             if has("authorizer.class.name") && !has("super.users") {
                 node.add_settings(NODES_AS_SUPER_USERS)?;
+            }
+            if has(TIER_DIR) {
+                node.add_settings(&format!("{TIER_DIR}={}\n", nodes[0].path().join("tier").display()))?;
             }
         }
         let (scratch, program) = (nodes[0].scratch_dir(), Program::milena(tools));

@@ -26,7 +26,7 @@ mod kcat;
 mod log_dirs;
 mod logstash;
 mod metadata;
-mod offsets;
+pub(crate) mod offsets;
 mod old_apis;
 mod old_clients;
 mod old_fetch;
@@ -43,6 +43,7 @@ mod share;
 mod shippers;
 mod streams;
 mod streams_groups;
+mod tiering;
 mod tls;
 mod tools;
 mod topics;
@@ -188,6 +189,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         sasl::exchanges::SCENARIOS,
         sasl::delegation_tokens::SCENARIOS,
         retention::SCENARIOS,
+        tiering::SCENARIOS,
         restart::SCENARIOS,
         disk::SCENARIOS,
     ]

@@ -118,7 +118,7 @@ fn list_offsets_errors(context: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-fn delete_records(topic: &str, rows: &[(i32, i64)]) -> DeleteRecordsRequest {
+pub(crate) fn delete_records(topic: &str, rows: &[(i32, i64)]) -> DeleteRecordsRequest {
     let rows = rows.iter().map(|&(partition, offset)| {
         DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset)
     });
