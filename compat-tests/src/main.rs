@@ -31,7 +31,7 @@ mod scenarios;
 mod side_by_side;
 mod zookeeper;
 
-use std::{error::Error, path::Path, process::ExitCode};
+use std::{error::Error, path::Path, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -125,6 +125,14 @@ enum Task {
     Copiers(cluster_faults::copiers::Options),
     /// A Streams application in a streams group gives exact results through the kill of its coordinator and of an instance.
     StreamsFailover,
+    /// Tiered storage on three nodes with an S3 server, through kills, a store that stands still, and a new disk.
+    Tiering(cluster_faults::tiering::Options),
+    /// The S3 server of `cargo xtask bench`. Prints the keys that name it, and serves until standard input ends.
+    ObjectStore {
+        /// The time that is added to each round trip.
+        #[arg(long, default_value_t = 0)]
+        latency_ms: u64,
+    },
     /// The disks of three nodes fill together; each cure of `docs/operations.md` must make room.
     FullCluster {
         /// Only the cures with this in their names.
@@ -256,6 +264,10 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
         Task::Copiers(options) => Ok(cluster_faults::copiers::run(&options, &tools)),
         Task::StreamsFailover => Ok(cluster_faults::streams::run(&tools)),
+        Task::Tiering(options) => Ok(cluster_faults::tiering::run(&options, &tools)),
+        Task::ObjectStore { latency_ms } => {
+            cluster_faults::tiering::store::serve(&tools, Duration::from_millis(latency_ms)).map(|()| true)
+        }
         Task::FullCluster { only } => Ok(cluster_faults::full::run(&tools, only.as_deref())),
         Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),

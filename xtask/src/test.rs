@@ -132,6 +132,7 @@ pub(crate) fn test() -> Outcome<bool> {
         job("from Apache Kafka and back", compat(&["moving"])),
         job("meetings in ZooKeeper", compat(&["zookeeper"])),
         job("guides", compat(&["guides"])),
+        job("tiered storage with an S3 server", compat(&["tiering"])),
         job("two waves of the soak", compat(&["soak"])),
         job("copiers while the internal topics move", compat(&["copiers"])),
         job("Streams in a streams group on a node that is killed", compat(&["streams-failover"])),

@@ -43,6 +43,18 @@ pub(super) fn let_lead(nodes: &Nodes<'_>, topics: &[&str], leader: NodeId) -> Ou
     elect_preferred(nodes)
 }
 
+/// Returns when one node leads all partitions of a topic, and all replicas are in sync.
+pub(super) fn until_leading(nodes: &Nodes<'_>, topic: &str, leader: NodeId) -> Outcome {
+    nodes.until_whole(&[topic])?;
+    until("a role has moved", || {
+        if nodes.partitions(leader, topic)?.iter().all(|row| row.leader_id.0 == leader as i32) {
+            return Ok(());
+        }
+        let_lead(nodes, &[topic], leader)?;
+        Err(format!("node {leader} does not lead {topic}").into())
+    })
+}
+
 /// Sets a dynamic config of all brokers.
 pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value: &str) -> Outcome {
     set(nodes, asked, AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE), key, value)

@@ -26,6 +26,7 @@ pub(crate) mod shares;
 pub(crate) mod soak;
 pub(crate) mod streams;
 mod tables;
+pub(crate) mod tiering;
 pub(crate) mod upgrade;
 
 use std::{

@@ -12,7 +12,7 @@ use clap::Args;
 
 use super::{
     changes, keep_if_failed,
-    network::{Network, NodeId},
+    network::Network,
     nodes::{NODES, Nodes, ids, until},
 };
 use crate::{
@@ -74,7 +74,10 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
     for round in 0..options.rounds {
         let node_of = |role: usize| (round + role) % NODES + 1;
         for (victim, (name, topic)) in ROLES.into_iter().enumerate() {
-            ROLES.iter().enumerate().try_for_each(|(role, (_, topic))| lead(nodes, topic, node_of(role)))?;
+            ROLES
+                .iter()
+                .enumerate()
+                .try_for_each(|(role, (_, topic))| changes::until_leading(nodes, topic, node_of(role)))?;
             ledger.until_progress(&mut workers, newest)?;
 
             // A new member needs the group coordinator, and the one that leaves ends its session.
@@ -94,18 +97,6 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
     print_line(&format!("{} kills, {records} records, {confirmed} confirmed", options.rounds * ROLES.len()));
     check_cut(nodes)?;
     ids().try_for_each(|id| LoggedErrors::default().check(&nodes.node(id).log()))
-}
-
-/// Returns when one node leads all partitions of a topic, and all replicas are in sync.
-fn lead(nodes: &Nodes<'_>, topic: &str, leader: NodeId) -> Outcome {
-    nodes.until_whole(&[topic])?;
-    until("a role has moved", || {
-        if nodes.partitions(leader, topic)?.iter().all(|row| row.leader_id.0 == leader as i32) {
-            return Ok(());
-        }
-        changes::let_lead(nodes, &[topic], leader)?;
-        Err(format!("node {leader} does not lead {topic}").into())
-    })
 }
 
 /// The later coordinators have loaded a log whose beginning was deleted.

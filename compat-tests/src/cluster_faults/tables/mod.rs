@@ -4,11 +4,11 @@
 //! deleted and created again. An operator works on these topics between the faults. In the end every replica must give a
 //! `read_committed` reader what the model holds.
 
-mod model;
+pub(super) mod model;
 mod operator;
 mod reading;
 mod watch;
-mod writer;
+pub(super) mod writer;
 
 use std::{
     sync::{

@@ -8,21 +8,21 @@ use super::{DRAFTS, EVENTS, LEDGER, reading::Read};
 pub(super) type Pair<'a> = (&'a str, Option<&'a str>);
 
 /// A record that a writer has sent. Its key begins with the writer's index, and its value is the name of its transaction.
-pub(super) struct Write {
-    pub(super) topic: &'static str,
-    pub(super) partition: i32,
-    pub(super) key: String,
-    pub(super) value: Option<String>,
+pub(crate) struct Write {
+    pub(crate) topic: &'static str,
+    pub(crate) partition: i32,
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
 }
 
-pub(super) struct Transaction {
-    pub(super) name: String,
+pub(crate) struct Transaction {
+    pub(crate) name: String,
     /// Of the topic [`DRAFTS`].
-    pub(super) generation: u32,
-    pub(super) writes: Vec<Write>,
-    pub(super) asks_to_commit: bool,
+    pub(crate) generation: u32,
+    pub(crate) writes: Vec<Write>,
+    pub(crate) asks_to_commit: bool,
     /// The error, if the writer has not heard the outcome.
-    pub(super) failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
 /// The committed records of each partition, in the order of each writer.

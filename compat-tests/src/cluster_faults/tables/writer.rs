@@ -84,7 +84,7 @@ impl Writer {
     }
 }
 
-pub(super) enum Client {
+pub(crate) enum Client {
     /// Keeps its epoch from one transaction to the next.
     Librdkafka { config: ClientConfig, producer: Option<BaseProducer> },
     /// `compat-tests/java/TableWriter.java`. Each of its transactions has a new epoch (KIP-890).
@@ -92,21 +92,21 @@ pub(super) enum Client {
 }
 
 impl Client {
-    pub(super) fn librdkafka(bootstrap: &str) -> Self {
+    pub(crate) fn librdkafka(bootstrap: &str) -> Self {
         let mut config = client(bootstrap);
         // Each partition gets one batch, when the producer is flushed.
         config.set("transactional.id", "librdkafka-writer").set("linger.ms", "1000");
         Self::Librdkafka { config, producer: None }
     }
 
-    pub(super) fn java(tools: &Tools, bootstrap: &str) -> Outcome<Self> {
+    pub(crate) fn java(tools: &Tools, bootstrap: &str) -> Outcome<Self> {
         let arguments = [bootstrap.to_owned(), "java-writer".to_owned()];
         let (daemon, classes) = java::start_beside(tools, "TableWriter", &arguments)?;
         Ok(Self::Java { daemon, _classes: classes })
     }
 
     /// Starts a new producer, which ends the transaction of the one before.
-    fn start(&mut self) -> Outcome {
+    pub(crate) fn start(&mut self) -> Outcome {
         let mut start = || match self {
             Self::Librdkafka { config, producer } => {
                 Ok(producer.insert(config.create()?).init_transactions(PATIENCE)?)
@@ -117,7 +117,7 @@ impl Client {
         start().or_else(|_| until("a producer starts", start))
     }
 
-    fn transact(&mut self, transaction: &Transaction) -> Outcome {
+    pub(crate) fn transact(&mut self, transaction: &Transaction) -> Outcome {
         match self {
             Self::Librdkafka { producer, .. } => {
                 let producer = producer.as_ref().ok_or("the producer has not started")?;
