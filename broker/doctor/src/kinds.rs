@@ -288,6 +288,35 @@ kinds! {
         cure: "Run the doctor on the client's machine, with its properties file in --command-config, and its \
             --topic and --group.",
     }
+    STORE_DENIED "store-denied" Error {
+        title: "The store of tiered storage refuses a broker's key",
+        consequence: "Tiered records cannot be read, and new segments fill the disks.",
+        cure: "Correct rsm.config.storage.aws.access.key.id and rsm.config.storage.aws.secret.access.key, and restart \
+            the broker. The key must be allowed to put, get, delete and list objects. For a directory, check its owner.",
+    }
+    STORE_BUCKET_MISSING "store-bucket-missing" Error {
+        title: "The bucket or directory of tiered storage does not exist",
+        consequence: "Tiered records cannot be read, and new segments fill the disks.",
+        cure: "Create the bucket or mount the directory. If the name is wrong, correct \
+            rsm.config.storage.s3.bucket.name or rsm.config.dir, and restart the broker.",
+    }
+    STORE_UNREACHABLE "store-unreachable" Error {
+        title: "The store of tiered storage does not answer",
+        consequence: "Tiered records cannot be read, and new segments fill the disks.",
+        cure: "Check the store, the network from the broker to it, and rsm.config.storage.s3.endpoint.url. The \
+            broker goes on by itself when the store answers.",
+    }
+    STORE_FAILING "store-failing" Error {
+        title: "The store of tiered storage answers with errors",
+        consequence: "Tiered records may be unreadable, and new segments fill the disks.",
+        cure: "Correct the error in the evidence, such as a wrong region or a full store. The broker keeps trying.",
+    }
+    STORE_REMOVAL_PAUSED "store-removal-paused" Warning {
+        title: "No object is removed from the store, because the metadata was recovered",
+        consequence: "The store grows, and keeps expired and deleted records.",
+        cure: "Check that every tiered topic has its records, and that no other cluster with this id uses the store. \
+            Then allow the removal.",
+    }
 }
 
 #[cfg(test)]

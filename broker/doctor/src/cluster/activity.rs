@@ -6,7 +6,7 @@ use milena_client::{
     activity::{Activity, Refusal},
 };
 
-use super::{ask_brokers, layout::Layout};
+use super::{ask_brokers, layout::Layout, store};
 use crate::{
     CLIENT_ID, kinds,
     report::{Finding, Observations, Report, list},
@@ -24,7 +24,8 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
 
     let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
-    report.add("refusals", judge_refusals(&brokers), gaps);
+    report.add("refusals", judge_refusals(&brokers), gaps.clone());
+    store::examine(&brokers, gaps, report);
 }
 
 fn judge_certificates(brokers: &[(i32, Activity)]) -> Vec<Finding> {

@@ -7,6 +7,7 @@ mod layout;
 mod offsets;
 mod partitions;
 mod quorum;
+mod store;
 mod transactions;
 
 use std::time::Duration;
