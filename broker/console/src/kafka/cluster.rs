@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use milena_client::{
     Address, Client, Error, Node, To, TopicPartition,
-    activity::{Activity, TopicRates},
+    activity::{Activity, TieredPartition, TopicRates},
     by_topic, check,
     error::code,
     topic_name,
@@ -23,6 +23,8 @@ use crate::pool::Pool;
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 /// The result of a request to each broker, by broker id.
 pub(crate) type Each<T> = BTreeMap<i32, Result<T, Error>>;
+/// The tiered partitions of a topic, by index.
+pub(crate) type Tiers<'a> = BTreeMap<i32, &'a TieredPartition>;
 
 /// The answer to a Metadata request.
 pub(crate) struct Layout {
@@ -133,21 +135,6 @@ impl Layout {
         pool.read_each(self.brokers.keys().copied(), ask).await
     }
 
-    /// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker answers.
-    pub(crate) async fn rates(&self, pool: &Pool) -> Option<BTreeMap<String, TopicRates>> {
-        let activities = self.activities(pool).await;
-        activities.values().flatten().next()?;
-
-        let mut sums: BTreeMap<String, TopicRates> = BTreeMap::new();
-        for rates in activities.values().flatten().flat_map(|activity| &activity.topics) {
-            let sum = sums.entry(rates.topic.clone()).or_default();
-            sum.messages_in += rates.messages_in;
-            sum.bytes_in += rates.bytes_in;
-            sum.bytes_out += rates.bytes_out;
-        }
-        Some(sums)
-    }
-
     /// Describes one topic. Fails if it does not exist.
     pub(crate) async fn of_topic(pool: &Pool, name: &str) -> Result<(Self, Topic), Error> {
         let mut layout = Self::read(pool, Some(&[name])).await?;
@@ -180,6 +167,30 @@ impl Partition {
     pub(crate) fn is_under_replicated(&self) -> bool {
         self.in_sync_replicas.len() < self.replicas.len()
     }
+}
+
+/// Returns the rates of the topics with traffic, summed over the brokers. Returns `None` if no broker has answered.
+pub(crate) fn rates(activities: &Each<Activity>) -> Option<BTreeMap<String, TopicRates>> {
+    activities.values().flatten().next()?;
+
+    let mut sums: BTreeMap<String, TopicRates> = BTreeMap::new();
+    for rates in activities.values().flatten().flat_map(|activity| &activity.topics) {
+        let sum = sums.entry(rates.topic.clone()).or_default();
+        sum.messages_in += rates.messages_in;
+        sum.bytes_in += rates.bytes_in;
+        sum.bytes_out += rates.bytes_out;
+    }
+    Some(sums)
+}
+
+/// Returns the tiered partitions by topic and index, as their leaders report them.
+pub(crate) fn tiers(activities: &Each<Activity>) -> BTreeMap<&str, Tiers<'_>> {
+    let mut topics: BTreeMap<&str, Tiers<'_>> = BTreeMap::new();
+    let brokers = activities.values().flatten().filter_map(|activity| activity.tiering.as_ref());
+    for partition in brokers.flat_map(|tiering| &tiering.partitions) {
+        topics.entry(&partition.topic).or_default().insert(partition.partition, partition);
+    }
+    topics
 }
 
 async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicPartition)>, time: i64) -> Offsets {

@@ -8,7 +8,7 @@ use super::{Outcome, configs, live, records, still, topics};
 use crate::{
     kafka::{
         self,
-        cluster::{Layout, Topic},
+        cluster::{self, Layout, Topic},
     },
     view::{
         self, action, badge,
@@ -46,10 +46,15 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup {
     let (pool, this) = (visit.pool(), [topic]);
     let offsets = |time| topic.offsets(pool, time);
-    let slow =
-        join4(layout.sizes(pool, &this), offsets(timestamp::EARLIEST), offsets(timestamp::LATEST), layout.rates(pool));
-    let (sizes, starts, ends, rates) = if visit.wants_all() { slow.await } else { Default::default() };
-    let rates = rates.map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
+    let slow = join4(
+        layout.sizes(pool, &this),
+        offsets(timestamp::EARLIEST),
+        offsets(timestamp::LATEST),
+        layout.activities(pool),
+    );
+    let (sizes, starts, ends, activities) = if visit.wants_all() { slow.await } else { Default::default() };
+    let tiers = cluster::tiers(&activities).remove(topic.name.as_str());
+    let rates = cluster::rates(&activities).map(|rates| rates.get(&topic.name).cloned().unwrap_or_default());
     let records = |index: &i32| Some(i128::from(*ends.get(index)?) - i128::from(*starts.get(index)?));
     let size = |index: &i32| Some(*sizes.get(&topic.name)?.get(index)? as f64);
     let cell = |value: Option<String>| view::cell(visit, value);
@@ -73,13 +78,27 @@ async fn partitions(visit: &Visit<'_>, layout: &Layout, topic: &Topic) -> Markup
             td.number { (cell(ends.get(index).copied().map(count))) }
             td.number { (cell(records(index).map(count))) }
             td.number { (cell(size(index).map(bytes))) }
+            @if let Some(tier) = tiers.as_ref().map(|tiers| tiers.get(index)) {
+                td.number { (cell(tier.map(|it| bytes(it.remote_bytes as f64)))) }
+                td.number { (cell(tier.map(|it| bytes(it.lag_bytes as f64)))) }
+                td.number { (cell(tier.map(|it| count(it.local_start_offset)))) }
+            }
         } }
     };
-    let columns = ["Partition", "Leader", "Replicas", ">First offset", ">Next offset", ">Records", ">Size"];
+    let mut columns = vec!["Partition", "Leader", "Replicas", ">First offset", ">Next offset", ">Records"];
+    columns.extend(if tiers.is_some() {
+        &[">Local", ">Remote", ">Upload lag", ">First local offset"][..]
+    } else {
+        &[">Size"]
+    });
     html! {
         section.card.figures {
             (view::figure("Records", cell(topic.partitions.keys().map(records).sum::<Option<i128>>().map(count))))
-            (view::figure("Size", cell(topics::size(topic, &sizes).map(bytes))))
+            (view::figure(if tiers.is_some() { "Local" } else { "Size" }, cell(topics::size(topic, &sizes).map(bytes))))
+            @if let Some(tiers) = &tiers {
+                (view::figure("Remote", cell(topics::tiered_sum(topic, tiers, |it| it.remote_bytes).map(bytes))))
+                (view::figure("Upload lag", cell(topics::tiered_sum(topic, tiers, |it| it.lag_bytes).map(bytes))))
+            }
             (view::figure("In", cell(rates.as_ref().map(|rates| byte_rate(rates.bytes_in)))))
             (view::figure("Out", cell(rates.as_ref().map(|rates| byte_rate(rates.bytes_out)))))
             (view::figure("Partitions", count(all.len())))

@@ -4,11 +4,11 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use futures_util::future::{OptionFuture, join4};
 use maud::{Markup, html};
-use milena_client::timestamp;
+use milena_client::{activity::TieredPartition, timestamp};
 
 use super::{Outcome, live};
 use crate::{
-    kafka::cluster::{Layout, Offsets, Topic},
+    kafka::cluster::{self, Layout, Offsets, Tiers, Topic},
     view::{
         self, badge, cell,
         frame::heading,
@@ -35,7 +35,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             topics.sort_by_cached_key(|topic| Reverse(size(topic, &sizes).unwrap_or_default() as i64));
         }
         "rate" => {
-            let rates = layout.rates(pool).await.unwrap_or_default();
+            let rates = cluster::rates(&layout.activities(pool).await).unwrap_or_default();
             topics.sort_by_cached_key(|topic| Reverse(rates.get(&topic.name).map_or(0, |it| it.bytes_in as i64)));
         }
         _ => {}
@@ -45,10 +45,16 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let partitions = topics.iter().flat_map(|topic| topic.all_partitions()).collect();
     let offsets = |time| layout.offsets(pool, &partitions, time);
     let slow = || {
-        join4(layout.sizes(pool, topics), offsets(timestamp::EARLIEST), offsets(timestamp::LATEST), layout.rates(pool))
+        join4(
+            layout.sizes(pool, topics),
+            offsets(timestamp::EARLIEST),
+            offsets(timestamp::LATEST),
+            layout.activities(pool),
+        )
     };
-    let (sizes, starts, ends, rates) =
+    let (sizes, starts, ends, activities) =
         Box::pin(OptionFuture::from(visit.wants_all().then(slow))).await.unwrap_or_default();
+    let (rates, tiers) = (cluster::rates(&activities), cluster::tiers(&activities));
 
     let rows = html! {
         @for topic in topics { tr id={ "topic-" (topic.name) } {
@@ -59,7 +65,12 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             td.number { (count(topic.partitions.len())) }
             td.number { (topic.replication_factor()) }
             td.number { (cell(visit, records(topic, &starts, &ends).map(count))) }
-            td.number { (cell(visit, size(topic, &sizes).map(bytes))) }
+            td.number {
+                (cell(visit, size(topic, &sizes).map(bytes)))
+                @if let Some(tiers) = tiers.get(topic.name.as_str()) {
+                    br; span.faint { (cell(visit, tiered_sum(topic, tiers, |it| it.remote_bytes).map(bytes))) " remote" }
+                }
+            }
             td.number { (cell(visit, rates.as_ref().map(|rates| rate(rates.messages_in)))) }
             td.number { (cell(visit, rates.as_ref().map(|rates| byte_rate(rates.bytes_in)))) }
             td.number { (cell(visit, rates.as_ref().map(|rates| byte_rate(rates.bytes_out)))) }
@@ -103,6 +114,11 @@ pub(super) fn health(topic: &Topic) -> Markup {
 pub(super) fn size(topic: &Topic, sizes: &BTreeMap<String, BTreeMap<i32, i64>>) -> Option<f64> {
     let sizes = sizes.get(&topic.name)?;
     topic.partitions.keys().map(|index| sizes.get(index).map(|size| *size as f64)).sum()
+}
+
+/// Sums a figure over the partitions of a tiered topic. Returns `None` if a leader has not reported it.
+pub(super) fn tiered_sum(topic: &Topic, tiers: &Tiers<'_>, figure: fn(&TieredPartition) -> u64) -> Option<f64> {
+    topic.partitions.keys().map(|index| tiers.get(index).map(|it| figure(it) as f64)).sum()
 }
 
 /// Counts the offsets in all partitions of a topic. Returns `None` if a start or end offset is unknown.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_test_nodes::{Nodes, until};
+use milena_test_nodes::{Nodes, Voters, until};
 use serde_json::{Value, json};
 
 use crate::{
@@ -65,6 +65,37 @@ fn pages_searches_and_the_export_have_each_record_once() {
     nodes.run("consumer-groups --reset-offsets --group g --topic t --to-offset 1 --execute");
     http.get("groups?all=1").expect(200, ">769<");
     http.get("group?id=g&all=1").expect(200, "only markers");
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_tiered_topic_shows_both_sizes_its_lag_and_its_remote_records() {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    nodes.set_all(&format!(
+        "remote.log.storage.system.enable=true
+         rsm.config.dir={}/store
+         remote.log.manager.task.interval.ms=100
+         log.initial.task.delay.ms=0
+         log.retention.check.interval.ms=100",
+        nodes.dir().display()
+    ));
+    nodes.start_all();
+    let configs = "--config remote.storage.enable=true --config segment.bytes=1048576 --config local.retention.bytes=1";
+    nodes.run(&format!("topics --create --topic t {configs}"));
+    let console = open_console(&nodes, &keys());
+    let http = Http::to(&console);
+    let until_shown = |view: &str, text: &str| until(text, || http.get(view).body.contains(text).then_some(()));
+
+    // Each record fills a segment, and the last one stays active.
+    for key in ["first", "second", "third"] {
+        produce(&nodes, "-t t", format!("{key}:{}", "x".repeat(600_000)).as_bytes());
+    }
+    until_shown("topics?all=1", "1.2 MB remote");
+    let partitions = "topic?name=t&tab=partitions&all=1";
+    until_shown(partitions, "Local</span><strong>600 kB");
+    until_shown(partitions, "Remote</span><strong>1.2 MB");
+    until_shown(partitions, "Upload lag</span><strong>0 B");
+    http.get("topic?name=t&from=oldest").expect(200, ">first<");
 }
 
 #[test]
