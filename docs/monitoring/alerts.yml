@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} is more than 90 % full."
           action: "Lower retention.ms of the largest topics, enlarge the disk, or add a broker and run milena rebalance."
+      - alert: MilenaRemoteStoreFails
+        expr: milena_remote_store_up == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the store of tiered storage. Old records are unreadable, and the disks fill."
+          action: "milena doctor names the cause: a wrong key, a missing bucket, or no answer (docs/tiering.md)."
       - alert: MilenaCertificateExpires
         expr: milena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -81,8 +81,11 @@ fn a_real_fault_makes_each_alert_fire() {
 
     nodes.add_listener(fifth, "SECURE", "SSL");
     nodes.set(fifth, &certificate_for_five_days(&nodes));
+    // No directory can be made below a file.
+    let store = nodes.dir().join("keystore.pem/store");
+    nodes.set(fifth, &format!("remote.log.storage.system.enable=true\nrsm.config.dir={}", store.display()));
     nodes.start(fifth);
-    until_firing(&["UncleanElection", "CertificateExpires"]);
+    until_firing(&["UncleanElection", "CertificateExpires", "RemoteStoreFails"]);
 
     let broken = disk.0.join("4b");
     fs::remove_dir_all(&broken).unwrap();

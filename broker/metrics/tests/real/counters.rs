@@ -13,9 +13,10 @@ use crate::{get, open_ports, produce, scrape};
 fn counters_equal_what_the_clients_did_and_every_query_has_data() {
     let mut nodes = Nodes::new(3, Voters::Fixed);
     let ports = open_ports(&mut nodes);
+    nodes.set_all(&format!("remote.log.storage.system.enable=true\nrsm.config.dir={}/store", nodes.dir().display()));
     nodes.start_all();
     let prometheus = Prometheus::start(nodes.dir(), &ports);
-    nodes.run("topics --create --topic orders --partitions 6");
+    nodes.run("topics --create --topic orders --partitions 6 --config remote.storage.enable=true");
     nodes.run("topics --create --topic synced --config flush.messages=1 --config max.message.bytes=1000");
     produce(&nodes, "orders", 3000);
     nodes.run("console-consumer --topic orders --group shop --from-beginning --max-messages 3000");
