@@ -20,12 +20,13 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 7] = [
+const GUIDES: [&str; 8] = [
     "moving-from-kafka",
     "metrics-pipeline",
     "three-brokers-on-one-host",
     "losing-a-leader",
     "see-and-steer",
+    "small-disks",
     "../security",
     "../cluster",
 ];
