@@ -29,6 +29,7 @@ mod monitoring;
 pub mod node;
 mod process_memory;
 mod quotas;
+pub mod remote;
 mod replaced_metadata;
 pub mod replica;
 mod replication;
@@ -37,6 +38,7 @@ pub mod server;
 pub mod share;
 mod startup;
 mod streams_topics;
+mod tiering;
 mod topic_settings;
 
 use std::sync::Arc;

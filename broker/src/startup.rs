@@ -19,6 +19,7 @@ use std::time::Duration;
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
+use milena_net::store::{self, Store};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::log_dir::MetaProperties;
@@ -51,6 +52,7 @@ use crate::maintenance::reports;
 use crate::metrics::{Counters, LogCleanerMetrics};
 use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
+use crate::remote::Remote;
 use crate::replaced_metadata::{self, Paused};
 use crate::replica::Replicas;
 use crate::replica::directories::Directories;
@@ -60,7 +62,7 @@ use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
 use crate::topic_settings::LiveTopicSettings;
-use crate::{Broker, descriptors, kept_security, metadata_updates, replication};
+use crate::{Broker, descriptors, kept_security, metadata_updates, replication, tiering};
 
 /// The broker epoch of a node that is only a controller.
 const NO_BROKER: i64 = -1;
@@ -85,6 +87,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if config.is_one_of_several() {
         security::warn_of_own_certificates(&config);
     }
+    let store = config.remote.as_ref().map(|remote| store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);
@@ -106,8 +109,9 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
 
     let (stop, stopped) = watch::channel(false);
     let mut duties = JoinSet::new();
-    let opened = Opened { config, disk: Arc::clone(&disk), directories, env };
+    let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store };
     let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
+    let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir);
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
     let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
@@ -125,6 +129,9 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     );
     let follower = tokio::spawn(updates);
     begin_duties(&node, disk, &mut duties, &stopped).await?;
+    if let Some(remote) = node.replicas.host().remote.get() {
+        duties.spawn(tiering::run(Arc::clone(&node), Arc::clone(remote), is_replaced, stopped.clone()));
+    }
 
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
     listeners.extend(of_controller);
@@ -146,6 +153,7 @@ struct Opened {
     disk: Arc<dyn Disk>,
     directories: Arc<Directories>,
     env: Env,
+    store: Option<Arc<dyn Store>>,
 }
 
 /// What a node has once it belongs to its cluster.
@@ -167,7 +175,7 @@ impl Opened {
         duties: &mut JoinSet<()>,
         stopped: &watch::Receiver<bool>,
     ) -> Result<Joined, StartError> {
-        let Self { config, disk, directories, env } = self;
+        let Self { config, disk, directories, env, .. } = self;
         let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
         let usable = directories.iter().filter(|directory| !directory.health.is_offline());
         let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
@@ -212,7 +220,7 @@ impl Opened {
 
     /// Opens the logs, and makes the parts that handlers use.
     fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
-        let Self { config, disk, directories, env } = self;
+        let Self { config, disk, directories, env, store } = self;
         let (controller, broker_epoch) = (joined.controller.clone(), joined.broker_epoch);
         let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
         let live = Arc::new(LiveConfig::new(&config));
@@ -222,6 +230,12 @@ impl Opened {
         // Not earlier: the metadata may name newer stores than the file.
         if is_broker && (config.is_one_of_several() || image.brokers.iter().any(|broker| broker.id != config.node_id)) {
             security::check_reaches_brokers(&config, &sasl)?;
+        }
+        if is_broker
+            && store.is_none()
+            && let Some(topic) = image.topics.iter().find(|topic| image.is_tiered(&topic.name))
+        {
+            return Err(StartError::NoStore(topic.name.to_string()));
         }
         if image.cordons_log_dirs() {
             directories.cordon(&live.settings().cordoned_log_dirs);
@@ -233,6 +247,12 @@ impl Opened {
         let replicas = {
             let (directories, clock) = (Arc::clone(&directories), Arc::clone(&env.clock));
             let host = Host::new(config.node_id, broker_epoch, directories.shared(), clock, image);
+            if let Some((store, remote)) = store.zip(config.remote.as_ref()) {
+                let cache = (Arc::clone(&disk), directories.path(0).to_owned(), descriptors::shares().files / 4);
+                host.remote.get_or_init(|| {
+                    Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
+                });
+            }
             Arc::new(crate::env::blocking(|| Replicas::open(host, settings, directories, now)))
         };
         if is_replaced {

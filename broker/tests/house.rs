@@ -66,6 +66,8 @@ fn the_layers_below_do_not_know_those_above() {
         ("src/coordinators", "crate::node"),
         ("src/replica", "crate::server"),
         ("src/replica", "crate::node"),
+        ("src/replica", "crate::tiering"),
+        ("src/remote", "crate::replica"),
         ("src/config", "crate::node"),
         ("src/config", "crate::replica"),
     ] {

@@ -130,7 +130,7 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
         ("metadata.version", 30),
-        ("milena.version", 2),
+        ("milena.version", 3),
         ("share.version", 1),
         ("streams.version", 1),
         ("transaction.version", 2),

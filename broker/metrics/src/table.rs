@@ -251,6 +251,46 @@ metrics! {
     CLEANER_WRITTEN: Counter "milena_cleaner_written_bytes_total" []
         "Bytes that compaction has written.";
 
+    // Tiered storage. Only brokers with a remote store have these.
+    REMOTE_COPY_BYTES: Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyBytesPerSec" "Count")
+        "Bytes written to the remote store.";
+    REMOTE_COPY_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyRequestsPerSec" "Count")
+        "Objects that were to be written.";
+    REMOTE_COPY_ERRORS: Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyErrorsPerSec" "Count")
+        "Writes that failed.";
+    REMOTE_FETCH_BYTES: Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchBytesPerSec" "Count")
+        "Bytes read from the remote store.";
+    REMOTE_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotefetchrequests_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchRequestsPerSec" "Count")
+        "Objects that were to be read.";
+    REMOTE_FETCH_ERRORS: Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteFetchErrorsPerSec" "Count")
+        "Reads that failed.";
+    REMOTE_DELETE_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteRequestsPerSec" "Count")
+        "Requests to remove objects from the remote store.";
+    REMOTE_DELETE_ERRORS: Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" []
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteErrorsPerSec" "Count")
+        "Such requests that failed.";
+    REMOTE_COPY_LAG_BYTES: Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagBytes" "Value")
+        "Bytes of closed segments that this leader has not uploaded yet.";
+    REMOTE_COPY_LAG_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments" "Value")
+        "The number of these segments.";
+    REMOTE_LOG_BYTES: Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeBytes" "Value")
+        "Bytes in the remote store, of the partitions that this broker leads.";
+    REMOTE_LOG_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" [topic]
+        ("kafka.server:type=BrokerTopicMetrics,name=RemoteLogMetadataCount" "Value")
+        "Their segments there.";
+    REMOTE_STORE_UP: Gauge "milena_remote_store_up" []
+        "0 if the last request to the remote store failed, otherwise 1.";
+
     // Nodes with the controller role.
     ACTIVE_CONTROLLER: Gauge "kafka_controller_kafkacontroller_activecontrollercount" []
         ("kafka.controller:type=KafkaController,name=ActiveControllerCount" "Value")

@@ -73,6 +73,12 @@ pub fn check(image: &MetadataImage) -> Findings {
         "Start Milena until they have a leader. If a broker is gone, run an unclean election with kafka-leader-election.sh",
     );
 
+    image.topics.iter().map(|topic| &topic.name).filter(|name| image.is_tiered(name)).collect::<Names>().refuse(
+        &mut findings,
+        "These topics may have records only in remote storage, and Kafka cannot read Milena's objects",
+        "Start Milena, and copy the old records that you need into other topics. Then set remote.storage.enable=false,remote.log.delete.on.disable=true",
+    );
+
     // Kafka 3 took values at which the brokers of Kafka 4 end.
     let oldest = oldest_level(image, false);
     let of_topics =

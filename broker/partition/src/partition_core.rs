@@ -181,6 +181,12 @@ impl PartitionCore {
         effects
     }
 
+    /// Lets [`PartitionCore::on_metadata`] act on the present partition epoch once more. An elected broker whose log conflicts with
+    /// the tier first reports a partition without a leader, and the true metadata after its log has restarted.
+    pub fn expect_metadata_again(&mut self) {
+        self.partition_epoch = -1;
+    }
+
     /// Whether the leadership is known to be over before [`PartitionCore::on_metadata`] says so. Meanwhile the partition has no
     /// leader for those who ask, and acknowledges nothing. This has no effect on the log, so it needs no append lock.
     pub fn set_resigned(&mut self, has_resigned: bool) {

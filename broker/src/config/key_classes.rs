@@ -10,7 +10,7 @@ use milena_coordinator::group::consumer::assignor::Assignor;
 use super::{
     ConfigError,
     broker_keys::{base_name, broker_key},
-    legacy, rules,
+    legacy, remote, rules,
     sasl_keys::{self, sasl_key},
     settings::{DEFAULT_PERSISTER, RACK_AWARE_REPLICA_SELECTOR, is_listener_limit},
     tls,
@@ -20,8 +20,6 @@ use super::{
 const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
-
-const TIERED_STORAGE: &str = "remote.log.storage.system.enable";
 
 /// Java classes that a file may name; the values listed are the ones that mean what happens anyway.
 const PLUG_INS: [(&str, &[&str]); 12] = [
@@ -42,7 +40,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
         "remote.log.metadata.manager.class.name",
         &["org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager"],
     ),
-    ("remote.log.storage.manager.class.name", &[]),
+    ("remote.log.storage.manager.class.name", remote::MANAGERS),
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
@@ -97,7 +95,21 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
         "metrics are not reported through Java classes",
         &["metric.reporters", "metrics.", "kafka.metrics.", "controller.performance."],
     ),
-    ("tiered storage is not served", &["remote.", "log.local.retention.", "follower.fetch.last.tiered.offset.enable"]),
+    (
+        "tiered storage is this broker's own",
+        &[
+            "rsm.config.",
+            "rlmm.config.",
+            "remote.log.metadata.",
+            "remote.log.index.",
+            "remote.log.storage.manager.class.path",
+            "remote.log.manager.thread.pool.size",
+            "remote.log.manager.follower.thread.pool.size",
+            "remote.log.manager.copy.quota.",
+            "remote.log.manager.fetch.quota.",
+            "remote.log.manager.task.retry.jitter",
+        ],
+    ),
     (
         "they choose among Java's implementations of TLS",
         &[
@@ -192,7 +204,7 @@ pub(super) fn check(
         if SPOKEN_FOR.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
             continue;
         }
-        if shipped.get(name) == Some(value) {
+        if shipped.get(name) == Some(value) || remote::is_read(name, values) {
             continue;
         }
         if broker_key(name).is_some_and(|key| key.definition.default == Some(value.trim())) {
@@ -219,7 +231,7 @@ pub(super) fn check(
 pub fn documentation(name: &str) -> Option<String> {
     let text = broker_key(name)?.definition.documentation;
     // These tell themselves with which values the broker does not start.
-    let may_be_refused = name == TIERED_STORAGE || PLUG_INS.iter().any(|(key, _)| *key == name);
+    let may_be_refused = PLUG_INS.iter().any(|(key, _)| *key == name);
     Some(match reason(name) {
         Some(reason) if !may_be_refused => format!("{text} This broker accepts it without effect, since {reason}."),
         _ => text.to_owned(),
@@ -263,9 +275,6 @@ fn refuse(set: &BTreeMap<String, String>, values: &Values) -> Result<(), ConfigE
              a replica in their rack, and without the key they read from leaders"
         );
         return refused("replica.selector.class", selector, &reason);
-    }
-    if values.boolean(TIERED_STORAGE) {
-        return refused(TIERED_STORAGE, "true", "tiered storage is not served");
     }
     let refers =
         |value: &str| values.list("config.providers").iter().any(|name| value.contains(&format!("${{{name}:")));

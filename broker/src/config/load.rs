@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use milena_jvm::JvmOptions;
 
 use super::{
-    BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, ServerConfig, TlsListeners, environment, file, forgiven,
-    jvm, key_classes, key_names, legacy, listeners, literal,
+    BrokerSettings, ConfigError, ProcessRoles, QuorumConfig, RemoteConfig, ServerConfig, TlsListeners, environment,
+    file, forgiven, jvm, key_classes, key_names, legacy, listeners, literal,
     origins::{Origins, public_value},
     providers, rules, session,
     shipped::{self, Unset},
@@ -116,6 +116,9 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let mut config = checked.config;
     config.providers = providers;
     config.cluster_id = environment::cluster_id(&sources.environment);
+    if let Some(remote) = &mut config.remote {
+        remote.take_environment(&sources.environment);
+    }
     let notes = variables.into_iter().chain([directories(&config)]).collect();
     Ok(Loaded { config, warnings, notes })
 }
@@ -170,6 +173,7 @@ fn check_set(
         is_node_id_set,
         process_roles: roles,
         cluster_id: None,
+        remote: if roles.broker { RemoteConfig::read(&set, &values, &jvm)? } else { None },
         jvm,
         listeners: network.listeners,
         controller_listeners: network.controller_listeners,

@@ -36,6 +36,10 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         file_delete_delay_ms: values.long("log.segment.delete.delay.ms"),
         flush_messages: values.long("log.flush.interval.messages"),
         flush_ms: flush_ms.unwrap_or_else(|| values.long("log.flush.scheduler.interval.ms")),
+        remote_storage_enable: false,
+        remote_log_copy_disable: false,
+        local_retention_ms: values.long("log.local.retention.ms"),
+        local_retention_bytes: values.long("log.local.retention.bytes"),
     }
 }
 
@@ -73,6 +77,8 @@ pub fn log_config(topic: &ConfigMap, broker: &LogConfig) -> LogConfig {
     if let Some(bytes) = topic_config::own_value(topic, INTERNAL_SEGMENT_BYTES).and_then(|value| value.as_i64()) {
         config.segment_bytes = bytes as i32;
     }
+    // The broker's default policy may have changed since the topic was checked.
+    config.cleanup_policy.compact &= !config.remote_storage_enable;
     config
 }
 
@@ -105,6 +111,10 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
         "file.delete.delay.ms" => config.file_delete_delay_ms = long,
         "flush.messages" => config.flush_messages = long,
         "flush.ms" => config.flush_ms = long,
+        "remote.storage.enable" => config.remote_storage_enable = value.as_bool() == Some(true),
+        "remote.log.copy.disable" => config.remote_log_copy_disable = value.as_bool() == Some(true),
+        "local.retention.ms" => config.local_retention_ms = long,
+        "local.retention.bytes" => config.local_retention_bytes = long,
         _ => {}
     }
 }

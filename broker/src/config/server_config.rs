@@ -6,7 +6,7 @@ use milena_jvm::JvmOptions;
 use milena_metadata::authorizer::Authorizer;
 
 use super::providers::Providers;
-use super::{BrokerSettings, Endpoint, Listener, SecurityProtocol, TlsListeners, ZooKeeperConfig};
+use super::{BrokerSettings, Endpoint, Listener, RemoteConfig, SecurityProtocol, TlsListeners, ZooKeeperConfig};
 
 /// `process.roles`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +89,8 @@ pub struct ServerConfig {
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first log dir.
     pub metadata_log_dir: PathBuf,
+    /// The store of tiered storage, if this is a broker and has one.
+    pub remote: Option<RemoteConfig>,
     /// `controller.quorum.*`.
     pub quorum: QuorumConfig,
     /// The values that requests read, as they were at the start.

@@ -58,6 +58,20 @@ settings! {
     /// The keys of the delivery to share groups.
     share: ShareSettings = share(values),
 
+    // tiered storage
+    remote_fetch_max_wait_ms: i64 = values.long("remote.fetch.max.wait.ms"),
+    remote_list_offsets_request_timeout_ms: i64 = values.long("remote.list.offsets.request.timeout.ms"),
+    remote_log_manager_task_interval_ms: i64 = values.long("remote.log.manager.task.interval.ms"),
+    remote_log_manager_task_retry_backoff_ms: i64 = values.long("remote.log.manager.task.retry.backoff.ms"),
+    remote_log_manager_task_retry_backoff_max_ms: i64 = values.long("remote.log.manager.task.retry.backoff.max.ms"),
+    remote_log_manager_copier_thread_pool_size: i32 = values.int("remote.log.manager.copier.thread.pool.size"),
+    remote_log_manager_expiration_thread_pool_size: i32 = values.int("remote.log.manager.expiration.thread.pool.size"),
+    remote_log_manager_copy_max_bytes_per_second: i64 = values.long("remote.log.manager.copy.max.bytes.per.second"),
+    remote_log_manager_fetch_max_bytes_per_second: i64 = values.long("remote.log.manager.fetch.max.bytes.per.second"),
+    remote_log_reader_threads: i32 = values.int("remote.log.reader.threads"),
+    remote_log_reader_max_pending_tasks: i32 = values.int("remote.log.reader.max.pending.tasks"),
+    follower_fetch_last_tiered_offset_enable: bool = values.boolean("follower.fetch.last.tiered.offset.enable"),
+
     // connections
     /// -1 leaves the system's.
     socket_send_buffer_bytes: i32 = values.int("socket.send.buffer.bytes"),

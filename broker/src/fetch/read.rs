@@ -16,7 +16,9 @@ use tokio::time::{Instant, timeout_at};
 use super::session::Wanted;
 use super::warm;
 use crate::replica::host::Host;
-use crate::replica::partition::{FetchSpec, Fetched, Isolation, LocalRange, Partition, PartitionError, Refusal};
+use crate::replica::partition::{
+    Check, FetchSpec, Fetched, Found, Isolation, LocalRange, Partition, PartitionError, Refusal,
+};
 use crate::replica::waiters::FetchWaiter;
 
 /// A consumer's read of many partitions.
@@ -121,6 +123,11 @@ impl Row {
         self.outcome.as_ref().map_or(self.is_known(), |fetched| fetched.found.is_news())
     }
 
+    /// Whether its records are on their way from the tier.
+    fn is_downloading(&self) -> bool {
+        matches!(self.outcome, Ok(Fetched { found: Found::Downloading, .. }))
+    }
+
     fn is_outdated(&self) -> bool {
         self.partition.as_ref().is_some_and(|partition| partition.fetch_waiters.changes() != self.changes)
     }
@@ -155,7 +162,9 @@ impl Read<'_> {
     pub async fn planned(&self) -> Vec<Row> {
         let mut metadata = self.host.metadata_offset();
         let mut rows = self.plan_all();
-        let Some(deadline) = self.wait.deadline else { return rows };
+        // As in Kafka, a read of the tier has a wait of its own, whatever the reader has asked for.
+        let for_download = self.download_wait(&rows).map(|wait| Instant::now() + wait);
+        let Some(deadline) = for_download.or(self.wait.deadline) else { return rows };
 
         while let Some(missing) = self.missing(&rows) {
             let waiter = self.waiter(&rows, missing);
@@ -280,9 +289,17 @@ impl Read<'_> {
         if spec.max_bytes < 0 && fetched.found.bytes() > 0 { Err(Failure::NegativeLimit) } else { Ok(fetched) }
     }
 
+    /// `remote.fetch.max.wait.ms`, if a partition waits for the tier.
+    fn download_wait(&self, rows: &[Row]) -> Option<Duration> {
+        let remote = self.host.remote.get()?;
+        rows.iter().any(Row::is_downloading).then(|| remote.fetch_wait())
+    }
+
     /// The bytes to wait for; `None` if the read is to return.
     fn missing(&self, rows: &[Row]) -> Option<i64> {
-        let min_bytes = i64::from(self.min_bytes.min(self.max_bytes));
+        // No record of another partition waits for a download.
+        let awaits_download = self.download_wait(rows).is_some();
+        let min_bytes = if awaits_download { 1 } else { i64::from(self.min_bytes.min(self.max_bytes)) };
         let bytes: usize = rows.iter().map(Row::planned_bytes).sum();
         if bytes as i64 >= min_bytes || !rows.iter().any(Row::is_known) || rows.iter().any(Row::has_news) {
             return None;
@@ -291,15 +308,16 @@ impl Read<'_> {
     }
 
     /// Bytes between the fetch offsets and the reader's bounds, as `DelayedFetch` adds them up. A reader in an older segment
-    /// has a backlog and never waits, whatever its `min_bytes`.
+    /// or in the tier has a backlog and never waits, whatever its `min_bytes`.
     fn bytes_to_be_had(&self, rows: &[Row]) -> i64 {
         let bytes = |(row, wanted): (&Row, &Wanted)| {
             let bound = row.outcome.as_ref().ok()?.bound(self.isolation);
-            if wanted.fetch_offset >= bound {
+            if wanted.fetch_offset >= bound || row.is_downloading() {
                 return None;
             }
             let reader = row.partition.as_ref()?.reader();
-            if reader.is_in_older_segment(wanted.fetch_offset, bound) {
+            if wanted.fetch_offset < reader.log_start_offset() || reader.is_in_older_segment(wanted.fetch_offset, bound)
+            {
                 return Some(i64::from(i32::MAX));
             }
             let bytes = reader.bytes_between(wanted.fetch_offset, bound).ok()?;
@@ -312,8 +330,14 @@ impl Read<'_> {
 /// Turns a plan into records that can be sent without waiting for the device.
 ///
 /// # Errors
-/// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range.
+/// The device refused or a batch is damaged, which takes the log dir or the partition offline; or a truncation took the range;
+/// or the cached copy of a tiered chunk is damaged.
 pub async fn checked(partition: &Partition, local: LocalRange) -> Result<Chunk, PartitionError> {
     let LocalRange { range, check, just_written, cuts } = local;
-    warm::ready(range, just_written, check).await.map_err(|error| error.take_offline(partition, cuts))
+    match check {
+        Check::Log(check) => {
+            warm::ready(range, just_written, check).await.map_err(|error| error.take_offline(partition, cuts))
+        }
+        Check::Tier(chunk) => Ok(Box::pin(chunk.check(&range)).await.map(|()| Chunk::File(range))?),
+    }
 }

@@ -18,8 +18,11 @@ use super::context::Context;
 use super::errors::code_of;
 use super::partitions::partition_by_name;
 use super::permission::OnTopic;
-use crate::replica::partition::Partition;
+use crate::replica::partition::{Partition, PartitionError, Refusal};
 use milena_metadata::decide::is_internal;
+
+/// Even a request without a timeout waits this long for the controller.
+const COMMIT_WAIT_MIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -34,7 +37,7 @@ pub(super) async fn handle(
         let allowed = permission.check(context, &topic.name);
         for asked in &topic.partitions {
             deleted.push(match allowed {
-                Ok(()) => delete(context, &image, &topic.name, asked.partition_index, asked.offset).await,
+                Ok(()) => delete(context, &image, &topic.name, (asked.partition_index, asked.offset), deadline).await,
                 Err(error) => Err(error),
             });
         }
@@ -72,7 +75,8 @@ fn keep_last_of_each(request: &mut DeleteRecordsRequest) {
 
 async fn until_deleted_everywhere(partition: &Partition, start: i64, deadline: Instant) -> Result<i64, ResponseError> {
     let outcome = timeout_at(deadline, partition.low_watermark_from(start)).await;
-    outcome.map_err(|_| ResponseError::RequestTimedOut)?.map_err(|error| code_of(&error))
+    let low_watermark = outcome.map_err(|_| ResponseError::RequestTimedOut)?.map_err(|error| code_of(&error))?;
+    Ok(partition.tier().map_or(low_watermark, |tier| tier.start))
 }
 
 /// Deletes on this broker. Answers the new log start.
@@ -80,8 +84,8 @@ async fn delete(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
-    index: i32,
-    offset: i64,
+    (index, offset): (i32, i64),
+    deadline: Instant,
 ) -> Result<(Arc<Partition>, i64), ResponseError> {
     let partition = partition_by_name(context, image, topic, index)?;
     if is_internal(topic) {
@@ -91,6 +95,24 @@ async fn delete(
     if policy.compact && !policy.delete {
         return Err(ResponseError::PolicyViolation);
     }
-    let start = partition.delete_records(offset).await.map_err(|error| code_of(&error))?;
-    Ok((partition, start))
+    let start = if image.is_tiered(topic) {
+        let deletion =
+            timeout_at(deadline.max(Instant::now() + COMMIT_WAIT_MIN), delete_tiered(context, &partition, offset));
+        deletion.await.map_err(|_| ResponseError::RequestTimedOut)?
+    } else {
+        partition.delete_records(offset).await
+    };
+    Ok((partition, start.map_err(|error| code_of(&error))?))
+}
+
+/// The metadata has the start of a tiered log, so that is committed first.
+async fn delete_tiered(context: &Context<'_>, partition: &Partition, offset: i64) -> Result<i64, PartitionError> {
+    let (leader_epoch, high_watermark) = (partition.check_leader(-1)?, partition.high_watermark());
+    let offset = if offset == -1 { high_watermark } else { offset };
+    if !(0..=high_watermark).contains(&offset) {
+        return Err(Refusal::OffsetOutOfRange.into());
+    }
+    let start = offset.max(partition.log_start_offset());
+    crate::tiering::raise_start(context.node, partition, leader_epoch, (start, partition.epoch_at(start))).await?;
+    Ok(start)
 }

@@ -56,6 +56,8 @@ pub(super) fn denial_message(error: ResponseError) -> &'static str {
 pub(super) fn code_of(error: &PartitionError) -> ResponseError {
     match error {
         PartitionError::Refused(refusal) => code_of_refusal(*refusal),
+        // Never OFFSET_OUT_OF_RANGE, at which a consumer would skip records. The download has logged its failure.
+        PartitionError::Tier(_) => ResponseError::UnknownServerError,
         // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.
         PartitionError::Storage(StorageError::Offline) => ResponseError::KafkaStorageError,
         // Retention or the deletion of a topic can remove a file between the plan of a read and the read.

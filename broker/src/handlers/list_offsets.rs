@@ -9,8 +9,11 @@
 mod v0;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use kafka_protocol::messages::list_offsets_response::{
@@ -18,7 +21,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use milena_metadata::image::MetadataImage;
 use milena_protocol::messages::list_offsets;
-use milena_storage::LogReader;
+use tokio::time::timeout;
 
 use super::context::Context;
 use super::errors::code_of;
@@ -44,7 +47,6 @@ const LEADER_EPOCH: i16 = 4;
 const OFFSET_NOT_AVAILABLE: i16 = 5;
 
 /// Timestamp, offset, leader epoch: what a time comes to. -1 where there is none.
-#[derive(PartialEq, Eq)]
 struct Found {
     timestamp: i64,
     offset: i64,
@@ -53,7 +55,7 @@ struct Found {
 
 const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     if context.version == 0 {
         return v0::handle(context, body, describe);
     }
@@ -63,7 +65,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
     };
     let image = context.node.image();
     let repeated = repeated_partitions(&request);
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let (mut topics, mut searches) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in &request.topics {
         let mut rows = Vec::with_capacity(topic.partitions.len());
         let allowed = describe.check(context, &topic.name);
@@ -78,12 +80,22 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
                 }
                 Err(ResponseError::InvalidRequest)
             } else {
-                find(context, &image, &topic.name, asked, &request)
+                question(context, &image, &topic.name, asked, &request).and_then(|question| {
+                    if is_searched(asked.timestamp) {
+                        searches.push(((topics.len(), rows.len()), question));
+                        return Ok(NOTHING);
+                    }
+                    question.look_up().map_err(|error| code_in(context.version, &error))
+                })
             };
             rows.push(row(context.version, asked.partition_index, found));
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows));
     }
+    if !searches.is_empty() {
+        Box::pin(search_all(context, &request, searches, &mut topics)).await;
+    }
+
     let response = ListOffsetsResponse::default().with_topics(topics);
     encode_with(context.head(), 64, response.outcome(), |frame| {
         list_offsets::encode_response(frame, &response, context.version)
@@ -105,13 +117,43 @@ fn repeated_partitions(request: &ListOffsetsRequest) -> BTreeMap<&str, BTreeSet<
     repeated
 }
 
-fn find(
+/// Runs the searches side by side, because each may wait for remote storage. They come with the places of their rows.
+async fn search_all(
+    context: &Context<'_>,
+    request: &ListOffsetsRequest,
+    searches: Vec<((usize, usize), Question)>,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let default_ms = context.node.settings().remote_list_offsets_request_timeout_ms;
+    let timeout_ms = if request.timeout_ms > 0 { request.timeout_ms.into() } else { default_ms };
+    let searching =
+        searches.iter().map(|(_, question)| timeout(Duration::from_millis(timeout_ms as u64), question.search()));
+    let outcomes = join_all(searching.collect::<Vec<_>>()).await;
+    for (((topic, place), _), outcome) in searches.iter().zip(outcomes) {
+        let found = outcome.map_err(|_| ResponseError::RequestTimedOut);
+        let found = found.and_then(|found| found.map_err(|error| code_in(context.version, &error)));
+        let unanswered = &mut topics[*topic].partitions[*place];
+        *unanswered = row(context.version, unanswered.partition_index, found);
+    }
+}
+
+/// What is asked of a partition that may answer.
+struct Question {
+    partition: Arc<Partition>,
+    timestamp: i64,
+    /// The end of what the sender may see, exclusive.
+    bound: i64,
+    leader_epoch: i32,
+    replica_id: i32,
+}
+
+fn question(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
     asked: &ListOffsetsPartition,
     request: &ListOffsetsRequest,
-) -> Result<Found, ResponseError> {
+) -> Result<Question, ResponseError> {
     let first_version = match asked.timestamp {
         0.. | LATEST | EARLIEST => 1,
         MAX_TIMESTAMP => 7,
@@ -132,16 +174,14 @@ fn find(
         (CONSUMER, _) => partition.high_watermark(),
         _ => partition.reader().log_end_offset(),
     };
-    let look_up = || {
-        look_up(&partition, asked.timestamp, bound, leader_epoch, replica_id).map_err(|error| match code_of(&error) {
-            ResponseError::OffsetNotAvailable if context.version < OFFSET_NOT_AVAILABLE => {
-                ResponseError::LeaderNotAvailable
-            }
-            code => code,
-        })
-    };
-    // A time is searched for in the segment files, compressed batches included.
-    if is_searched(asked.timestamp) { crate::env::blocking(look_up) } else { look_up() }
+    Ok(Question { partition, timestamp: asked.timestamp, bound, leader_epoch, replica_id })
+}
+
+fn code_in(version: i16, error: &PartitionError) -> ResponseError {
+    match code_of(error) {
+        ResponseError::OffsetNotAvailable if version < OFFSET_NOT_AVAILABLE => ResponseError::LeaderNotAvailable,
+        code => code,
+    }
 }
 
 /// Checks that this replica answers the replica id. Returns the leader epoch.
@@ -164,41 +204,52 @@ fn is_searched(timestamp: i64) -> bool {
     timestamp >= 0 || timestamp == MAX_TIMESTAMP
 }
 
-fn look_up(
-    partition: &Partition,
-    timestamp: i64,
-    bound: i64,
-    leader_epoch: i32,
-    replica_id: i32,
-) -> Result<Found, PartitionError> {
-    // A new leader's high watermark may be lower than the one that consumers have seen.
-    let check_bound = || if replica_id == CONSUMER { partition.published().latest_offset().map(drop) } else { Ok(()) };
-    let reader = partition.reader();
-    let found = match timestamp {
-        LATEST => {
-            check_bound()?;
-            Found { timestamp: -1, offset: bound, leader_epoch }
+impl Question {
+    /// A new leader's high watermark may be lower than the one that consumers have seen.
+    fn check_bound(&self) -> Result<(), PartitionError> {
+        if self.replica_id == CONSUMER {
+            self.partition.published().latest_offset()?;
         }
-        EARLIEST | EARLIEST_LOCAL => {
-            let offset = reader.log_start_offset();
-            Found { timestamp: -1, offset, leader_epoch: reader.epoch_for_offset(offset).unwrap_or(-1) }
-        }
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOTHING,
-        MAX_TIMESTAMP => partition.read(LogReader::max_timestamp_offset)?.filter(|found| found.offset < bound).map_or(
-            NOTHING,
-            |found| Found { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch },
-        ),
-        _ => partition.read(|reader| reader.offset_for_timestamp(timestamp, bound))?.map_or(NOTHING, |found| Found {
-            timestamp: found.timestamp,
-            offset: found.offset,
-            leader_epoch: found.leader_epoch,
-        }),
-    };
-    if found == NOTHING && is_searched(timestamp) {
-        // The record may be there, and not be visible yet.
-        check_bound()?;
+        Ok(())
     }
-    Ok(found)
+
+    /// Answers a special time that needs no search.
+    fn look_up(&self) -> Result<Found, PartitionError> {
+        let partition = &self.partition;
+        let at = |offset| Found { timestamp: -1, offset, leader_epoch: partition.epoch_at(offset) };
+        Ok(match self.timestamp {
+            LATEST => {
+                self.check_bound()?;
+                Found { timestamp: -1, offset: self.bound, leader_epoch: self.leader_epoch }
+            }
+            EARLIEST => at(partition.log_start_offset()),
+            EARLIEST_LOCAL => at(partition.log_start_offset().max(partition.reader().log_start_offset())),
+            LATEST_TIERED => partition.tier().and_then(|tier| tier.manifest).map_or(NOTHING, |manifest| Found {
+                timestamp: -1,
+                offset: manifest.end - 1,
+                leader_epoch: if manifest.segments > 0 { manifest.end_epoch } else { -1 },
+            }),
+            EARLIEST_PENDING_UPLOAD if partition.config().remote_storage_enable => {
+                at(partition.tier().map_or_else(|| partition.log_start_offset(), |tier| tier.end()))
+            }
+            _ => NOTHING,
+        })
+    }
+
+    /// Searches the segments and the tier, compressed batches included.
+    async fn search(&self) -> Result<Found, PartitionError> {
+        let found = match self.timestamp {
+            MAX_TIMESTAMP => self.partition.max_timestamp_offset().await?.filter(|found| found.offset < self.bound),
+            timestamp => self.partition.offset_for_timestamp(timestamp, self.bound).await?,
+        };
+        match found {
+            Some(found) => {
+                Ok(Found { timestamp: found.timestamp, offset: found.offset, leader_epoch: found.leader_epoch })
+            }
+            // The record may be there, and not be visible yet.
+            None => self.check_bound().map(|()| NOTHING),
+        }
+    }
 }
 
 fn row(version: i16, index: i32, found: Result<Found, ResponseError>) -> ListOffsetsPartitionResponse {

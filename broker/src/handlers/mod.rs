@@ -215,7 +215,7 @@ macro_rules! apis {
 apis! {
     Produce 0..=13 => produce (raw async) [Write OnTransactionalId, Write OnTopic];
     Fetch 0..=18 => fetch (raw async) [Read OnTopic, ClusterAction OnCluster];
-    ListOffsets 0..=11 => list_offsets (raw) [Describe OnTopic];
+    ListOffsets 0..=11 => list_offsets (raw async) [Describe OnTopic];
     Metadata 0..=13 => metadata (message async) [Describe OnTopic, Create OnCluster, Create OnTopic, Describe OnCluster];
     FindCoordinator 0..=6 => find_coordinator (message async) [Describe OnGroup, Describe OnTransactionalId, ClusterAction OnCluster];
     OffsetCommit 0..=10 => offset_commit (raw async) [Read OnGroup, Read OnTopic];

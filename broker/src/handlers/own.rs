@@ -11,7 +11,7 @@ use std::convert::Infallible;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
-use milena_client::activity::{self, Activity, Connection, TopicRates};
+use milena_client::activity::{self, Activity, Connection, Tiering, TopicRates};
 use milena_metadata::acl::AclOperation::{ClusterAction, Describe};
 use uuid::Uuid;
 
@@ -95,9 +95,15 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         connections,
         refusals,
         certificates: node.certificates(),
-        tiering: None,
+        tiering: tiering(context),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+fn tiering(context: &Context<'_>) -> Option<Tiering> {
+    let mut tiering = crate::tiering::describe(context.node)?;
+    tiering.partitions.retain(|partition| OnTopic::listed(Describe).allows(context, &partition.topic));
+    Some(tiering)
 }
 
 fn topics(context: &Context<'_>) -> Vec<TopicRates> {

@@ -315,7 +315,7 @@ async fn append(
     let partition = hosted(context, topic.id, partition.index)?;
     let refusal = match partition.append(records, origin, acks, now).await {
         Ok(appended) => return Ok((appended, partition)),
-        Err(failure) => refusal_of(&failure, partition.reader().log_start_offset()),
+        Err(failure) => refusal_of(&failure, partition.log_start_offset()),
     };
     partition.count(Counted::FailedProduceRequests, (!EXPECTED.iter().any(|it| it.code() == refusal.code)).into());
     Err(refusal)
@@ -421,7 +421,7 @@ fn answer_row(version: i16, row: Row) -> PartitionProduceResponse {
         Outcome::Appended { appended: Appended { info, .. }, partition } => response
             .with_base_offset(info.first_offset)
             .with_log_append_time_ms(info.log_append_time)
-            .with_log_start_offset(partition.reader().log_start_offset()),
+            .with_log_start_offset(partition.log_start_offset()),
         Outcome::Refused(refusal) => {
             let is_unknown = version < STORAGE_ERROR && refusal.code == ResponseError::KafkaStorageError.code();
             let code = if is_unknown { ResponseError::NotLeaderOrFollower.code() } else { refusal.code };

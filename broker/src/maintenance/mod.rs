@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::Timestamp;
+use milena_storage::Log;
 use milena_storage::disk::Disk;
 use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
@@ -210,8 +211,19 @@ fn read_ages(partition: &Partition, now: Timestamp) {
 }
 
 fn retain(node: &Node, partition: &Partition, now: Timestamp) {
+    if node.config.remote.is_none() && partition.config().remote_storage_enable {
+        tracing::warn!(
+            target: "kafka.log.UnifiedLog",
+            "[UnifiedLog partition={}] The topic is tiered, and this broker has no remote store: as its leader it keeps every record",
+            partition.topic_partition
+        );
+    }
     let high_watermark = partition.high_watermark();
-    match partition.with_log_blocking(|log| log.run_retention(now, high_watermark)) {
+    let retain = |log: &mut Log| {
+        partition.apply_local_retention(log, now)?;
+        log.run_retention(now, high_watermark)
+    };
+    match partition.with_log_blocking(retain) {
         Ok(Some(deletion)) => {
             tracing::info!(
                 target: "kafka.log.UnifiedLog",

@@ -6,6 +6,7 @@ mod process;
 mod replicas;
 mod requests;
 mod shares;
+mod tiering;
 
 use std::io::Write;
 use std::sync::Arc;
@@ -55,6 +56,7 @@ impl Facts {
             );
             replicas::write(out, node, &image, *detail);
             replicas::write_log_dirs(out, node, &watched.sampled);
+            tiering::write(out, node);
             groups.write(out, *detail);
             let dropped_series = groups.dropped_series + shares::write(out, node, *detail);
             out.put(&table::DROPPED_SERIES, &[], dropped_series);

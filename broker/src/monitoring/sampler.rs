@@ -92,6 +92,9 @@ fn tick(node: &Node, interval: Duration) -> Sample {
     traffic.topics().iter().flat_map(|(_, meters)| &meters.0).chain(&traffic.total.0).for_each(tick);
     counters.clients.open().iter().flat_map(|it| [&it.requests, &it.bytes_in, &it.bytes_out]).for_each(tick);
     [&traffic.replication_bytes_in, &traffic.replication_bytes_out].into_iter().for_each(tick);
+    let requests =
+        node.replicas.host().remote.get().into_iter().flat_map(|it| [&it.copies, &it.fetches, &it.deletions]);
+    requests.flat_map(|counts| [&counts.requests, &counts.errors, &counts.bytes]).for_each(tick);
     [&counters.isr_shrinks, &counters.isr_expands, &counters.unclean_elections].into_iter().for_each(tick);
     let shares = &node.shares.counts;
     [&shares.accepted, &shares.released, &shares.rejected, &shares.renewed, &shares.lock_timeouts]

@@ -3,8 +3,8 @@
 mod mandate;
 mod workers;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use milena_metadata::image::MetadataImage;
@@ -19,6 +19,7 @@ use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 use super::unreported::Unreported;
 use crate::metrics::traffic::Traffic;
+use crate::remote::Remote;
 
 pub use mandate::Mandate;
 use workers::Workers;
@@ -52,6 +53,12 @@ pub struct Host {
     pub caught_up: watch::Sender<()>,
     /// Records and bytes by topic.
     pub(crate) traffic: Traffic,
+    /// The store of tiered storage, if there is one.
+    pub(crate) remote: OnceLock<Arc<Remote>>,
+    /// `image`, or the one that the partitions are acting on.
+    newest_image: ArcSwap<MetadataImage>,
+    /// Whether `newest_image` has any tier. Without one, a read does not look for it.
+    has_tiers: AtomicBool,
     pub(super) workers: Workers,
     /// The epoch of its registration.
     pub broker_epoch: i64,
@@ -82,6 +89,9 @@ impl Host {
             hanging_changed: Notify::new(),
             caught_up: watch::Sender::new(()),
             traffic: Traffic::default(),
+            remote: OnceLock::new(),
+            newest_image: ArcSwap::new(Arc::clone(&image)),
+            has_tiers: AtomicBool::new(!image.tiers.is_empty()),
             workers: Workers::new(),
             broker_epoch,
             clock,
@@ -112,6 +122,21 @@ impl Host {
     /// Partitions act on this metadata from now on.
     pub fn set_image(&self, image: Arc<MetadataImage>) {
         self.image.store(image);
+    }
+
+    /// Partitions are about to act on this metadata. A new leader must know what the last one has tiered.
+    pub(super) fn announce(&self, image: &Arc<MetadataImage>) {
+        self.newest_image.store(Arc::clone(image));
+        self.has_tiers.store(!image.tiers.is_empty(), Ordering::Release);
+    }
+
+    /// The metadata for tiered storage. No partition has acted on a newer one.
+    pub(crate) fn newest_image(&self) -> Arc<MetadataImage> {
+        self.newest_image.load_full()
+    }
+
+    pub(super) fn has_tiers(&self) -> bool {
+        self.has_tiers.load(Ordering::Acquire)
     }
 
     /// What an event of a partition happens in. `image` is newer than [`Host::image`] while a change is being acted on.

@@ -232,6 +232,7 @@ impl Replicas {
 
     /// Acts on one change, then publishes it. The disk's part of it runs on other threads.
     pub async fn apply(self: &Arc<Self>, delta: &MetadataDelta, image: Arc<MetadataImage>, now: Timestamp) {
+        self.host.announce(&image);
         // Partitions give up their leadership before the image names the next leader.
         let _handover = (!delta.topics.changed.is_empty()).then(|| self.host.handovers.begin());
         for topic in delta.topics.deleted.values() {

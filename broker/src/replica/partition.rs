@@ -13,6 +13,7 @@ mod nearest;
 mod pace;
 mod reading;
 mod syncing;
+mod tiered;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -37,12 +38,13 @@ use super::handover::Handovers;
 use super::host::Host;
 use super::waiters::FetchWaiters;
 use crate::metrics::traffic::{Counted, Meters};
+use crate::remote::TierError;
 
 pub use following::LeadersAnswer;
 use metadata::Pending;
 pub use milena_partition::Refusal;
 use pace::Pace;
-pub use reading::{FetchSpec, Fetched, Found, Isolation, LocalRange};
+pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 
 /// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
 const BACKGROUND_TRIES: u32 = 100;
@@ -57,6 +59,9 @@ pub enum PartitionError {
     /// The log refused.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// Remote storage failed.
+    #[error(transparent)]
+    Tier(#[from] TierError),
 }
 
 /// Why an append was refused.
@@ -143,6 +148,8 @@ pub struct Partition {
     has_readers_until_ms: AtomicI64,
     /// Whether the committer has this partition in its queue.
     commit_requested: AtomicBool,
+    /// This broker is elected, and its log conflicts with the tier. It changes under the append lock.
+    awaits_tier: AtomicBool,
     /// Its log is deleted: no checkpoint may list it any more.
     pub is_removed: AtomicBool,
     /// Fetches of consumers that wait for this partition.
@@ -181,6 +188,7 @@ impl Partition {
             last_append_ms: AtomicI64::new(0),
             has_readers_until_ms: AtomicI64::new(0),
             commit_requested: AtomicBool::new(false),
+            awaits_tier: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
             fetch_waiters: FetchWaiters::default(),
             followers: WaitingFollowers::default(),

@@ -23,7 +23,7 @@ use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::Node;
 use crate::replica::following::{Followed, Key, key_of};
-use crate::replica::partition::{LeadersAnswer, Partition};
+use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
 
 /// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
 const UNDER_WAY_MAX: usize = 2;
@@ -298,6 +298,8 @@ impl Fetcher {
                 }
                 is_useful
             }
+            // The partition waits for what it needs of the tier.
+            Err(AppendFailure::Partition(PartitionError::Refused(Refusal::OffsetNotAvailable))) => false,
             Err(error) => {
                 if failures == 0 {
                     tracing::warn!(

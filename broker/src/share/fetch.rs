@@ -199,7 +199,7 @@ impl Fetch<'_> {
             partition.on_reader_waits(self.wait.max_ms);
         }
 
-        window.with_window(|window| window.on_log_start(partition.reader().log_start_offset()));
+        window.with_window(|window| window.on_log_start(partition.log_start_offset()));
         Ok(self.wanted(&window, &self.ask).map(|wanted| (partition, window, wanted.start)))
     }
 

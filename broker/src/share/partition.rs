@@ -282,7 +282,7 @@ impl SharePartition {
         let mut stored = shares.states.read(&self.key, leader_epoch).await.map_err(for_members)?;
         let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
         if let Some(reset) = reset {
-            stored.start_offset = self.first_offset(shares, reset).map_err(|error| match error {
+            stored.start_offset = self.first_offset(shares, reset).await.map_err(|error| match error {
                 PartitionError::Refused(crate::replica::partition::Refusal::OffsetNotAvailable) => {
                     StateError { error: ResponseError::OffsetNotAvailable, message: None }
                 }
@@ -301,16 +301,16 @@ impl SharePartition {
     }
 
     /// Where a group begins that has no start offset.
-    fn first_offset(&self, shares: &Shares, reset: OffsetReset) -> Result<Offset, PartitionError> {
+    async fn first_offset(&self, shares: &Shares, reset: OffsetReset) -> Result<Offset, PartitionError> {
         let (partition, _) = shares.led(&self.key)?;
         let age_ms = match reset {
-            OffsetReset::Earliest => return Ok(partition.reader().log_start_offset()),
+            OffsetReset::Earliest => return Ok(partition.log_start_offset()),
             OffsetReset::Latest => None,
             OffsetReset::ByDuration(age_ms) => Some(age_ms),
         };
         let end = partition.published().latest_offset()?;
         let Some(timestamp) = age_ms.map(|age_ms| (shares.clock.now() - age_ms).max(0)) else { return Ok(end) };
-        let found = crate::env::blocking(|| partition.read(|reader| reader.offset_for_timestamp(timestamp, end)))?;
+        let found = partition.offset_for_timestamp(timestamp, end).await?;
         Ok(found.map_or(end, |found| found.offset))
     }
 }

@@ -16,6 +16,7 @@ mod compact;
 mod cut;
 mod future_log;
 mod move_to;
+mod tiered;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

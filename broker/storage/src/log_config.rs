@@ -81,6 +81,14 @@ pub struct LogConfig {
     pub flush_messages: i64,
     /// `flush.ms`.
     pub flush_ms: i64,
+    /// `remote.storage.enable`. The log is then only the local part of its partition.
+    pub remote_storage_enable: bool,
+    /// `remote.log.copy.disable`.
+    pub remote_log_copy_disable: bool,
+    /// `local.retention.ms`; -2: as `retention.ms`.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`; -2: as `retention.bytes`.
+    pub local_retention_bytes: i64,
 }
 
 impl Default for LogConfig {
@@ -109,6 +117,10 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
+            remote_storage_enable: false,
+            remote_log_copy_disable: false,
+            local_retention_ms: -2,
+            local_retention_bytes: -2,
         }
     }
 }

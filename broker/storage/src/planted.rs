@@ -85,6 +85,10 @@ pub enum Bug {
     ReleaseOthersRecords,
     /// An acknowledgement is confirmed before the share coordinator has stored it.
     ConfirmAcceptBeforeWrite,
+    /// Local retention removes closed segments that are not in the tier yet.
+    RetainBeforeCommit,
+    /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
+    SkipUnreadableTier,
 }
 
 /// Whether this process has this bug.
@@ -125,7 +129,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 36] = [
+const BUGS: [Bug; 38] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -162,4 +166,6 @@ const BUGS: [Bug; 36] = [
     Bug::SkipUnstoredRecords,
     Bug::ReleaseOthersRecords,
     Bug::ConfirmAcceptBeforeWrite,
+    Bug::RetainBeforeCommit,
+    Bug::SkipUnreadableTier,
 ];

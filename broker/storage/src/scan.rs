@@ -196,7 +196,7 @@ fn header_of(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
 }
 
 /// Headers of the whole batches of `bytes`.
-pub(crate) fn headers(bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
+pub fn headers(bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
     let mut position = 0;
     std::iter::from_fn(move || {
         let header = header_of(bytes.get(position..)?).ok()?;

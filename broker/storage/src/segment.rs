@@ -192,6 +192,10 @@ impl Segment {
         self.base_offset
     }
 
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        self.place.disk()
+    }
+
     /// Bytes of the .log.
     pub(crate) fn size(&self) -> u64 {
         self.state.lock().size

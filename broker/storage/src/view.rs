@@ -5,6 +5,7 @@
 
 mod check;
 mod timestamps;
+mod upload;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +22,8 @@ use crate::segment::{LOG, Segment, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
 
 pub use check::RangeCheck;
-pub use timestamps::TimestampOffset;
+pub use timestamps::{TimestampOffset, first_record_in};
+pub use upload::ClosedSegment;
 
 /// What a read found.
 #[derive(Clone, Debug, Default)]

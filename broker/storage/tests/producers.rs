@@ -8,9 +8,9 @@ use bytes::BytesMut;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::Offset;
-use milena_storage::disk::Fault;
+use milena_storage::disk::{Crash, Fault};
 use milena_storage::error::ProducerStateError;
-use milena_storage::{AppendError, AppendOrigin, Log, LogConfig, SimDisk};
+use milena_storage::{AppendError, AppendOrigin, Disk as _, Log, LogConfig, SimDisk};
 use support::*;
 
 /// A `.snapshot` keeps one batch of a producer; a retry of any of the last five must still be recognised after a restart.
@@ -170,4 +170,34 @@ fn a_follower_appends_batches_as_they_are() {
     let mut flipped = rest.clone();
     *flipped.last_mut().unwrap() ^= 1;
     assert!(matches!(follower.append_as_follower(&flipped, NOW), Err(AppendError::Validation(_))));
+}
+
+#[test]
+fn a_log_that_restarts_from_the_tier_keeps_its_producers_through_a_power_cut() {
+    let mut opener = Opener::sim(&SimDisk::new(1));
+    opener.config = LogConfig { segment_bytes: 150, ..LogConfig::default() };
+    let mut leader = opener.open();
+    append_batch(&mut leader, transactional(1, 0, "x")).unwrap();
+    append_batch(&mut leader, idempotent(2, 0, 0, &["x"])).unwrap();
+    append(&mut leader, &["x"]);
+    let producers = leader.reader().producers_at(2).unwrap();
+    opener.disk.remove_file(&opener.dir.join("00000000000000000002.snapshot")).unwrap();
+    assert_eq!(leader.reader().producers_at(2).unwrap(), producers, "a missing snapshot is rebuilt");
+
+    let disk = SimDisk::new(2);
+    let mut follower = Opener::sim(&disk).open();
+    append(&mut follower, &["other"]);
+    for parent in ["/", "/data"] {
+        disk.sync_dir(parent.as_ref()).unwrap();
+    }
+    follower.restart_with_producers(2, &producers, NOW).unwrap();
+    disk.crash(Crash::Power(1));
+    drop(follower);
+
+    let mut follower = Opener::sim(&disk).open();
+    assert_eq!((follower.log_start_offset(), follower.log_end_offset()), (2, 2));
+    let again = append_batch(&mut follower, idempotent(2, 0, 0, &["x"])).unwrap();
+    assert_eq!((again.duplicate, again.first_offset), (true, 1));
+    end_transaction(&mut follower, 1, TransactionResult::Abort);
+    assert_eq!(aborted(&follower), [(1, 0, 2, 3)]);
 }

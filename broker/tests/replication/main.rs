@@ -17,6 +17,7 @@ mod impostors;
 mod moves;
 mod outages;
 mod pauses;
+mod tiered;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

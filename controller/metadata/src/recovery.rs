@@ -9,7 +9,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
-use crate::image::MetadataImage;
+use crate::image::{MetadataImage, pause_removal};
 use crate::record::{NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
 
 /// How far leader epochs, partition epochs and the quorum's term leap.
@@ -55,6 +55,11 @@ pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Re
             }
             _ => {}
         }
+    }
+
+    // The store may have objects that only the lost metadata knew.
+    if !image.tiers.is_empty() || image.topics.iter().any(|topic| image.is_tiered(&topic.name)) {
+        records.push(pause_removal());
     }
 
     let ids = &image.producer_ids;

@@ -6,6 +6,7 @@
 
 mod definitions;
 mod inherit;
+mod tiering;
 mod validate;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ pub use definitions::{
     INTERNAL_SEGMENT_BYTES, Synonym, TOPIC_CONFIGS, Unit, definition, predecessor, server_default, synonyms,
 };
 pub use inherit::{EffectiveConfig, ResolvedConfig, describe, effective, own_value, resolve};
+pub(crate) use tiering::validate_tiering;
 pub use validate::validate;
 
 /// Where a value comes from, with the numbers of DescribeConfigs.

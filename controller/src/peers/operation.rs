@@ -15,11 +15,12 @@ use kafka_protocol::messages::{
     UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
-use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Response};
+use milena_metadata::Record;
+use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, ChangeTier, Operation, Response, TierChange};
 use milena_metadata::quota::QuotaClient;
 use milena_protocol::{guard, principal::Principal};
 
-use super::fields::{get_text, get_uuid, put_text, put_uuid, rest};
+use super::fields::{get_bytes, get_text, get_uuid, put_bytes, put_text, put_uuid, rest};
 use crate::log::frame::{get_option, get_vec, put_option, put_vec};
 
 const AUTO_CREATE_TOPICS: i16 = -1;
@@ -27,6 +28,7 @@ const CORDON_LOG_DIRS: i16 = -2;
 const FENCE_BROKER: i16 = -3;
 const REMOVE_EXPIRED_TOKENS: i16 = -4;
 const CHARGED: i16 = -5;
+const CHANGE_TIER: i16 = -6;
 
 /// Why an operation cannot travel or be read.
 #[derive(Debug, thiserror::Error)]
@@ -180,6 +182,15 @@ fn put_own(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecErro
             buffer.put_i64(*broker_epoch);
         }
         Operation::RemoveExpiredTokens => buffer.put_i16(REMOVE_EXPIRED_TOKENS),
+        Operation::ChangeTier(request) => {
+            buffer.put_i16(CHANGE_TIER);
+            buffer.put_i32(request.broker_id);
+            buffer.put_i64(request.broker_epoch);
+            buffer.put_i32(request.leader_epoch);
+            buffer.put_u8(request.change as u8);
+            buffer.put_i64(request.based_on);
+            put_bytes(buffer, &Record::Tier(request.wanted).encode());
+        }
         Operation::Charged { client, operation } => {
             buffer.put_i16(CHARGED);
             put_text(buffer, &client.user);
@@ -207,6 +218,17 @@ fn get_own(key: i16, body: &mut Bytes) -> Option<Operation> {
             Some(Operation::FenceBroker { broker_id: body.try_get_i32().ok()?, broker_epoch: body.try_get_i64().ok()? })
         }
         REMOVE_EXPIRED_TOKENS => Some(Operation::RemoveExpiredTokens),
+        CHANGE_TIER => Some(Operation::ChangeTier(ChangeTier {
+            broker_id: body.try_get_i32().ok()?,
+            broker_epoch: body.try_get_i64().ok()?,
+            leader_epoch: body.try_get_i32().ok()?,
+            change: *TierChange::ALL.get(usize::from(body.try_get_u8().ok()?))?,
+            based_on: body.try_get_i64().ok()?,
+            wanted: match Record::decode(&get_bytes(body)?).ok()? {
+                Record::Tier(record) => record,
+                _ => return None,
+            },
+        })),
         CHARGED => {
             let client = QuotaClient { user: get_text(body)?.into(), client_id: get_text(body)?.into() };
             // Nesting would let a message exhaust the stack.
@@ -236,6 +258,7 @@ fn put_own_response(response: &Response, buffer: &mut BytesMut) -> Result<(), Co
             });
         }
         Response::CordonLogDirs => buffer.put_i16(CORDON_LOG_DIRS),
+        Response::ChangeTier => buffer.put_i16(CHANGE_TIER),
         Response::FenceBroker => buffer.put_i16(FENCE_BROKER),
         Response::RemoveExpiredTokens => buffer.put_i16(REMOVE_EXPIRED_TOKENS),
         other => return Err(CodecError(format!("{other:?} has no encoding"))),
@@ -257,6 +280,7 @@ fn get_own_response(key: i16, body: &mut Bytes) -> Option<Response> {
             Some(Response::AutoCreateTopics(topics))
         }
         CORDON_LOG_DIRS => Some(Response::CordonLogDirs),
+        CHANGE_TIER => Some(Response::ChangeTier),
         FENCE_BROKER => Some(Response::FenceBroker),
         REMOVE_EXPIRED_TOKENS => Some(Response::RemoveExpiredTokens),
         _ => None,
@@ -270,6 +294,7 @@ mod tests {
         create_topics_request::CreatableTopic, update_features_response::UpdatableFeatureResult,
     };
     use kafka_protocol::protocol::StrBytes;
+    use milena_metadata::record::{Tier, TierRecord};
     use uuid::Uuid;
 
     use super::*;
@@ -307,6 +332,14 @@ mod tests {
             )),
             Operation::CordonLogDirs { broker_id: 3, broker_epoch: 9, cordoned: vec![Uuid::from_u128(5)] },
             Operation::FenceBroker { broker_id: 3, broker_epoch: 9 },
+            Operation::ChangeTier(ChangeTier {
+                broker_id: 3,
+                broker_epoch: 9,
+                leader_epoch: 2,
+                change: TierChange::Found,
+                based_on: 4,
+                wanted: TierRecord { topic_id: Uuid::from_u128(5), partition_id: 1, tier: Tier::NONE },
+            }),
             Operation::RenewDelegationToken {
                 version: 2,
                 request: RenewDelegationTokenRequest::default().with_renew_period_ms(5),
@@ -346,6 +379,7 @@ mod tests {
             Response::AlterPartition(AlterPartitionResponse::default().with_error_code(3)),
             Response::AutoCreateTopics(vec![topic(None), topic(Some("no"))]),
             Response::CordonLogDirs,
+            Response::ChangeTier,
             Response::FenceBroker,
         ] {
             assert_eq!(back(&response), response);

@@ -139,7 +139,7 @@ impl State {
     fn replay(&mut self, record: Record) -> Result<bool, ReadError> {
         let image = &mut self.image;
         match &record {
-            Record::Cluster(_) | Record::Adopted(_) | Record::Guard => {
+            Record::Cluster(_) | Record::Adopted(_) | Record::Guard | Record::Tier(_) | Record::DeletedTier { .. } => {
                 return Err(unknown(&RecordError::UnknownRecord(record.api_key()).to_string()));
             }
             Record::AccessControlEntry(entry) => _ = self.acls.insert(entry.id, entry.acl.clone()),

@@ -58,7 +58,10 @@ fn count(rows: &[Row]) {
     for row in rows.iter().filter(|row| row.partition.is_some()) {
         fetched += 1;
         bytes += row.records.as_ref().map_or(0, Chunk::len) as u64;
-        failed += u64::from(matches!(row.outcome, Err(Failure::Partition(PartitionError::Storage(_)))));
+        failed += u64::from(matches!(
+            row.outcome,
+            Err(Failure::Partition(PartitionError::Storage(_) | PartitionError::Tier(_)))
+        ));
     }
     partition.count(Counted::FetchRequests, fetched);
     partition.count(Counted::BytesOut, bytes);
@@ -145,7 +148,7 @@ fn served(index: i32, fetched: Fetched, records: Option<Chunk>) -> PartitionResp
             response.diverging_epoch = Some(EpochEndOffset { epoch: end.leader_epoch, end_offset: end.end_offset });
         }
         Found::OtherReplica(broker) => response.preferred_read_replica = broker,
-        Found::Nothing | Found::Local(_) => {}
+        Found::Nothing | Found::Local(_) | Found::Downloading => {}
     }
     if let Some(aborted) = fetched.aborted {
         let list = response.aborted_transactions.insert(Vec::new());

@@ -75,9 +75,8 @@ fn find(
 }
 
 fn look_up(partition: &Partition, timestamp: i64, most: usize, now: i64) -> Result<Vec<i64>, PartitionError> {
-    let reader = partition.reader();
     let offsets = match timestamp {
-        EARLIEST => vec![reader.log_start_offset(); most.min(1)],
+        EARLIEST => vec![partition.log_start_offset(); most.min(1)],
         LATEST => partition.read(|reader| reader.segment_offsets_before(None, most, now))?,
         timestamp => partition.read(|reader| reader.segment_offsets_before(Some(timestamp), most, now))?,
     };

@@ -53,7 +53,7 @@ static OF_REPLICAS: [OfReplica; 9] = [
     (Partitions::All, &table::STABLE_OFFSET_LAG, |row| {
         (row.partition.high_watermark() - row.partition.last_stable_offset()).max(0)
     }),
-    (Partitions::All, &table::LOG_START, |row| row.partition.reader().log_start_offset()),
+    (Partitions::All, &table::LOG_START, |row| row.partition.log_start_offset()),
     (Partitions::All, &table::LOG_END, |row| row.partition.reader().log_end_offset()),
 ];
 
@@ -82,7 +82,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, image: &MetadataImage, d
             out.put(&table::PARTITION_CURRENT_OFFSET, &row.labels(), row.partition.high_watermark());
         }
         for row in rows.iter().filter(|row| row.led.is_some()) {
-            out.put(&table::PARTITION_OLDEST_OFFSET, &row.labels(), row.partition.reader().log_start_offset());
+            out.put(&table::PARTITION_OLDEST_OFFSET, &row.labels(), row.partition.log_start_offset());
         }
     }
 }

@@ -84,6 +84,12 @@ impl Partition {
             action = wanted;
             effects
         });
+        if let Some(restart) = self.restart_instead_of(action)? {
+            let restart = |log: &mut Log| self.restart(log, restart, now, write_checkpoints);
+            crate::env::blocking(|| self.lend(&mut log, restart)).map_err(PartitionError::from)?;
+            return Ok(true);
+        }
+
         let changed = match action {
             FollowerAction::None => return Ok(matches!(answer, FetchAnswer::Records { batches: None, .. })),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),

@@ -96,7 +96,7 @@ impl Partition {
         self.with_log_blocking(|log| self.lead_or_follow(log, registration, image))
     }
 
-    fn lead_or_follow(
+    pub(super) fn lead_or_follow(
         &self,
         log: &mut Log,
         registration: &PartitionRegistration,
@@ -104,6 +104,15 @@ impl Partition {
     ) -> Result<(), StorageError> {
         if self.is_offline() {
             return Ok(());
+        }
+
+        // Tiered records are final. Until a log that lacks them has restarted, the partition has no leader here.
+        let awaits_tier =
+            registration.leader == self.host.id && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
+        let leaderless = awaits_tier.then(|| PartitionRegistration { leader: -1, ..registration.clone() });
+        let registration = leaderless.as_ref().unwrap_or(registration);
+        if self.awaits_tier.swap(awaits_tier, Ordering::Relaxed) && !awaits_tier {
+            self.core.lock().expect_metadata_again();
         }
 
         let before = self.published();

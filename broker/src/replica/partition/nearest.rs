@@ -31,7 +31,8 @@ impl Partition {
                 self.host.with_context(|context| core.preferred_read_replica(client, spec.fetch_offset, context))
             });
             if let Some(nearest) = nearest {
-                return Ok(Fetched { found: Found::OtherReplica(nearest), ..self.nothing_fetched(&published) });
+                let (found, log_start_offset) = (Found::OtherReplica(nearest), self.log_start_offset());
+                return Ok(Fetched { log_start_offset, found, ..self.nothing_fetched(&published) });
             }
         } else if spec.fetch_offset > self.reader.log_end_offset() {
             return Err(Refusal::OffsetNotAvailable.into());

@@ -1,5 +1,7 @@
 //! Reading from a partition: a plan on what the appender published, without the append lock; and what a failed read means.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_partition::{ReadPosition, read_position};
@@ -11,6 +13,7 @@ use milena_storage::planted::{self, Bug};
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
 
 use super::{Partition, PartitionError, Published, Refusal};
+use crate::remote::CachedChunk;
 
 /// What was appended this short a time ago has not been written back, let alone dropped from the page cache.
 const JUST_WRITTEN_MS: Timestamp = 5_000;
@@ -65,8 +68,10 @@ pub struct Fetched {
 pub enum Found {
     /// No batch lies between the fetch offset and the reader's bound, or the first one does not fit.
     Nothing,
-    /// Batches in a segment of this broker.
+    /// Batches in a segment of this broker, or in its cache of the tier.
     Local(Box<LocalRange>),
+    /// The batches are on their way from the tier. The partition wakes its waiters when they have arrived.
+    Downloading,
     /// The reader's log differs from this one behind this offset (KIP-595).
     Diverging(EpochEndOffset),
     /// The consumer should read from this broker instead (KIP-392).
@@ -79,11 +84,30 @@ pub struct LocalRange {
     /// Batches, of which the first is whole and the last may be cut.
     pub range: FileRange,
     /// What these bytes must be.
-    pub check: RangeCheck,
+    pub check: Check,
     /// Whether it ends at the log's end and was appended moments ago: it is in the page cache.
     pub just_written: bool,
     /// The truncations of the log before the range was planned.
     pub cuts: Cuts,
+}
+
+/// How the bytes of a [`LocalRange`] are checked.
+#[derive(Debug)]
+pub enum Check {
+    /// They lie in a segment.
+    Log(RangeCheck),
+    /// They lie in this chunk of the tier.
+    Tier(Arc<CachedChunk>),
+}
+
+impl Check {
+    /// Names their file in a message.
+    pub fn path(&self) -> PathBuf {
+        match self {
+            Self::Log(check) => check.path(),
+            Self::Tier(chunk) => chunk.path(),
+        }
+    }
 }
 
 impl Fetched {
@@ -147,7 +171,7 @@ impl Partition {
     pub(super) fn found(&self, plan: ReadPlan, cuts: Cuts, max_bytes: usize, now: Timestamp) -> Found {
         let (Some(range), Some(check)) = (plan.range, plan.check) else { return Found::Nothing };
         let just_written = range.len < max_bytes && now - self.last_append_ms.load(Ordering::Relaxed) < JUST_WRITTEN_MS;
-        Found::Local(Box::new(LocalRange { range, check, just_written, cuts }))
+        Found::Local(Box::new(LocalRange { range, check: Check::Log(check), just_written, cuts }))
     }
 
     /// `bound`, unless a test has planted a bug.
@@ -163,6 +187,11 @@ impl Partition {
 
     /// Plans a read of what is committed, as far as this replica knows.
     pub(super) fn read_for_consumer(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
+        let local = self.read_locally(published, spec);
+        if self.host.has_tiers() { self.with_tier(local, published, spec) } else { local }
+    }
+
+    fn read_locally(&self, published: &Published, spec: FetchSpec) -> Result<Fetched, PartitionError> {
         let (cuts, epoch, start) = (self.reader.cuts(), spec.last_fetched_epoch, spec.fetch_offset);
         let bounds = self.reader.bounds(published.high_watermark, epoch);
         let mut fetched = Fetched::nothing(published, &bounds);

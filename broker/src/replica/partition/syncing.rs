@@ -66,7 +66,7 @@ impl Partition {
     }
 
     /// Runs `cut`, which removes the records from the offset `from` on.
-    fn cut(
+    pub(super) fn cut(
         &self,
         log: &mut Log,
         from: Offset,

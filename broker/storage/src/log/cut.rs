@@ -14,6 +14,7 @@ use super::Log;
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
+use crate::log_config::LogConfig;
 use crate::partition_dir::unique_dir_name;
 use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
@@ -103,20 +104,13 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<ScheduledDeletion>, StorageError> {
         self.check_online()?;
-        let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
-            end_offset: self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset()),
-            size: segment.size(),
+        let mut count = if self.config.remote_storage_enable {
+            // The leader moves the start of a tiered log. Everything below it goes, and nothing else.
+            let everything = LogConfig { retention_bytes: 0, retention_ms: -1, ..LogConfig::default() };
+            self.expired(&everything, now, high_watermark.min(self.log_start_offset), Segment::retention_timestamp)?
+        } else {
+            self.expired(&self.config, now, high_watermark, Segment::retention_timestamp)?
         };
-        let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
-        let age = |index: usize| match self.segments.get(index) {
-            // An empty segment stands before a wide gap. Its file is younger than the records behind it.
-            Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
-                self.segments.get(index + 1).map_or(Ok(now), |next| next.retention_timestamp())
-            }
-            segment => segment.map_or(Ok(now), |segment| segment.retention_timestamp()),
-        };
-        let start = self.log_start_offset;
-        let mut count = retention::deletable(&summaries, &self.config, now, start, high_watermark, age)?;
         if count == self.segments.len() {
             match self.roll_expired(now) {
                 // The closed segments make room for the next attempt.
@@ -160,6 +154,29 @@ impl Log {
         }
         self.unsynced.add_name();
         Ok(Some(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths }))
+    }
+
+    /// How many segments `limits` would delete below `bound`.
+    pub(super) fn expired(
+        &self,
+        limits: &LogConfig,
+        now: Timestamp,
+        bound: Offset,
+        timestamp: impl Fn(&Segment) -> Result<Timestamp, DiskError>,
+    ) -> Result<usize, DiskError> {
+        let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
+            end_offset: self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset()),
+            size: segment.size(),
+        };
+        let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
+        let age = |index: usize| match self.segments.get(index) {
+            // An empty segment stands before a wide gap. Its file is younger than the records behind it.
+            Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
+                self.segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
+            }
+            segment => segment.map_or(Ok(now), |segment| timestamp(segment)),
+        };
+        retention::deletable(&summaries, limits, now, self.log_start_offset, bound, age)
     }
 
     /// Closes an active segment that is about to be deleted. On a full disk it needs only empty files: the segment does without the
@@ -215,7 +232,10 @@ impl Log {
     }
 
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
-    fn cutting(&mut self, cut: impl FnOnce(&mut Self) -> Result<(), StorageError>) -> Result<(), StorageError> {
+    pub(super) fn cutting(
+        &mut self,
+        cut: impl FnOnce(&mut Self) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         self.reader.note_cut();
         let result = cut(self);
         self.reader.note_cut();
@@ -304,7 +324,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.check_online()?;
         self.check_room_for_empty_file()?;
-        self.cutting(|log| log.restart_at(offset, now))
+        self.cutting(|log| log.restart_at(offset, None, now))
     }
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.
@@ -314,7 +334,13 @@ impl Log {
         created.map_err(DiskError::new("create", &path)).map_err(|error| self.broken_unless_full(error))
     }
 
-    fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+    /// `producers` is a synced file that becomes the snapshot at `offset`.
+    pub(super) fn restart_at(
+        &mut self,
+        offset: Offset,
+        producers: Option<&Path>,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
         for segment in self.segments.iter().rev() {
             self.remove_segment(segment)?;
         }
@@ -324,6 +350,13 @@ impl Log {
         }
         // Without this file the log knows no epoch, also if there is no room for the new one.
         ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)]).execute(self.place.disk())?;
+        if let Some(producers) = producers {
+            // The snapshot comes first: no crash leaves the new segment without it.
+            let path = self.place.path(offset, SNAPSHOT);
+            self.place.disk().rename(producers, &path).map_err(DiskError::new("rename", producers))?;
+            self.sync_dir()?;
+            self.snapshots.insert(offset);
+        }
         self.segments = Arc::from([Arc::new(Segment::create(&self.place, offset, now)?)]);
         self.log_start_offset = offset;
         self.log_end_offset = offset;

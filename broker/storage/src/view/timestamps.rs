@@ -1,5 +1,6 @@
 //! Finds offsets by time, for ListOffsets. Source: `UnifiedLog.fetchOffsetByTimestamp`.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_protocol::compression::{CompressionError, decompress};
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use super::LogReader;
 use crate::disk::DiskFile;
 use crate::error::{CorruptFile, DiskError, ReadError};
-use crate::scan::HeaderScan;
+use crate::scan::{HeaderScan, headers};
 use crate::segment::{LOG, Segment};
 use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, LARGE_BATCH};
 
@@ -134,39 +135,78 @@ fn first_record(
         }
         let _place = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
         let corrupt = |reason: String| CorruptFile { path: segment.path(LOG), position, reason };
-        let undecodable = |reason: String| ReadError::Undecodable(corrupt(reason));
         let bytes = read_batch(segment, &*file, position, &header)?;
-        let batch = match BatchView::parse(&bytes) {
-            Err(BatchError::OldMagic { .. }) => match first_in_message(&bytes, &matches) {
-                Ok(None) => continue,
-                Ok(found) => return Ok(found),
-                Err(error) if error.code() == 2 => return Err(corrupt(error.to_string()).into()),
-                Err(error) => return Err(undecodable(error.to_string())),
-            },
-            batch => batch.map_err(|error| corrupt(error.to_string()))?,
-        };
-        if !batch.crc_is_valid() {
-            return Err(corrupt("the batch has a wrong checksum".to_owned()).into());
+        if let Some(found) = first_in_batch(&bytes, &header, &matches, corrupt)? {
+            return Ok(Some(found));
         }
-        let codec = header.attributes.codec().map_err(|id| undecodable(format!("unknown codec {id}")))?;
-        let (_alone, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
-            Err(CompressionError::TooLarge { .. }) => {
-                let alone = LARGE_BATCH.lock();
-                (Some(alone), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
-            }
-            decompressed => (None, decompressed),
+    }
+    Ok(None)
+}
+
+/// The first record in these batches that lies at or above `start` and has `timestamp` or a later one. Errors name `path`.
+///
+/// # Errors
+/// A batch cannot be decoded.
+pub fn first_record_in(
+    bytes: &[u8],
+    path: &Path,
+    timestamp: Timestamp,
+    start: Offset,
+) -> Result<Option<TimestampOffset>, ReadError> {
+    let _place = LOOK_UPS[NEXT_LOOK_UP.fetch_add(1, Ordering::Relaxed) % LOOK_UPS.len()].lock();
+    let matches = |found: &TimestampOffset| found.timestamp >= timestamp && found.offset >= start;
+    let mut position = 0;
+    for header in headers(bytes) {
+        let batch = &bytes[position..position + header.size_in_bytes()];
+        let corrupt = |reason| CorruptFile { path: path.to_owned(), position: position as u64, reason };
+        if header.max_timestamp >= timestamp
+            && header.last_offset() >= start
+            && let Some(found) = first_in_batch(batch, &header, matches, corrupt)?
+        {
+            return Ok(Some(found));
+        }
+        position += batch.len();
+    }
+    Ok(None)
+}
+
+/// As [`first_record`] in one batch.
+fn first_in_batch(
+    bytes: &[u8],
+    header: &BatchHeader,
+    matches: impl Fn(&TimestampOffset) -> bool,
+    corrupt: impl Fn(String) -> CorruptFile,
+) -> Result<Option<TimestampOffset>, ReadError> {
+    let undecodable = |reason: String| ReadError::Undecodable(corrupt(reason));
+    let batch = match BatchView::parse(bytes) {
+        Err(BatchError::OldMagic { .. }) => match first_in_message(bytes, matches) {
+            Ok(found) => return Ok(found),
+            Err(error) if error.code() == 2 => return Err(corrupt(error.to_string()).into()),
+            Err(error) => return Err(undecodable(error.to_string())),
+        },
+        batch => batch.map_err(|error| corrupt(error.to_string()))?,
+    };
+    if !batch.crc_is_valid() {
+        return Err(corrupt("the batch has a wrong checksum".to_owned()).into());
+    }
+    let codec = header.attributes.codec().map_err(|id| undecodable(format!("unknown codec {id}")))?;
+    let (_alone, decompressed) = match decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_AT_ONCE) {
+        Err(CompressionError::TooLarge { .. }) => {
+            let alone = LARGE_BATCH.lock();
+            (Some(alone), decompress(codec, batch.record_bytes(), DECOMPRESSED_BYTES_MAX))
+        }
+        decompressed => (None, decompressed),
+    };
+    let plain = decompressed.map_err(|error| undecodable(error.to_string()))?;
+    for record in records(&plain, header.records_count) {
+        let record = record.map_err(|error| undecodable(error.to_string()))?;
+        let found = TimestampOffset {
+            timestamp: header.record_timestamp(record.timestamp_delta),
+            offset: header.base_offset + i64::from(record.offset_delta),
+            leader_epoch: header.leader_epoch,
         };
-        let plain = decompressed.map_err(|error| undecodable(error.to_string()))?;
-        for record in records(&plain, header.records_count) {
-            let record = record.map_err(|error| undecodable(error.to_string()))?;
-            let found = TimestampOffset {
-                timestamp: header.record_timestamp(record.timestamp_delta),
-                offset: header.base_offset + i64::from(record.offset_delta),
-                leader_epoch: header.leader_epoch,
-            };
-            if matches(&found) {
-                return Ok(Some(found));
-            }
+        if matches(&found) {
+            return Ok(Some(found));
         }
     }
     Ok(None)

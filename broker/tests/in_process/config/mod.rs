@@ -243,7 +243,7 @@ fn never_starts_open_where_security_was_asked_for() {
         "sasl.server.callback.handler.class=com.example.Handler",
         "create.topic.policy.class.name=com.example.Policy",
         "client.quota.callback.class=com.example.Quota",
-        "remote.log.storage.system.enable=true",
+        "remote.log.storage.manager.class.name=com.example.Manager",
         "config.providers=env | broker.rack=${env:RACK}",
     ] {
         let message = with_base(text).expect_err(text);

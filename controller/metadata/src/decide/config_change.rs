@@ -9,13 +9,13 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::client_metrics_config::{InvalidSubscription, Subscription};
-use crate::image::{ConfigMap, ConfigResource, ConfigResourceType, MetadataImage};
+use crate::image::{ConfigMap, ConfigResource, ConfigResourceType, MetadataImage, REMOTE_STORAGE_ENABLE, is_true};
 use crate::record::{ClearElrRecord, ConfigRecord, Record};
 use crate::{group_config, topic_config};
 
 use super::Context;
 use super::answer::ApiError;
-use super::topic_name::validate_topic_name;
+use super::topic_name::{is_internal, validate_topic_name};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// `Short.MAX_VALUE`: what fits the record's string.
@@ -153,10 +153,24 @@ fn check_topic(context: &Context<'_>, name: &str, all: &ConfigMap) -> Result<(),
     }
     validate_topic_name(name)
         .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
-    topic_config::validate(all).map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
+    check_topic_configs(context, name, all)?;
     if context.image.topics.by_name(name).is_none() {
         let message = format!("The topic '{name}' does not exist.");
         return Err(ApiError::new(ResponseError::UnknownTopicOrPartition, message));
+    }
+    Ok(())
+}
+
+/// Checks all keys that a new or an existing topic would have.
+pub(super) fn check_topic_configs(context: &Context<'_>, name: &str, all: &ConfigMap) -> Result<(), ApiError> {
+    let image = context.image;
+    topic_config::validate(all)
+        .and_then(|()| {
+            topic_config::validate_tiering(image.configs.topic(name), all, &context.layers(), &image.features)
+        })
+        .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
+    if is_internal(name) && all.get(REMOTE_STORAGE_ENABLE).is_some_and(|value| is_true(value)) {
+        return Err(ApiError::new(ResponseError::InvalidConfig, "Internal topics cannot use remote log storage."));
     }
     Ok(())
 }

@@ -137,7 +137,7 @@ fn create_one(
         return Err(ApiError::new(ResponseError::InvalidTopicException, message));
     }
     let configs = topic_configs(topic)?;
-    topic_config::validate(&configs).map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
+    super::config_change::check_topic_configs(context, name, &configs)?;
 
     let topic_id = placement::topic_id(context.image, rng);
     let partitions = if topic.assignments.is_empty() {

@@ -20,6 +20,7 @@ mod auto_create_topics;
 mod best_log;
 mod bootstrap;
 mod broker_heartbeat;
+mod change_tier;
 mod config_change;
 mod create_acls;
 mod create_partitions;
@@ -67,6 +68,7 @@ use mutation_quota::Allowance;
 pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
 pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
+pub use change_tier::{ChangeTier, TierChange};
 pub use log_reports::LogReports;
 pub use mutation_quota::MutationQuotas;
 pub use topic_name::{
@@ -244,6 +246,8 @@ pub enum Operation {
     },
     /// Removes expired delegation tokens; decided by the controller itself.
     RemoveExpiredTokens,
+    /// A broker changes what the metadata says about remote storage.
+    ChangeTier(ChangeTier),
     /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
     Charged {
         client: QuotaClient,
@@ -293,6 +297,7 @@ pub enum Response {
     RenewDelegationToken(RenewDelegationTokenResponse),
     ExpireDelegationToken(ExpireDelegationTokenResponse),
     RemoveExpiredTokens,
+    ChangeTier,
 }
 
 /// Decides an operation, without a quota.
@@ -341,6 +346,7 @@ fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Al
             delegation_tokens::expire(context, &request, &requester)
         }
         Operation::RemoveExpiredTokens => delegation_tokens::remove_expired(context),
+        Operation::ChangeTier(request) => change_tier::decide(context, &request),
         Operation::Charged { operation, .. } => decide_within(context, *operation, allowance),
     }
 }

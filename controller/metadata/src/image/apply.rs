@@ -6,7 +6,7 @@ use crate::record::{BrokerRegistrationChangeRecord, NO_LEADER_CHANGE, PartitionC
 
 use super::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration,
-    ProducerIdsImage, TopicImage,
+    ProducerIdsImage, REMOTE_STORAGE_ENABLE, TopicImage,
 };
 
 impl MetadataImage {
@@ -48,6 +48,7 @@ impl MetadataImage {
             Record::RemoveTopic(record) => {
                 let topic = self.topics.remove(record.topic_id)?;
                 self.configs.remove(&ConfigResource::topic(Arc::clone(&topic.name)));
+                self.tiers.on_topic_removed(record.topic_id);
             }
             Record::Partition(record) => self.replay_partition(record)?,
             Record::PartitionChange(record) => self.replay_partition_change(record)?,
@@ -56,6 +57,13 @@ impl MetadataImage {
                 let resource_type = ConfigResourceType::from_id(record.resource_type)?;
                 let resource = ConfigResource { resource_type, name: Arc::clone(&record.resource_name) };
                 self.configs.set(resource, Arc::clone(&record.name), record.value.clone());
+                if resource_type == ConfigResourceType::Topic
+                    && &*record.name == REMOTE_STORAGE_ENABLE
+                    && !self.is_tiered(&record.resource_name)
+                    && let Some(topic) = self.topics.by_name(&record.resource_name)
+                {
+                    self.tiers.switch_off(topic.id);
+                }
             }
             Record::RegisterBroker(record) => {
                 self.brokers.by_id.insert(record.broker_id, Arc::new(BrokerRegistration::from(record)));
@@ -98,6 +106,12 @@ impl MetadataImage {
             Record::Cluster(record) => self.cluster = Some(record.clone()),
             Record::Adopted(record) => self.adopted = Some(record.clone()),
             Record::Guard => self.is_guarded = true,
+            Record::Tier(record) => {
+                self.topics.partition_by_id(record.topic_id, record.partition_id)?;
+                self.tiers.by_partition.insert((record.topic_id, record.partition_id), record.tier);
+            }
+            Record::DeletedTier { topic_id, has_objects: true } => _ = self.tiers.deleted.insert(*topic_id),
+            Record::DeletedTier { topic_id, has_objects: false } => _ = self.tiers.deleted.remove(topic_id)?,
             Record::AccessControlEntry(record) => self.acls.insert(record.id, &record.acl)?,
             Record::RemoveAccessControlEntry { id } => self.acls.remove(*id)?,
             Record::UserScramCredential(record) => {

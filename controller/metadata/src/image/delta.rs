@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{ConfigResource, MetadataImage, TopicImage};
 
-/// What changed between two images. ACLs and credentials are not listed: their readers always use the newest image.
+/// What changed between two images. ACLs, credentials and tiers are not listed: their readers always use the newest image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataDelta {
     /// Topics that came, changed or went.

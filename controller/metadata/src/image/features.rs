@@ -29,9 +29,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 0 | what releases without this feature read and write |
 /// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted; markers of several producers share a request |
 /// | 2 | the records `Adopted` and `Guard`, and the guard in `meta.properties` |
+/// | 3 | tiered storage: the records `Tier` and `DeletedTier`, and the operation that writes them |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 2;
+pub const MILENA_VERSION_MAX: i16 = 3;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -104,6 +105,11 @@ impl FeaturesImage {
     /// Whether every broker appends all markers of a request at once. Earlier releases wait for each, so one could come too late.
     pub fn takes_markers_together(&self) -> bool {
         self.milena_version() >= 1
+    }
+
+    /// Whether every node reads the records of tiered storage.
+    pub fn allows_tiering(&self) -> bool {
+        self.milena_version() >= 3
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

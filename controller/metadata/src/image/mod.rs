@@ -16,6 +16,7 @@ mod configs;
 mod credentials;
 mod delta;
 mod features;
+mod tiers;
 mod topics;
 
 use crate::record::{AdoptedRecord, ClusterRecord, ProducerIdsRecord, Record};
@@ -32,6 +33,8 @@ pub use features::{
     LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SHARE_VERSION,
     STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
+pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};
+pub(crate) use tiers::{is_true, pause_removal};
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 
 /// The metadata of a cluster as of one offset.
@@ -65,6 +68,8 @@ pub struct MetadataImage {
     pub delegation_tokens: DelegationTokensImage,
     /// The quotas of users, client ids and addresses.
     pub client_quotas: ClientQuotasImage,
+    /// What is in remote storage.
+    pub tiers: TiersImage,
 }
 
 /// How far producer ids have been handed out.
@@ -103,6 +108,7 @@ impl MetadataImage {
         self.brokers.records(&mut records);
         self.topics.records(&mut records);
         self.configs.records(&mut records);
+        self.tiers.records(&mut records);
         self.acls.records(&mut records);
         self.scram.records(&mut records);
         records.extend(self.delegation_tokens.iter().cloned().map(Record::DelegationToken));

@@ -8,6 +8,7 @@
 
 mod broker;
 mod security;
+mod tier;
 mod topic;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub use broker::{
     UnfenceBrokerRecord, UnregisterBrokerRecord,
 };
 pub use security::{AccessControlEntryRecord, ClientQuotaRecord, UserScramCredentialRecord};
+pub use tier::{Extent, ManifestSummary, Tier, TierRecord};
 pub use topic::{
     ClearElrRecord, LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
     PartitionRecord, RemoveTopicRecord, TopicRecord,
@@ -35,6 +37,8 @@ const FRAME_VERSION: u32 = 1;
 const CLUSTER_RECORD: u32 = 20_000;
 const ADOPTED_RECORD: u32 = 20_001;
 const GUARD_RECORD: u32 = 20_002;
+const TIER_RECORD: u32 = 20_003;
+const DELETED_TIER_RECORD: u32 = 20_004;
 
 /// One configuration value of one resource, or its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,6 +131,12 @@ pub enum Record {
     Adopted(AdoptedRecord),
     /// Every node guards its directories against Apache Kafka. A record of our own.
     Guard,
+    Tier(TierRecord),
+    /// Whether the store may still have objects of a deleted topic. A record of our own.
+    DeletedTier {
+        topic_id: Uuid,
+        has_objects: bool,
+    },
     AccessControlEntry(AccessControlEntryRecord),
     RemoveAccessControlEntry {
         id: Uuid,
@@ -189,6 +199,8 @@ impl Record {
             Record::Cluster(_) => CLUSTER_RECORD,
             Record::Adopted(_) => ADOPTED_RECORD,
             Record::Guard => GUARD_RECORD,
+            Record::Tier(_) => TIER_RECORD,
+            Record::DeletedTier { .. } => DELETED_TIER_RECORD,
         }
     }
 
@@ -207,7 +219,7 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=GUARD_RECORD => Some(0),
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=DELETED_TIER_RECORD => Some(0),
             _ => None,
         }
     }
@@ -266,6 +278,12 @@ impl Record {
                 writer.int64(record.end_offset);
                 writer.int32(record.epoch);
                 writer.array(&record.kept_features, |writer, feature| feature.encode(writer));
+                writer.no_tagged_fields();
+            }
+            Record::Tier(record) => record.encode(&mut writer),
+            Record::DeletedTier { topic_id, has_objects } => {
+                writer.uuid(*topic_id);
+                writer.boolean(*has_objects);
                 writer.no_tagged_fields();
             }
             Record::ClearElr(record) => record.encode(&mut writer),
@@ -381,6 +399,10 @@ impl Record {
                 end(Record::Adopted(AdoptedRecord { end_offset, epoch, kept_features }), reader)?
             }
             GUARD_RECORD => end(Record::Guard, reader)?,
+            TIER_RECORD => Record::Tier(TierRecord::decode(reader)?),
+            DELETED_TIER_RECORD => {
+                end(Record::DeletedTier { topic_id: reader.uuid()?, has_objects: reader.boolean()? }, reader)?
+            }
             unknown => return Err(RecordError::UnknownRecord(unknown)),
         })
     }

@@ -45,10 +45,10 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Replicas whose copying is slowed down on the leaders, as partition:broker pairs, or \"*\" for all. The broker config leader.replication.throttled.rate sets the rate."),
     ConfigDef::new("local.retention.bytes", ConfigType::Long, Some("-2"))
         .valid(Validator::AtLeast(-2))
-        .doc("Most bytes of a partition that stay on local disks when the rest lies in remote storage; -2 means the value of retention.bytes. Tiered storage is not served, so it has no effect."),
+        .doc("Most bytes of a partition that stay on local disks when the rest lies in remote storage; -2 means the value of retention.bytes."),
     ConfigDef::new("local.retention.ms", ConfigType::Long, Some("-2"))
         .valid(Validator::AtLeast(-2))
-        .doc("Time in milliseconds for which records stay on local disks when they also lie in remote storage; -2 means the value of retention.ms. Tiered storage is not served, so it has no effect."),
+        .doc("Time in milliseconds for which records stay on local disks when they also lie in remote storage; -2 means the value of retention.ms."),
     ConfigDef::new("max.compaction.lag.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(1))
         .doc("Longest time in milliseconds for which a record can wait before the log becomes due for compaction."),
@@ -76,11 +76,11 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new("preallocate", ConfigType::Boolean, Some("false"))
         .doc("Whether new segments take their whole size on disk at once. Segments of this broker always grow with their data, so it has no effect."),
     ConfigDef::new("remote.log.copy.disable", ConfigType::Boolean, Some("false"))
-        .doc("Whether copying to remote storage has ended for this topic while what lies there can still be read. Tiered storage is not served, so it has no effect."),
+        .doc("Whether copying to remote storage has ended for this topic while what lies there can still be read."),
     ConfigDef::new("remote.log.delete.on.disable", ConfigType::Boolean, Some("false"))
-        .doc("Whether what lies in remote storage is deleted when remote.storage.enable is turned off. Tiered storage is not served, so it has no effect."),
+        .doc("Whether what lies in remote storage is deleted when remote.storage.enable is turned off."),
     ConfigDef::new("remote.storage.enable", ConfigType::Boolean, Some("false"))
-        .doc("Whether old segments of this topic move to remote storage. Tiered storage is not served, so true is refused."),
+        .doc("Whether old segments of this topic move to remote storage. It needs remote.log.storage.system.enable on all nodes."),
     ConfigDef::new("retention.bytes", ConfigType::Long, Some("-1"))
         .doc("Most bytes of each partition that are kept; older segments are deleted. -1 sets no limit. It counts only with the cleanup policy \"delete\"."),
     ConfigDef::new("retention.ms", ConfigType::Long, Some("604800000"))

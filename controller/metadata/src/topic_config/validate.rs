@@ -27,12 +27,5 @@ pub fn validate(topic: &ConfigMap) -> Result<(), InvalidConfig> {
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if value("remote.storage.enable").and_then(|value| value.as_bool()) == Some(true) {
-        return Err(InvalidConfig(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage."
-                .to_owned(),
-        ));
-    }
     Ok(())
 }

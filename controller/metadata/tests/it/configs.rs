@@ -96,10 +96,6 @@ fn names_are_checked_first_then_values_then_what_they_say_together() {
         &[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")],
         "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)",
     );
-    check_invalid(
-        &[("remote.storage.enable", "true")],
-        "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
-    );
 }
 
 #[test]

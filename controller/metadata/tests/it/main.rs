@@ -36,4 +36,6 @@ mod security;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
+mod tiers;
+#[cfg(test)]
 mod topics;

@@ -25,7 +25,7 @@ pub(crate) fn new_topic(name: &str, num_partitions: i32, replication_factor: i16
         .with_replication_factor(replication_factor)
 }
 
-fn with_configs(topic: CreatableTopic, configs: &[(&str, Option<&str>)]) -> CreatableTopic {
+pub(crate) fn with_configs(topic: CreatableTopic, configs: &[(&str, Option<&str>)]) -> CreatableTopic {
     let config = |(key, value): &(&str, Option<&str>)| {
         CreatableTopicConfig::default().with_name(text(key)).with_value(value.map(text))
     };

@@ -1,0 +1,169 @@
+//! The store of tiered storage: S3, a server that is compatible with it, or a directory that all brokers share.
+//!
+//! Each request runs on a thread of its own. A store that hangs therefore blocks no thread of the runtime and no stop of the
+//! process, and an idle one costs no thread. A request may take effect after its caller has given up.
+
+mod directory;
+mod http;
+mod s3;
+
+use std::fmt::Debug;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::{Semaphore, oneshot};
+
+pub use http::REQUEST_TIMEOUT;
+pub use s3::S3Config;
+
+/// Maximum requests under way, including those that hang.
+const THREADS_MAX: usize = 64;
+/// What is added to the nice value of a thread that uploads, so that clients go first.
+const UPLOAD_NICENESS: i32 = 10;
+
+static REPLACEMENT: OnceLock<Arc<dyn Store>> = OnceLock::new();
+
+/// The outcome of a request.
+pub type Answer<T> = BoxFuture<'static, Result<T, StoreError>>;
+/// Chooses among the names of a listing.
+pub type Filter = Box<dyn Fn(&str) -> bool + Send>;
+
+/// Objects by name. A name is written once, and can be read and listed as soon as its write has succeeded.
+pub trait Store: Send + Sync + Debug {
+    /// Writes an object to stable storage.
+    fn put(&self, name: String, bytes: Bytes) -> Answer<()>;
+    /// Reads an object. A longer one is cut at `bytes_max`.
+    fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes>;
+    /// At most `most` of the `wanted` names below `prefix`, which ends with a slash. They come without the prefix.
+    fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>>;
+    /// Removes objects. A missing one is no error.
+    fn delete(&self, names: Vec<String>) -> Answer<()>;
+}
+
+/// Why a request failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct StoreError {
+    /// The kind of failure.
+    pub kind: Failure,
+    /// The details, without any secret.
+    pub message: String,
+}
+
+/// The kinds of failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// The store works, and lacks the object.
+    NotFound,
+    /// The key is wrong, or lacks a permission.
+    Denied,
+    /// The bucket or the directory does not exist.
+    NoBucket,
+    /// The store cannot be reached, or does not answer in time.
+    NoAnswer,
+    /// Anything else.
+    Other,
+}
+
+impl Failure {
+    /// An error of this kind.
+    pub fn because(self, message: impl ToString) -> StoreError {
+        StoreError { kind: self, message: message.to_string() }
+    }
+}
+
+/// Where a store is.
+#[derive(Debug, Clone)]
+pub enum Location {
+    /// A directory that all brokers share.
+    Directory(PathBuf),
+    /// A bucket.
+    S3(Box<S3Config>),
+}
+
+/// Makes the client of a store. It sends no request.
+///
+/// # Errors
+/// There are no credentials, or the configuration cannot be used.
+pub fn open(location: &Location) -> Result<Arc<dyn Store>, StoreError> {
+    if let Some(replacement) = REPLACEMENT.get() {
+        return Ok(Arc::clone(replacement));
+    }
+    let backend: Arc<dyn Backend> = match location {
+        Location::Directory(root) => Arc::new(directory::Directory::new(root.clone())),
+        Location::S3(config) => Arc::new(s3::S3::open(config)?),
+    };
+    Ok(Arc::new(OnThreads { backend, threads: Arc::new(Semaphore::new(THREADS_MAX)) }))
+}
+
+/// Gives all brokers of this process a simulated store. Only the first call has an effect.
+pub fn replace(store: Arc<dyn Store>) {
+    _ = REPLACEMENT.set(store);
+}
+
+/// The methods of [`Store`] as calls that block.
+trait Backend: Send + Sync + Debug {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError>;
+    fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError>;
+    /// Calls `visit` for each name until it returns false.
+    fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError>;
+    fn delete(&self, names: &[String]) -> Result<(), StoreError>;
+}
+
+#[derive(Debug)]
+struct OnThreads {
+    backend: Arc<dyn Backend>,
+    threads: Arc<Semaphore>,
+}
+
+impl OnThreads {
+    fn run<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&dyn Backend) -> Result<T, StoreError> + Send + 'static,
+    ) -> Answer<T> {
+        let (backend, threads) = (Arc::clone(&self.backend), Arc::clone(&self.threads));
+        Box::pin(async move {
+            let (permit, (done, outcome)) = (threads.acquire_owned().await, oneshot::channel());
+            let run = move || {
+                _ = done.send(request(&*backend));
+                drop(permit);
+            };
+            std::thread::Builder::new()
+                .name("remote-store".to_owned())
+                .spawn(run)
+                .map_err(|error| Failure::Other.because(error))?;
+            outcome.await.map_err(|error| Failure::Other.because(error))?
+        })
+    }
+}
+
+impl Store for OnThreads {
+    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+        self.run(move |backend| {
+            // It also works with the usual priority.
+            _ = rustix::process::nice(UPLOAD_NICENESS);
+            backend.put(&name, bytes)
+        })
+    }
+
+    fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes> {
+        self.run(move |backend| backend.get(&name, bytes_max))
+    }
+
+    fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>> {
+        self.run(move |backend| {
+            let mut names = Vec::new();
+            backend.list(&prefix, &mut |name| {
+                names.extend(wanted(name).then(|| name.to_owned()));
+                names.len() < most
+            })?;
+            Ok(names)
+        })
+    }
+
+    fn delete(&self, names: Vec<String>) -> Answer<()> {
+        self.run(move |backend| backend.delete(&names))
+    }
+}

@@ -1,0 +1,328 @@
+//! A store in a bucket.
+//!
+//! Without a key, `object_store` would ask the cloud's metadata address. So the credentials are chosen here: the configured key,
+//! then that of the environment, and a role only if the operator has allowed it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_jvm::JvmOptions;
+use milena_tls::{Configs, Role, Settings};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpConnector;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use ureq::http::Uri;
+
+use super::http::{BytesMax, Http};
+use super::{Backend, Failure, StoreError};
+
+/// Callers retry, too, and a reader must hear of a failure soon.
+const RETRIES: usize = 2;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The variables that describe a role.
+const OF_ROLES: [&str; 6] = [
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_ROLE_ARN",
+    "AWS_ROLE_SESSION_NAME",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+];
+
+/// A bucket, and how to reach it.
+#[derive(Clone, Default)]
+pub struct S3Config {
+    /// The bucket's name.
+    pub bucket: String,
+    /// Its region.
+    pub region: Option<String>,
+    /// The URL of a server other than that of the region.
+    pub endpoint: Option<String>,
+    /// Whether the bucket is part of the path, and not of the host.
+    pub is_path_style: bool,
+    /// The id of the access key, and its secret.
+    pub key: Option<(String, String)>,
+    /// Whether the role of the instance, the container or the pod may be used.
+    pub may_use_role: bool,
+    /// The `AWS_*` variables of the process.
+    pub environment: BTreeMap<String, String>,
+    /// They name the truststore and the proxy.
+    pub jvm: JvmOptions,
+}
+
+impl fmt::Debug for S3Config {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("S3Config").field("bucket", &self.bucket).finish_non_exhaustive()
+    }
+}
+
+impl S3Config {
+    fn variable(&self, name: &str) -> Option<&str> {
+        self.environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    fn region(&self) -> &str {
+        let of_environment = || self.variable("AWS_REGION").or(self.variable("AWS_DEFAULT_REGION"));
+        self.region.as_deref().or_else(of_environment).unwrap_or("us-east-1")
+    }
+
+    /// The URL of the server. It contains the bucket, unless that is part of the path.
+    fn url(&self) -> Result<Uri, StoreError> {
+        let url = self.endpoint.clone().unwrap_or_else(|| format!("https://s3.{}.amazonaws.com", self.region()));
+        let url = if self.is_path_style { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) };
+        let is_plain =
+            |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+        let parsed = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+        // The library panics at a URL that its own parser refuses.
+        let is_valid = url::Url::parse(&url).is_ok() && !url.contains(['@', '?', '#']);
+        parsed.filter(|_| is_valid && is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
+            Failure::Other.because("the endpoint, the bucket and the region make no valid http or https URL")
+        })
+    }
+
+    fn with_credentials(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, StoreError> {
+        let configured = self.key.as_ref().map(|(id, secret)| ((id.as_str(), secret.as_str()), None));
+        let of_environment = self.variable("AWS_ACCESS_KEY_ID").zip(self.variable("AWS_SECRET_ACCESS_KEY"));
+        let of_environment = of_environment.map(|key| (key, self.variable("AWS_SESSION_TOKEN")));
+        if let Some(((id, secret), token)) = configured.or(of_environment) {
+            // They become headers.
+            if !id.bytes().chain(token.unwrap_or_default().bytes()).all(|byte| byte.is_ascii_graphic()) {
+                return Err(
+                    Failure::Denied.because("the id of the access key or the session token has an invalid character")
+                );
+            }
+            let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
+            return Ok(token.into_iter().fold(builder, AmazonS3Builder::with_token));
+        }
+        if !self.may_use_role {
+            return Err(Failure::Denied.because(
+                "there are no credentials. Set rsm.config.storage.aws.access.key.id and rsm.config.storage.aws.secret.access.key, \
+                 or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or rsm.config.instance.credentials.enable=true",
+            ));
+        }
+        let role = OF_ROLES.iter().filter_map(|name| Some((name.to_lowercase().parse().ok()?, self.variable(name)?)));
+        Ok(role.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+    }
+}
+
+pub(super) struct S3(AmazonS3);
+
+impl fmt::Debug for S3 {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("S3")
+    }
+}
+
+impl S3 {
+    pub(super) fn open(config: &S3Config) -> Result<Self, StoreError> {
+        let url = config.url()?;
+        let tls = (url.scheme_str() == Some("https") || config.may_use_role)
+            .then(|| Configs::load(&Settings::read_under(&BTreeMap::new(), &config.jvm, Role::Https)?));
+        let proxy = url.host().and_then(|host| config.jvm.https_proxy(host));
+        let proxy = proxy.map(|(host, port)| ureq::Proxy::new(&format!("http://{host}:{port}")));
+        let tls = tls.transpose().map_err(|error| Failure::Other.because(error))?;
+        Self::with(config, Http::new(tls, proxy.transpose().map_err(|error| Failure::Other.because(error))?))
+    }
+
+    fn with(config: &S3Config, connector: impl HttpConnector) -> Result<Self, StoreError> {
+        let url = config.url()?;
+        let builder = AmazonS3Builder::new()
+            .with_bucket_name(&config.bucket)
+            .with_region(config.region())
+            .with_endpoint(url.to_string().trim_end_matches('/'))
+            .with_virtual_hosted_style_request(!config.is_path_style)
+            // TLS protects the body, and its SHA-256 would be most of an upload's work.
+            .with_unsigned_payload(url.scheme_str() == Some("https"))
+            .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() })
+            .with_http_connector(connector);
+        config.with_credentials(builder)?.build().map(Self).map_err(|error| explained(&error))
+    }
+}
+
+impl Backend for S3 {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
+        run(async { self.0.put(&Path::parse(name)?, bytes.into()).await.map(drop) })
+    }
+
+    fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        let mut options = GetOptions::default();
+        options.extensions.insert(BytesMax(bytes_max));
+        run(async { self.0.get_opts(&Path::parse(name)?, options).await?.bytes().await })
+    }
+
+    fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError> {
+        run(async {
+            let mut objects = self.0.list(Some(&Path::parse(prefix)?));
+            while let Some(object) = objects.try_next().await? {
+                if object.location.as_ref().strip_prefix(prefix).is_some_and(|name| !visit(name)) {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(Path::parse(name)?)).collect();
+        run(async {
+            let mut removed = self.0.delete_stream(stream::iter(paths).boxed());
+            while removed.try_next().await?.is_some() {}
+            Ok(())
+        })
+    }
+}
+
+/// Runs a request on this thread. Only the pauses between its attempts need a runtime.
+fn run<T>(request: impl Future<Output = object_store::Result<T>>) -> Result<T, StoreError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    runtime.map_err(|error| Failure::Other.because(error))?.block_on(request).map_err(|error| explained(&error))
+}
+
+/// Classifies an error by the text that [`Http`] puts in the place of its body. The query of a URL may contain a token.
+fn explained(error: &object_store::Error) -> StoreError {
+    let text = error.to_string();
+    let kind = match error {
+        _ if text.contains(" NoSuchBucket]") => Failure::NoBucket,
+        _ if text.contains("[403 ") || text.contains("[401 ") => Failure::Denied,
+        object_store::Error::NotFound { .. } => Failure::NotFound,
+        _ if text.contains("HTTP error") => Failure::NoAnswer,
+        _ => Failure::Other,
+    };
+    let words: Vec<&str> = text.split_whitespace().filter_map(|word| word.split('?').next()).collect();
+    kind.because(words.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    fn config(port: u16, variables: &[(&str, &str)]) -> S3Config {
+        S3Config {
+            bucket: "bucket".to_owned(),
+            endpoint: Some(format!("http://127.0.0.1:{port}")),
+            is_path_style: true,
+            environment: variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+            ..S3Config::default()
+        }
+    }
+
+    /// Reads an object from a server on loopback that gives these answers. Returns the outcome and the heads of the requests.
+    fn get(config: impl FnOnce(u16) -> S3Config, answers: &[(u16, &str)]) -> (Result<Bytes, StoreError>, Vec<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let store = S3::with(&config(listener.local_addr().unwrap().port()), Http::new(None, None)).unwrap();
+        let answer = |(status, body): &(u16, &str)| {
+            let (mut socket, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+            let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+            let length = body.len();
+            write!(
+                socket,
+                "HTTP/1.1 {status} X\r\nConnection: close\r\nETag: x\r\nContent-Length: {length}\r\n\r\n{body}"
+            )
+            .unwrap();
+            head
+        };
+        std::thread::scope(|scope| {
+            let server = scope.spawn(|| answers.iter().map(answer).collect());
+            (store.get("a/b", 8), server.join().unwrap())
+        })
+    }
+
+    const KEY: [(&str, &str); 3] = [
+        ("AWS_ACCESS_KEY_ID", "id-of-env"),
+        ("AWS_SECRET_ACCESS_KEY", "hidden"),
+        ("AWS_SESSION_TOKEN", "hidden-token"),
+    ];
+
+    #[test]
+    fn without_a_key_the_store_is_refused_unless_a_role_is_allowed() {
+        let refusal = S3::with(&config(1, &[("AWS_ROLE_ARN", "role")]), Http::new(None, None)).unwrap_err();
+        assert!(refusal.message.contains("there are no credentials"), "{refusal}");
+    }
+
+    #[test]
+    fn the_configured_key_goes_before_that_of_the_environment() {
+        let (object, heads) = get(|port| config(port, &KEY), &[(200, "bytes")]);
+        assert_eq!(object.unwrap(), "bytes");
+        assert!(heads[0].starts_with("GET /bucket/a/b ") && heads[0].contains("Credential=id-of-env/"), "{heads:?}");
+
+        let key = Some(("id-of-file".to_owned(), "hidden".to_owned()));
+        let (_, heads) = get(|port| S3Config { key, ..config(port, &KEY) }, &[(200, "")]);
+        assert!(heads[0].contains("Credential=id-of-file/") && !heads[0].contains("hidden"), "{heads:?}");
+    }
+
+    /// The connector opens no socket, so no mistake here can reach a real provider of credentials.
+    #[test]
+    fn a_role_is_asked_for_where_the_environment_says() {
+        use futures_util::future::BoxFuture;
+        use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
+
+        #[derive(Debug)]
+        struct Nowhere;
+        impl HttpConnector for Nowhere {
+            fn connect(&self, _: &object_store::ClientOptions) -> object_store::Result<HttpClient> {
+                Ok(HttpClient::new(Nowhere))
+            }
+        }
+        impl HttpService for Nowhere {
+            fn call<'this: 'call, 'call>(
+                &'this self,
+                request: HttpRequest,
+            ) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
+                let error = HttpError::new_boxed(HttpErrorKind::Unknown, format!("asked {}", request.uri()).into());
+                Box::pin(async { Err(error) })
+            }
+        }
+
+        let token = tempfile::NamedTempFile::new().unwrap();
+        let variables = [
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://127.0.0.1:1/role?token=hidden"),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token.path().to_str().unwrap()),
+        ];
+        let store = S3::with(&S3Config { may_use_role: true, ..config(1, &variables) }, Nowhere).unwrap();
+        let message = store.get("a", 8).unwrap_err().message;
+        assert!(message.contains("asked http://127.0.0.1:1/role") && !message.contains("hidden"), "{message}");
+    }
+
+    #[test]
+    fn errors_have_their_kind_and_no_secret() {
+        for (status, code, kind) in [
+            (403, "SignatureDoesNotMatch", Failure::Denied),
+            (404, "NoSuchBucket", Failure::NoBucket),
+            (404, "NoSuchKey", Failure::NotFound),
+            (400, "InvalidRequest", Failure::Other),
+        ] {
+            let body = format!("<Error><Code>{code}</Code><CanonicalRequest>hidden-token</CanonicalRequest></Error>");
+            let error = get(|port| config(port, &KEY), &[(status, &body)]).0.unwrap_err();
+            assert_eq!(error.kind, kind, "{error}");
+            assert!(error.message.contains(code) && !error.message.contains("hidden"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_object_that_has_grown_is_cut() {
+        assert_eq!(get(|port| config(port, &KEY), &[(200, "12345678 and more")]).0.unwrap(), "12345678");
+    }
+
+    #[test]
+    fn a_request_to_slow_down_is_repeated() {
+        assert_eq!(get(|port| config(port, &KEY), &[(503, ""), (200, "bytes")]).0.unwrap(), "bytes");
+    }
+
+    #[test]
+    fn an_endpoint_that_is_no_plain_url_is_refused() {
+        for endpoint in
+            ["127.0.0.1:1", "ftp://127.0.0.1", "http://user:hidden@127.0.0.1", "http://127.0.0.1:99999", "http:// "]
+        {
+            let error = S3Config { endpoint: Some(endpoint.to_owned()), ..config(1, &KEY) }.url().unwrap_err();
+            assert!(!error.message.contains("hidden"));
+        }
+    }
+}

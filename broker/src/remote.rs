@@ -1,0 +1,298 @@
+//! This broker's access to the remote store: requests with their limits and counts, and caches of what was read.
+//!
+//! It knows objects and tiers, and no partition. `tiering` has the duties of a leader; `read` serves consumers and followers.
+
+mod cache;
+mod chunk;
+mod health;
+mod limits;
+mod read;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use milena_client::activity::StoreState;
+use milena_metrics::Meter;
+use milena_net::store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store, StoreError};
+use milena_protocol::kafka_uuid;
+use milena_storage::disk::Disk;
+use milena_storage::env::Clock;
+use milena_tier::{CHUNK_BYTES, Catalog, Damaged, Kind, Manifest, Object, ObjectId, SegmentIndex};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::config::{LiveConfig, RemoteConfig};
+use cache::Cache;
+pub use chunk::CachedChunk;
+use chunk::ChunkFiles;
+use health::Health;
+use limits::Pace;
+pub(crate) use limits::{Gate, Inside};
+pub(crate) use read::Wake;
+
+/// The memory for cached catalogs, and again for cached indexes.
+const LISTS_BYTES_MAX: u64 = 16 << 20;
+const LISTS_MAX: usize = 4_096;
+/// A longer manifest or page is damaged. This is enough for 100 million segments.
+const MANIFEST_BYTES_MAX: u64 = 4 << 20;
+/// An empty directory or another bucket lacks this object. Its content does not matter.
+const MARKER: &str = "store";
+/// The cache may hold at least this many small chunks.
+const CHUNKS_MIN: usize = 16;
+/// Pages of a manifest that are read at once.
+const PAGES_AT_ONCE: usize = 8;
+/// Names in one request to remove objects. It is S3's limit.
+const NAMES_AT_ONCE: usize = 1_000;
+/// A listing takes many requests.
+const LIST_TIMEOUT: Duration = Duration::from_mins(10);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+
+/// Why something cannot be read from the tier, or written to it.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum TierError {
+    /// It is not in the cache, and the caller does not wait.
+    #[error("the download has not ended")]
+    NotYet,
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store has other bytes than were written.
+    #[error(transparent)]
+    Damaged(#[from] Damaged),
+    /// This broker failed.
+    #[error("{0}")]
+    Local(String),
+}
+
+impl TierError {
+    /// Whether the store works, and has lost the object.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(self, Self::Damaged(_) | Self::Store(StoreError { kind: Failure::NotFound, .. }))
+    }
+
+    fn local(error: impl ToString) -> Self {
+        Self::Local(error.to_string())
+    }
+}
+
+/// A partition, by its topic's id and its index.
+pub(crate) type Place = (Uuid, i32);
+
+/// One kind of request to the store.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) requests: Meter,
+    pub(crate) errors: Meter,
+    pub(crate) bytes: Meter,
+}
+
+/// The remote store of this broker.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    store: Arc<dyn Store>,
+    /// `key.prefix` and the cluster's id, with a slash.
+    root: String,
+    live: Arc<LiveConfig>,
+    clock: Arc<dyn Clock>,
+    catalogs: Cache<(Place, ObjectId), Catalog>,
+    indexes: Cache<(Place, ObjectId), SegmentIndex>,
+    chunks: Cache<(Place, Object), CachedChunk>,
+    files: Arc<ChunkFiles>,
+    /// The downloads that nobody awaits.
+    pending: Mutex<BTreeSet<(Place, read::Download)>>,
+    readers: Gate,
+    copy_pace: Pace,
+    fetch_pace: Pace,
+    pub(crate) copies: Counts,
+    pub(crate) fetches: Counts,
+    pub(crate) deletions: Counts,
+    health: Mutex<Health>,
+    last_warning: Mutex<Option<Duration>>,
+}
+
+impl Remote {
+    /// The cache lies in `log_dir` unless `config` names a directory. It keeps at most `files_max` files open.
+    pub(crate) fn new(
+        store: Arc<dyn Store>,
+        config: &RemoteConfig,
+        cluster_id: &str,
+        live: Arc<LiveConfig>,
+        clock: Arc<dyn Clock>,
+        (disk, log_dir, files_max): (Arc<dyn Disk>, PathBuf, usize),
+    ) -> Arc<Self> {
+        let chunks_max = ((config.cache_bytes / CHUNK_BYTES as u64) as usize).min(files_max).max(CHUNKS_MIN);
+        Arc::new(Self {
+            store,
+            root: format!("{}{cluster_id}/", config.key_prefix),
+            live,
+            health: Mutex::new(Health::new(clock.now())),
+            clock,
+            catalogs: Cache::new(LISTS_BYTES_MAX, LISTS_MAX, |catalog| size_of_val(&catalog.segments[..]) as u64),
+            indexes: Cache::new(LISTS_BYTES_MAX, LISTS_MAX, |index| {
+                (size_of_val(&index.chunks[..]) + size_of_val(&index.aborted[..]) + index.producers.len()) as u64
+            }),
+            chunks: Cache::new(config.cache_bytes, chunks_max, CachedChunk::weight),
+            files: Arc::new(ChunkFiles::new(disk, config.cache_dir.clone().unwrap_or(log_dir), config.cache_bytes)),
+            pending: Mutex::default(),
+            readers: Gate::default(),
+            copy_pace: Pace::default(),
+            fetch_pace: Pace::default(),
+            copies: Counts::default(),
+            fetches: Counts::default(),
+            deletions: Counts::default(),
+            last_warning: Mutex::default(),
+        })
+    }
+
+    /// The beginning of the names of a topic's objects.
+    pub(crate) fn topic_prefix(&self, topic_id: Uuid) -> String {
+        format!("{}{}/", self.root, kafka_uuid::encode(topic_id))
+    }
+
+    /// The beginning of the names of a partition's objects.
+    pub(crate) fn prefix(&self, (topic_id, index): Place) -> String {
+        format!("{}{index}/", self.topic_prefix(topic_id))
+    }
+
+    pub(crate) fn name(&self, place: Place, object: Object) -> String {
+        format!("{}{object}", self.prefix(place))
+    }
+
+    /// Whether an empty replica skips all that is tiered (KIP-1023).
+    pub(crate) fn begins_at_the_end(&self) -> bool {
+        self.live.settings().follower_fetch_last_tiered_offset_enable
+    }
+
+    /// `remote.fetch.max.wait.ms`
+    pub(crate) fn fetch_wait(&self) -> Duration {
+        Duration::from_millis(self.live.settings().remote_fetch_max_wait_ms as u64)
+    }
+
+    /// Waits until `bytes` more may be uploaded.
+    pub(crate) async fn pace_upload(&self, bytes: usize) {
+        self.copy_pace.admit(bytes, || self.live.settings().remote_log_manager_copy_max_bytes_per_second).await;
+    }
+
+    pub(crate) async fn put(&self, place: Place, object: Object, bytes: Bytes) -> Result<(), StoreError> {
+        let (size, request) = (bytes.len(), self.store.put(self.name(place, object), bytes));
+        self.ask(Some(&self.copies), REQUEST_TIMEOUT, request).await?;
+        self.copies.bytes.add(size as u64);
+        Ok(())
+    }
+
+    async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
+        // With one byte more, the end of the answer is read, and its connection is used again.
+        let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
+        let bytes = self.ask(Some(&self.fetches), REQUEST_TIMEOUT, request).await?;
+        self.fetches.bytes.add(bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    /// As [`Store::list`], after a probe: a store that hangs is noticed long before a listing would time out.
+    pub(crate) async fn list(&self, prefix: String, wanted: Filter, most: usize) -> Result<Vec<String>, StoreError> {
+        if self.health.lock().state != StoreState::Ok {
+            self.probe().await?;
+        }
+        self.ask(None, LIST_TIMEOUT, self.store.list(prefix, wanted, most)).await
+    }
+
+    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        for names in names.chunks(NAMES_AT_ONCE) {
+            self.ask(Some(&self.deletions), REQUEST_TIMEOUT, self.store.delete(names.to_vec())).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds out whether the store works, by a listing without objects.
+    pub(crate) async fn probe(&self) -> Result<(), StoreError> {
+        let request = self.store.list(format!("{}probe/", self.root), Box::new(|_| true), 1);
+        self.ask(None, REQUEST_TIMEOUT, request).await.map(drop)
+    }
+
+    /// Checks that this is the store of the cluster's tiers. While there are none, the store is marked as that.
+    pub(crate) async fn check_marker(&self, has_manifests: bool) -> Result<(), StoreError> {
+        let name = format!("{}{MARKER}", self.root);
+        let outcome = match self.ask(None, REQUEST_TIMEOUT, self.store.get(name.clone(), 1 << 10)).await {
+            Err(error) if error.kind != Failure::NotFound => return Err(error),
+            Err(_) if has_manifests => Err(Failure::NoBucket.because(format_args!(
+                "{name} is missing: the store is not mounted, or is not the one that has this cluster's records"
+            ))),
+            Err(_) => {
+                let text = Bytes::from_static(b"Milena writes segments only to a store that has this object.\n");
+                self.ask(None, REQUEST_TIMEOUT, self.store.put(name, text)).await
+            }
+            Ok(_) if self.health.lock().state != StoreState::NoBucket => return Ok(()),
+            Ok(_) => Ok(()),
+        };
+        self.health.lock().note(outcome.as_ref().err(), true, self.clock.now());
+        outcome
+    }
+
+    async fn ask<T>(&self, counts: Option<&Counts>, timeout: Duration, request: Answer<T>) -> Result<T, StoreError> {
+        let late = |_| Err(Failure::NoAnswer.because(format_args!("no answer within {} s", timeout.as_secs())));
+        let outcome = tokio::time::timeout(timeout, request).await.unwrap_or_else(late);
+        if let Some(counts) = counts {
+            counts.requests.add(1);
+            counts.errors.add(outcome.is_err().into());
+        }
+
+        let is_write = counts.is_some_and(|counts| std::ptr::eq(counts, &raw const self.copies));
+        self.health.lock().note(outcome.as_ref().err(), is_write, self.clock.now());
+        outcome
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        self.health.lock().report(self.clock.now())
+    }
+
+    /// A leader cannot go on, because the store has lost an object.
+    pub(crate) fn note_loss(&self, message: String) {
+        self.health.lock().note_loss(message, self.clock.now());
+    }
+
+    /// Logs a failure, unless another one was logged within the last minute.
+    pub(crate) fn warn(&self, what: std::fmt::Arguments<'_>) {
+        let (now, mut last) = (self.clock.monotonic(), self.last_warning.lock());
+        if last.is_none_or(|last| now >= last + WARNING_INTERVAL) {
+            *last = Some(now);
+            tracing::warn!(target: "kafka.log.remote.RemoteLogManager", "{what}");
+        }
+    }
+
+    /// Reads a manifest and its pages, past the cache.
+    pub(crate) async fn load_catalog(&self, place: Place, id: ObjectId) -> Result<Catalog, TierError> {
+        let manifest = Manifest::decode(id, &self.get(place, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await?)?;
+        let mut pages = Vec::new();
+        for some in manifest.pages().chunks(PAGES_AT_ONCE) {
+            pages.extend(try_join_all(some.iter().map(|page| self.get(place, *page, MANIFEST_BYTES_MAX))).await?);
+        }
+        Ok(manifest.with_pages(&pages)?)
+    }
+
+    /// The catalog of a committed manifest.
+    pub(crate) async fn catalog(&self, place: Place, id: ObjectId) -> Result<Arc<Catalog>, TierError> {
+        self.catalogs.get((place, id), self.load_catalog(place, id)).await
+    }
+
+    /// Keeps a catalog that this broker has just committed, in the place of the older ones.
+    pub(crate) fn keep_catalog(&self, place: Place, id: ObjectId, catalog: Catalog) {
+        self.catalogs.remove((place, ObjectId::default())..(place, id));
+        self.catalogs.insert((place, id), catalog);
+    }
+
+    /// Forgets what was not used for some minutes.
+    pub(crate) fn forget_idle(&self) {
+        self.catalogs.forget_idle();
+        self.indexes.forget_idle();
+        self.chunks.forget_idle();
+    }
+
+    /// Gives the room of the cached chunks back to a full disk.
+    pub(crate) fn make_room(&self) {
+        self.chunks.forget_if(CachedChunk::is_on_disk);
+    }
+}

@@ -1,0 +1,93 @@
+//! Whether the store works, for the doctor and the metrics.
+
+use milena_client::activity::StoreState;
+use milena_net::store::{Failure, StoreError};
+use milena_protocol::Timestamp;
+
+/// A refused write and a loss count for this long, whatever other requests show. By default, uploads are repeated more often.
+const REFUSAL_MS: Timestamp = 60_000;
+
+/// The outcome of the last requests.
+#[derive(Debug, Clone)]
+pub(crate) struct Health {
+    pub(crate) state: StoreState,
+    pub(crate) error: String,
+    pub(crate) since: Timestamp,
+    /// When the store refused a write, unless it has taken one since.
+    refused_at: Option<Timestamp>,
+    /// The last loss that has stopped a leader, and when it did.
+    loss: Option<(String, Timestamp)>,
+}
+
+impl Health {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self { state: StoreState::Unknown, error: String::new(), since: now, refused_at: None, loss: None }
+    }
+
+    /// A store that answers counts as failed while a loss stops a leader.
+    pub(super) fn report(&self, now: Timestamp) -> Self {
+        match &self.loss {
+            Some((error, time)) if self.state == StoreState::Ok && (*time..time + REFUSAL_MS).contains(&now) => {
+                Self { state: StoreState::Failed, error: error.clone(), since: *time, ..self.clone() }
+            }
+            _ => self.clone(),
+        }
+    }
+
+    pub(super) fn note_loss(&mut self, message: String, now: Timestamp) {
+        self.loss = Some((message, now));
+    }
+
+    /// A request has ended.
+    pub(super) fn note(&mut self, error: Option<&StoreError>, is_write: bool, now: Timestamp) {
+        let state = match error.map(|error| error.kind) {
+            None | Some(Failure::NotFound) => StoreState::Ok,
+            Some(Failure::Denied) => StoreState::Denied,
+            Some(Failure::NoBucket) => StoreState::NoBucket,
+            Some(Failure::NoAnswer) => StoreState::NoAnswer,
+            Some(Failure::Other) => StoreState::Failed,
+        };
+        if is_write {
+            self.refused_at = (!matches!(state, StoreState::Ok | StoreState::NoAnswer)).then_some(now);
+        }
+        if state == StoreState::Ok && self.refused_at.is_some_and(|time| (time..time + REFUSAL_MS).contains(&now)) {
+            return;
+        }
+
+        if state != self.state {
+            (self.state, self.since) = (state, now);
+        }
+        self.error = error.filter(|_| state != StoreState::Ok).map(ToString::to_string).unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each probe hid that the key may read and not write.
+    #[test]
+    fn a_read_does_not_clear_a_refused_write() {
+        let mut health = Health::new(0);
+        for (failure, is_write, now, expected) in [
+            (Some(Failure::NoAnswer), true, 1, StoreState::NoAnswer),
+            (Some(Failure::NotFound), false, 2, StoreState::Ok),
+            (Some(Failure::Denied), true, 3, StoreState::Denied),
+            (None, false, 4, StoreState::Denied),
+            (None, true, 5, StoreState::Ok),
+            (Some(Failure::Other), true, 6, StoreState::Failed),
+            (None, false, 6 + REFUSAL_MS, StoreState::Ok),
+        ] {
+            health.note(failure.map(|failure| failure.because("reason")).as_ref(), is_write, now);
+            assert_eq!((health.state, health.error.is_empty()), (expected, expected == StoreState::Ok), "at {now}");
+        }
+    }
+
+    #[test]
+    fn a_loss_shows_for_a_while_although_writes_succeed() {
+        let mut health = Health::new(0);
+        health.note_loss("lost".to_owned(), 1);
+        health.note(None, true, 2);
+        assert_eq!([3, 1 + REFUSAL_MS].map(|now| health.report(now).state), [StoreState::Failed, StoreState::Ok]);
+    }
+}

@@ -1,0 +1,256 @@
+//! Finds records in the tier: by offset for consumers, by time for ListOffsets, and the producers for a replica that restarts.
+//!
+//! A Fetch never waits here. It gets what the caches have, or `NotYet` and a call when its download has ended. That download
+//! goes on after the Fetch was answered, so a slow store still makes progress.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use milena_metadata::record::Tier;
+use milena_protocol::file_range::FileRange;
+use milena_protocol::{Offset, Timestamp};
+use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in};
+use milena_tier::{CHUNK_BYTES, Catalog, Kind, ObjectId, Segment, SegmentIndex};
+
+use super::{CachedChunk, Place, Remote, TierError};
+
+/// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
+const CHUNKS_AHEAD: usize = 6;
+
+/// Tells those who got `NotYet` to ask again.
+pub(crate) type Wake = Box<dyn FnOnce() + Send>;
+
+/// What a task downloads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Download {
+    Records(Offset),
+    Producers(Offset),
+    /// A chunk of the segment that serves this offset.
+    Ahead(Offset, u32),
+}
+
+/// Planned batches of a cached chunk.
+#[derive(Debug)]
+pub(crate) struct TierRange {
+    pub(crate) range: FileRange,
+    pub(crate) chunk: Arc<CachedChunk>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
+}
+
+/// The segment that serves an offset.
+fn segment_of(catalog: &Catalog, offset: Offset) -> Result<Segment, TierError> {
+    let segment = catalog.from(offset).first().filter(|segment| segment.base <= offset);
+    segment.copied().ok_or_else(|| lacks(offset))
+}
+
+fn lacks(offset: Offset) -> TierError {
+    TierError::local(format_args!("the manifest has no segment for offset {offset}"))
+}
+
+impl Remote {
+    /// Plans a read at an offset of `tier`. `None` if the first batch does not fit. Chunks below `local_start` are read ahead.
+    pub(crate) fn plan(
+        self: &Arc<Self>,
+        (place, tier, local_start): (Place, &Tier, Offset),
+        offset: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+        wake: impl FnOnce() -> Wake,
+    ) -> Result<Option<TierRange>, TierError> {
+        let cached = self.cached_index(place, tier, offset).and_then(|(catalog, segment, index)| {
+            let number = index.chunk_of(offset);
+            let chunk = self.chunks.peek((place, segment.id.object(Kind::Chunk(number))))?;
+            if chunk.is_damaged() { Err(TierError::NotYet) } else { Ok((catalog, index, number, chunk)) }
+        });
+        if matches!(cached, Err(TierError::NotYet)) {
+            self.download(place, *tier, Download::Records(offset), Some(wake()));
+        }
+        let (catalog, index, number, chunk) = cached?;
+
+        let Some((range, end)) = chunk.plan(offset, max_bytes, min_one_batch)? else { return Ok(None) };
+        if !chunk.is_read.swap(true, Ordering::Relaxed) {
+            let segments = catalog.from(offset).iter().take_while(|segment| segment.base < local_start);
+            let chunks = segments.flat_map(|segment| (0..segment.chunks).map(move |number| (segment, number)));
+            // A reader that takes a chunk which was read ahead is a sequential one.
+            self.read_ahead(
+                place,
+                tier,
+                chunks.skip(number as usize + 1).take(if chunk.is_ahead { CHUNKS_AHEAD } else { 1 }),
+            );
+        }
+        Ok(Some(TierRange { range, chunk, aborted: index.aborted_in(offset, end) }))
+    }
+
+    /// The first end of a segment at or behind `offset`, and the producers there.
+    pub(crate) fn cached_producers(
+        self: &Arc<Self>,
+        place: Place,
+        tier: &Tier,
+        offset: Offset,
+        wake: impl FnOnce() -> Wake,
+    ) -> Result<(Offset, Bytes), TierError> {
+        let cached = self.cached_index(place, tier, offset - 1);
+        if matches!(cached, Err(TierError::NotYet)) {
+            self.download(place, *tier, Download::Producers(offset - 1), Some(wake()));
+        }
+        cached.map(|(_, segment, index)| (segment.extent.end, index.producers.clone()))
+    }
+
+    /// The producers at the end of the tier.
+    pub(crate) async fn last_producers(&self, place: Place, tier: &Tier) -> Result<Bytes, TierError> {
+        let segment = self.segment(place, tier, tier.end() - 1).await?;
+        Ok(self.index(place, &segment).await?.producers.clone())
+    }
+
+    /// The first record with `timestamp` or a later one, in the segments that begin below `local_start`.
+    pub(crate) async fn search(
+        &self,
+        (place, tier, local_start): (Place, &Tier, Offset),
+        timestamp: Timestamp,
+    ) -> Result<Option<TimestampOffset>, TierError> {
+        let may_have_it = tier.manifest.is_some_and(|it| it.max_timestamp >= timestamp) && tier.start < local_start;
+        let Some(id) = ObjectId::of_manifest(tier).filter(|_| may_have_it) else { return Ok(None) };
+        let (catalog, start) = (self.catalog(place, id).await?, tier.start);
+
+        for segment in catalog.from(start) {
+            if segment.base >= local_start || segment.max_timestamp < timestamp {
+                continue;
+            }
+            let index = self.index(place, segment).await?;
+            for (number, entry) in (0..).zip(&index.chunks) {
+                if entry.end <= start || entry.max_timestamp < timestamp {
+                    continue;
+                }
+                let chunk = self.chunk(place, segment, number, false).await?;
+                let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
+                let search =
+                    move || first_record_in(&chunk.bytes()?, &chunk.path(), timestamp, start).map_err(TierError::local);
+                if let Some(found) = crate::env::spawn_blocking(search).await.map_err(TierError::local)?? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The largest timestamp of the batches from the log start on. That of the manifest may belong to a deleted record.
+    pub(crate) async fn max_timestamp(&self, place: Place, tier: &Tier) -> Result<Timestamp, TierError> {
+        let (start, Some(id)) = (tier.start, ObjectId::of_manifest(tier)) else { return Ok(-1) };
+        let catalog = self.catalog(place, id).await?;
+        let Some((first, others)) = catalog.from(start).split_first() else { return Ok(-1) };
+        let index = self.index(place, first).await?;
+        let number = index.chunk_of(start);
+        let chunk = self.chunk(place, first, number, false).await?;
+        let bytes = crate::env::spawn_blocking(move || chunk.bytes()).await.map_err(TierError::local)??;
+
+        let of_batches = batch_headers(&bytes).filter(|it| it.last_offset() >= start).map(|it| it.max_timestamp);
+        let of_chunks = index.chunks.iter().skip(number as usize + 1).map(|it| it.max_timestamp);
+        Ok(of_batches.chain(of_chunks).chain(others.iter().map(|it| it.max_timestamp)).max().unwrap_or(-1))
+    }
+
+    /// An older catalog serves the offsets that it has. Otherwise frequent commits could outrun every download.
+    fn older_catalog(&self, place: Place, tier: &Tier, id: ObjectId, offset: Offset) -> Option<Arc<Catalog>> {
+        let first = ObjectId { version: tier.first_version.min(id.version), ..ObjectId::default() };
+        self.catalogs.last_in((place, first.min(id))..=(place, id)).filter(|catalog| catalog.end > offset)
+    }
+
+    fn cached_index(
+        &self,
+        place: Place,
+        tier: &Tier,
+        offset: Offset,
+    ) -> Result<(Arc<Catalog>, Segment, Arc<SegmentIndex>), TierError> {
+        let id = ObjectId::of_manifest(tier).ok_or_else(|| lacks(offset))?;
+        let catalog =
+            self.older_catalog(place, tier, id, offset).map_or_else(|| self.catalogs.peek((place, id)), Ok)?;
+        let segment = segment_of(&catalog, offset)?;
+        Ok((catalog, segment, self.indexes.peek((place, segment.id))?))
+    }
+
+    async fn segment(&self, place: Place, tier: &Tier, offset: Offset) -> Result<Segment, TierError> {
+        let id = ObjectId::of_manifest(tier).ok_or_else(|| lacks(offset))?;
+        match self.older_catalog(place, tier, id, offset) {
+            Some(catalog) => segment_of(&catalog, offset),
+            None => segment_of(&*self.catalog(place, id).await?, offset),
+        }
+    }
+
+    async fn index(&self, place: Place, segment: &Segment) -> Result<Arc<SegmentIndex>, TierError> {
+        let id = segment.id;
+        let load = async {
+            Ok(SegmentIndex::decode(id, &self.get(place, id.object(Kind::Index), segment.index_bytes).await?)?)
+        };
+        self.indexes.get((place, id), load).await
+    }
+
+    async fn chunk(
+        &self,
+        place: Place,
+        segment: &Segment,
+        number: u32,
+        is_ahead: bool,
+    ) -> Result<Arc<CachedChunk>, TierError> {
+        let (object, index) = (segment.id.object(Kind::Chunk(number)), self.index(place, segment).await?);
+        let load = async {
+            let entry = *index.chunks.get(number as usize).ok_or(object.damaged("its index does not list it"))?;
+            let _reader = self.readers.enter(|| self.live.settings().remote_log_reader_threads).await;
+            let (bytes, files) = (self.get(place, object, entry.bytes.into()).await?, Arc::clone(&self.files));
+            self.fetch_pace
+                .admit(bytes.len(), || self.live.settings().remote_log_manager_fetch_max_bytes_per_second)
+                .await;
+            let keep = move || entry.check(object, &bytes).map(|()| files.keep(object, bytes, is_ahead));
+            Ok(crate::env::spawn_blocking(keep).await.map_err(TierError::local)??)
+        };
+        self.chunks.forget_if(CachedChunk::is_damaged);
+        self.chunks.get((place, object), load).await
+    }
+
+    /// Unread chunks take at most half of the cache, or many readers would evict each other's.
+    fn read_ahead<'a>(self: &Arc<Self>, place: Place, tier: &Tier, chunks: impl Iterator<Item = (&'a Segment, u32)>) {
+        let unread = self.chunks.count(|chunk| chunk.is_ahead && !chunk.is_read.load(Ordering::Relaxed));
+        let pending = self.pending.lock().len();
+        let capacity = self.chunks.count_max.min((self.chunks.weight_max / CHUNK_BYTES as u64) as usize);
+        let threads = self.live.settings().remote_log_reader_threads as usize;
+        let room = (capacity / 2).saturating_sub(unread).min(threads).saturating_sub(pending);
+        let is_cached = |(segment, number): &(&Segment, u32)| {
+            self.chunks.contains((place, segment.id.object(Kind::Chunk(*number))))
+        };
+        for (segment, number) in chunks.filter(|chunk| !is_cached(chunk)).take(room) {
+            self.download(place, *tier, Download::Ahead(segment.extent.end - 1, number), None);
+        }
+    }
+
+    /// Starts a task, unless it runs or too many do. The task ends with the timeouts of its requests.
+    fn download(self: &Arc<Self>, place: Place, tier: Tier, download: Download, wake: Option<Wake>) {
+        let mut pending = self.pending.lock();
+        if pending.len() >= self.live.settings().remote_log_reader_max_pending_tasks as usize
+            || !pending.insert((place, download))
+        {
+            return;
+        }
+        drop(pending);
+
+        let remote = Arc::clone(self);
+        tokio::spawn(async move {
+            if let Err(error) = remote.load(place, &tier, download).await {
+                remote.warn(format_args!("cannot read {} from remote storage: {error}", remote.prefix(place)));
+            }
+            remote.pending.lock().remove(&(place, download));
+            if let Some(wake) = wake {
+                wake();
+            }
+        });
+    }
+
+    async fn load(&self, place: Place, tier: &Tier, download: Download) -> Result<(), TierError> {
+        let (Download::Records(offset) | Download::Producers(offset) | Download::Ahead(offset, _)) = download;
+        let segment = self.segment(place, tier, offset).await?;
+        let index = self.index(place, &segment).await?;
+        match download {
+            Download::Producers(_) => Ok(()),
+            Download::Records(_) => self.chunk(place, &segment, index.chunk_of(offset), false).await.map(drop),
+            Download::Ahead(_, number) => self.chunk(place, &segment, number, true).await.map(drop),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The duties of tiered storage: uploads, total retention and the removal of objects.
+//!
+//! Each tiered partition that this broker leads has a task, which ends with the leader epoch. A task holds the append lock only to
+//! move the local start, and may be aborted at any step: only a commit in the metadata makes anything true.
+//! `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
+
+mod deleted;
+mod garbage;
+mod led;
+mod manifests;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_client::activity::{StoreState, TieredPartition, Tiering};
+use milena_metadata::decide::TierChange;
+use milena_metadata::record::{Tier, TierRecord};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
+
+use crate::node::Node;
+use crate::remote::{Place, Remote};
+use crate::replica::partition::Partition;
+pub(crate) use led::raise_start;
+use led::{Duties, Led, Pauses};
+
+/// The shortest and the longest time between two looks at the partitions.
+const LOOK_MIN: Duration = Duration::from_millis(100);
+const LOOK_MAX: Duration = Duration::from_secs(1);
+/// How often the store is probed while it fails, and while it works.
+const PROBE_FAILING: Duration = Duration::from_secs(10);
+const PROBE_WORKING: Duration = Duration::from_mins(1);
+
+/// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
+pub(crate) async fn run(node: Arc<Node>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
+    let duties = Arc::new(Duties::new(node, remote));
+    let work = async {
+        if is_replaced && !duties.node.image().tiers.is_empty() {
+            let nothing = TierRecord { topic_id: Uuid::nil(), partition_id: 0, tier: Tier::NONE };
+            led::submit(&duties.node, TierChange::Pause, -1, 0, nothing).await;
+        }
+        tokio::join!(biased; supervise(&duties), watch_store(&duties), deleted::remove(&duties));
+    };
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = Box::pin(work) => {}
+    }
+}
+
+/// Keeps a task for each partition that needs one: with the epoch in which it is led, or `None` while it awaits the tier.
+async fn supervise(duties: &Arc<Duties>) {
+    let (node, mut tasks) = (&duties.node, JoinSet::new());
+    let mut running: BTreeMap<(Place, Option<i32>), AbortHandle> = BTreeMap::new();
+    let mut changes = node.replicas.changes();
+    loop {
+        let image = duties.image();
+        let is_tiered = |it: &Arc<Partition>| it.config().remote_storage_enable || it.tier_in(&image) != Tier::NONE;
+        let wanted = node.replicas.all().into_iter().filter(is_tiered).filter_map(|partition| {
+            let leader_epoch = partition.leader_epoch();
+            (leader_epoch.is_some() || partition.awaits_tier()).then(|| ((partition.place(), leader_epoch), partition))
+        });
+        let wanted: BTreeMap<_, _> = wanted.collect();
+
+        running
+            .extract_if(.., |key, task| !wanted.contains_key(key) || task.is_finished())
+            .for_each(|(_, task)| task.abort());
+        while tasks.try_join_next().is_some() {}
+        for (key, partition) in wanted {
+            running.entry(key).or_insert_with(|| match key.1 {
+                Some(leader_epoch) => tasks.spawn(lead(Led { duties: Arc::clone(duties), partition, leader_epoch })),
+                None => tasks.spawn(restart(Arc::clone(duties), partition)),
+            });
+        }
+        if node.replicas.directories().iter().any(|directory| directory.health.is_full()) {
+            duties.remote.make_room();
+        }
+
+        sleep(LOOK_MIN).await;
+        _ = timeout(LOOK_MAX, changes.changed()).await;
+    }
+}
+
+/// Retention does not wait for uploads, so it also works while the store hangs.
+async fn lead(led: Led) {
+    tokio::join!(biased; Box::pin(manifests::keep(&led)), Box::pin(led.keep_retention()));
+}
+
+async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
+    let (node, mut pauses) = (&duties.node, Pauses::new(&duties));
+    while partition.awaits_tier() {
+        let (topic_id, index) = partition.place();
+        let leader_epoch = duties.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
+        let led = Led { duties: Arc::clone(&duties), partition: Arc::clone(&partition), leader_epoch };
+        let restart = async {
+            manifests::find_newest(&led).await?;
+            partition.restart_to_lead(node.now(), || node.replicas.write_bounds(&partition)).await
+        };
+        let Err(error) = Box::pin(restart).await else { return };
+        pauses.after_failure(&partition, "restart from remote storage", &error).await;
+    }
+}
+
+/// Probes the store, so that a wrong configuration shows before the first upload.
+async fn watch_store(duties: &Duties) {
+    let (remote, mut probe_at) = (&duties.remote, Instant::now());
+    loop {
+        if remote.health().state != StoreState::Ok || Instant::now() >= probe_at {
+            probe_at = Instant::now() + PROBE_WORKING;
+            let has_manifests = duties.image().tiers.has_manifests();
+            if let Err(error) = if has_manifests { remote.check_marker(true).await } else { remote.probe().await } {
+                remote.warn(format_args!("the remote store does not work: {error}"));
+            }
+        }
+        remote.forget_idle();
+        sleep(PROBE_FAILING).await;
+    }
+}
+
+/// The store and the tiered partitions that this broker leads; `None` without a store.
+pub(crate) fn describe(node: &Node) -> Option<Tiering> {
+    let (config, health) = (node.config.remote.as_ref()?, node.replicas.host().remote.get()?.health());
+    let describe = |partition: &Arc<Partition>| {
+        let (tier, reader) = (partition.leader_epoch().and(partition.tier())?, partition.reader());
+        let is_copied = !partition.config().remote_log_copy_disable;
+        let (lag_segments, lag_bytes) = if is_copied { reader.closed_from(tier.end()) } else { (0, 0) };
+        Some(TieredPartition {
+            topic: partition.topic_partition.topic.to_string(),
+            partition: partition.topic_partition.partition,
+            log_start_offset: tier.start,
+            local_start_offset: reader.log_start_offset(),
+            tiered_end_offset: tier.end(),
+            local_bytes: reader.size_in_bytes(),
+            remote_bytes: tier.manifest.map_or(0, |manifest| manifest.bytes()),
+            remote_segments: tier.manifest.map_or(0, |manifest| manifest.segments),
+            lag_bytes,
+            lag_segments,
+        })
+    };
+    let mut partitions: Vec<_> = node.replicas.all().iter().filter_map(describe).collect();
+    partitions.sort_unstable_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+    Some(Tiering {
+        store: config.describe(),
+        state: health.state,
+        error: health.error,
+        since_ms: health.since,
+        is_removal_paused: node.image().is_removal_paused(),
+        partitions,
+    })
+}

@@ -1,0 +1,73 @@
+//! What changes the local part of a tiered partition: local retention, and a restart at the end of a tiered segment.
+//!
+//! The log knows nothing of the tier. Its start is the local start; the start of the whole partition is in the metadata. So no
+//! recovery, retention or checkpoint can delete a tier.
+
+use milena_protocol::types::{Offset, Timestamp};
+
+use super::Log;
+use crate::disk::Open;
+use crate::error::{DiskError, StorageError};
+use crate::log_config::LogConfig;
+use crate::segment::{Segment, TEMPORARY};
+
+impl Log {
+    /// Raises the log start as `local.retention.*` allow, but not above `tiered_end`. [`Log::run_retention`] then removes the files.
+    /// An active segment that has expired is closed, so that it can be uploaded.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn apply_local_retention(
+        &mut self,
+        now: Timestamp,
+        high_watermark: Offset,
+        tiered_end: Offset,
+    ) -> Result<(), StorageError> {
+        self.check_online()?;
+        let or_total = |local, total| if local == -2 { total } else { local };
+        let limits = LogConfig {
+            retention_ms: or_total(self.config.local_retention_ms, self.config.retention_ms),
+            retention_bytes: or_total(self.config.local_retention_bytes, self.config.retention_bytes),
+            ..LogConfig::default()
+        };
+        // A timestamp in the future must not keep a segment on the disk for ever (KAFKA-20609).
+        let timestamp = |segment: &Segment| match segment.retention_timestamp()? {
+            timestamp if timestamp > now => segment.last_modified(),
+            timestamp => Ok(timestamp),
+        };
+        let count = self.expired(&limits, now, high_watermark, timestamp)?;
+
+        let ends = self.segments.iter().skip(1).map(|next| next.base_offset()).chain([self.log_end_offset]);
+        if let Some(start) = ends.take(count).take_while(|end| *end <= tiered_end).last() {
+            self.increment_log_start_offset(start)?;
+        }
+        if count == self.segments.len() && (self.active().base_offset()..self.log_end_offset).contains(&tiered_end) {
+            match self.roll_active(now) {
+                Err(error) if error.is_full() && !self.is_offline => {}
+                rolled => rolled.map_err(|error| self.broken(error))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Log::truncate_fully_and_start_at`], with the producers of a `.snapshot` that was taken at `offset`.
+    ///
+    /// # Errors
+    /// Those of the disk. A full disk leaves the log as it is.
+    pub fn restart_with_producers(
+        &mut self,
+        offset: Offset,
+        snapshot: &[u8],
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
+        self.check_online()?;
+        let path = self.place.path(offset, TEMPORARY);
+        let written = self.place.disk().open(&path, Open::Create).and_then(|file| {
+            file.truncate(0)?;
+            file.write_all_at(snapshot, 0)?;
+            file.sync_data()
+        });
+        written.map_err(DiskError::new("write", &path)).map_err(|error| self.broken_unless_full(error))?;
+        self.cutting(|log| log.restart_at(offset, Some(&path), now))
+    }
+}

@@ -1,0 +1,145 @@
+//! What an upload to remote storage reads of a log. None of it takes the append lock.
+
+use std::io;
+use std::sync::Arc;
+
+use milena_protocol::record_batch::BatchHeader;
+use milena_protocol::types::{Offset, Timestamp};
+
+use super::LogReader;
+use crate::disk::PIECE_BYTES;
+use crate::error::{CorruptFile, DiskError, ReadError};
+use crate::producer_state::ProducerState;
+use crate::retention::SegmentSummary;
+use crate::scan::BatchScan;
+use crate::segment::{LOG, SNAPSHOT, Segment};
+use crate::{replay, snapshot};
+
+/// The batches of a closed segment that are still to be read.
+#[derive(Debug)]
+pub struct ClosedSegment {
+    segment: Arc<Segment>,
+    position: u64,
+    size: u64,
+    /// The next batch begins here or later.
+    next_offset: Offset,
+    /// Where the next segment begins.
+    pub end_offset: Offset,
+    /// The time by which retention judges it.
+    pub timestamp: Timestamp,
+}
+
+impl ClosedSegment {
+    /// The next whole batches: at least one, and otherwise at most `bytes_max`. Empty at the end of the segment.
+    ///
+    /// # Errors
+    /// Those of the disk; `Corrupt` for a wrong checksum, and for offsets that do not belong here.
+    pub fn read(&mut self, bytes_max: usize) -> Result<Vec<u8>, ReadError> {
+        let (file, path) = (self.segment.log_file()?, self.segment.path(LOG));
+        let mut scan = BatchScan::new(&*file, self.size).starting_at(self.position, PIECE_BYTES);
+        let mut bytes = Vec::with_capacity(bytes_max.min((self.size - self.position) as usize));
+        while let Some(batch) = scan.next().map_err(|error| error.at(&path))? {
+            if !bytes.is_empty() && bytes.len() + batch.bytes.len() > bytes_max {
+                break;
+            }
+            if batch.header.base_offset < self.next_offset || batch.header.last_offset() >= self.end_offset {
+                let reason = "the batch has offsets that do not belong here".to_owned();
+                return Err(CorruptFile { path, position: batch.position, reason }.into());
+            }
+            bytes.extend_from_slice(batch.bytes);
+            self.next_offset = batch.header.next_offset();
+        }
+        self.position += bytes.len() as u64;
+        Ok(bytes)
+    }
+
+    /// Whether all batches were read.
+    pub fn is_read(&self) -> bool {
+        self.position == self.size
+    }
+}
+
+impl LogReader {
+    /// The rest of the segment with the first batch that ends behind `start`, if it is closed and ends at `bound` or before.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange`, and those of the disk.
+    pub fn closed_segment(&self, start: Offset, bound: Offset) -> Result<Option<ClosedSegment>, ReadError> {
+        let view = self.view();
+        view.check_in_range(start)?;
+        for (segment, next) in view.segments.iter().zip(view.segments.iter().skip(1)).skip(view.segment_of(start)) {
+            let (size, end_offset) = (segment.size(), next.base_offset());
+            if end_offset > bound {
+                break;
+            }
+            if let Some(first) = segment.find(start, size)? {
+                let (next_offset, timestamp) = (segment.base_offset(), segment.retention_timestamp()?);
+                let segment = Arc::clone(segment);
+                return Ok(Some(ClosedSegment {
+                    segment,
+                    position: first.position,
+                    size,
+                    next_offset,
+                    end_offset,
+                    timestamp,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The segments from `start` on with their timestamps, the active one last. Bytes below `start` do not count.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn segments_from(&self, start: Offset) -> Result<Vec<(SegmentSummary, Timestamp)>, ReadError> {
+        self.on_view(|view| {
+            let first = view.segment_of(start);
+            let describe = |(index, segment): (usize, &Arc<Segment>)| {
+                let skipped = if start > segment.base_offset() { view.position_in(index, start)? } else { 0 };
+                let size = view.limit(index).saturating_sub(skipped);
+                let timestamp = if size == 0 { 0 } else { segment.retention_timestamp()? };
+                Ok((SegmentSummary { end_offset: view.end_of(index), size }, timestamp))
+            };
+            view.segments.iter().enumerate().skip(first).map(describe).collect()
+        })
+    }
+
+    /// The number and the bytes of the closed segments that end behind `start`. Reads no file.
+    pub fn closed_from(&self, start: Offset) -> (u64, u64) {
+        let view = self.view();
+        let closed = view.segment_of(start)..view.segments.len() - 1;
+        (closed.len() as u64, closed.map(|index| view.limit(index)).sum())
+    }
+
+    /// The header of the first batch that ends at `offset` or later.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn header_from(&self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
+        self.on_view(|view| view.first_header_from(offset))
+    }
+
+    /// The bytes of the `.snapshot` at `offset`, where a segment begins. An older one and the batches replace a missing one.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn producers_at(&self, offset: Offset) -> Result<Vec<u8>, ReadError> {
+        let view = self.view();
+        let (mut producers, mut from) = (ProducerState::default(), 0);
+        for segment in view.segments.iter().take(view.segment_of(offset) + 1).rev() {
+            from = segment.base_offset();
+            let path = segment.path(SNAPSHOT);
+            let bytes = match segment.disk().read(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                read => read.map_err(DiskError::new("read", &path))?,
+            };
+            if let Ok(entries) = snapshot::decode(&bytes) {
+                producers = ProducerState::from_snapshot(entries, 0, i64::MAX);
+                break;
+            }
+        }
+        replay::replay(&view.segments, from, offset, |header, marker| replay::apply(&mut producers, header, marker))?;
+        Ok(snapshot::encode(&producers))
+    }
+}

@@ -1,0 +1,230 @@
+//! The segments of one version of a tier, and the manifest and pages that list them.
+//!
+//! Segments follow each other without gap or overlap. A new version rewrites only the manifest, which has the newest segments.
+
+use bytes::Bytes;
+use milena_metadata::record::{Extent, ManifestSummary, Tier};
+use milena_protocol::wire::{Reader, WireError, Writer};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+
+use crate::object::{Damaged, Kind, Object, ObjectId};
+
+/// Segments in a page.
+pub(crate) const PAGE_SEGMENTS: usize = 1024;
+const SEGMENT_BYTES: usize = 76;
+const PAGE_BYTES: usize = 28;
+
+/// A segment in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Segment {
+    /// Names its index and its chunks.
+    pub id: ObjectId,
+    /// The first offset that it serves.
+    pub base: Offset,
+    /// The leader epoch of its first batch.
+    pub first_epoch: LeaderEpoch,
+    /// The number of its chunks.
+    pub chunks: u32,
+    /// The size of its index.
+    pub index_bytes: u64,
+    /// The largest timestamp of its records; -1 without one.
+    pub max_timestamp: Timestamp,
+    /// Its end, size and age.
+    pub extent: Extent,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Page {
+    id: ObjectId,
+    end: Offset,
+}
+
+/// All segments of one version. The default is that of a tier without a manifest.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The id of its manifest.
+    pub id: Option<ObjectId>,
+    /// The log start when it was written.
+    pub start: Offset,
+    /// The end of the last batch that was ever uploaded, exclusive.
+    pub end: Offset,
+    end_epoch: LeaderEpoch,
+    pages: Vec<Page>,
+    /// Those that end behind `start`, the oldest first.
+    pub segments: Vec<Segment>,
+}
+
+/// A manifest whose pages are not read yet.
+#[derive(Debug)]
+pub struct Manifest(ObjectId, Catalog);
+
+/// The next version of a catalog.
+#[derive(Debug)]
+pub struct Successor {
+    /// What it lists.
+    pub catalog: Catalog,
+    /// What must be in the store before the commit, in this order.
+    pub writes: Vec<(Object, Bytes)>,
+    /// What is garbage after the commit.
+    pub dropped: Vec<Object>,
+}
+
+impl Segment {
+    fn objects(&self) -> impl Iterator<Item = Object> {
+        (0..self.chunks).map(Kind::Chunk).chain([Kind::Index]).map(|kind| self.id.object(kind))
+    }
+
+    fn encode(&self, writer: &mut Writer<'_>) {
+        self.id.encode(writer);
+        writer.int64(self.base);
+        writer.int32(self.first_epoch);
+        writer.int32(self.chunks as i32);
+        writer.int64(self.index_bytes as i64);
+        writer.int64(self.max_timestamp);
+        self.extent.encode(writer);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self {
+            id: ObjectId::decode(reader)?,
+            base: reader.int64()?,
+            first_epoch: reader.int32()?,
+            chunks: reader.int32()? as u32,
+            index_bytes: reader.int64()? as u64,
+            max_timestamp: reader.int64()?,
+            extent: Extent::decode(reader)?,
+        })
+    }
+}
+
+impl Manifest {
+    /// Reads the manifest with this id.
+    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, Damaged> {
+        let catalog = id.object(Kind::Manifest).unseal(bytes, |reader| {
+            Ok(Catalog {
+                id: Some(id),
+                start: reader.int64()?,
+                end: reader.int64()?,
+                end_epoch: reader.int32()?,
+                pages: reader
+                    .array(PAGE_BYTES, |reader| Ok(Page { id: ObjectId::decode(reader)?, end: reader.int64()? }))?,
+                segments: reader.array(SEGMENT_BYTES, Segment::decode)?,
+            })
+        })?;
+        Ok(Self(id, catalog))
+    }
+
+    /// The pages that it names.
+    pub fn pages(&self) -> Vec<Object> {
+        self.1.pages.iter().map(|page| page.id.object(Kind::Page)).collect()
+    }
+
+    /// Completes it with the bytes of [`Manifest::pages`].
+    pub fn with_pages(self, pages: &[Bytes]) -> Result<Catalog, Damaged> {
+        let mut segments = Vec::new();
+        for (page, bytes) in self.pages().into_iter().zip(pages) {
+            segments.extend(page.unseal(bytes, |reader| reader.array(SEGMENT_BYTES, Segment::decode))?);
+        }
+        let Self(id, catalog) = self;
+        segments.extend(&catalog.segments);
+        segments.retain(|segment| segment.extent.end > catalog.start);
+
+        let begins = segments.first().is_none_or(|first| first.base <= catalog.start);
+        if !begins || segments.windows(2).any(|pair| pair[0].extent.end != pair[1].base) {
+            return Err(id.object(Kind::Manifest).damaged("its segments leave a gap"));
+        }
+        Ok(Catalog { segments, ..catalog })
+    }
+}
+
+impl Catalog {
+    /// The segments that end behind `offset`.
+    pub fn from(&self, offset: Offset) -> &[Segment] {
+        &self.segments[self.segments.partition_point(|segment| segment.extent.end <= offset)..]
+    }
+
+    /// The objects of the segments that end at `start` or before.
+    pub fn objects_below(&self, start: Offset) -> impl Iterator<Item = Object> {
+        self.segments.iter().take_while(move |segment| segment.extent.end <= start).flat_map(Segment::objects)
+    }
+
+    /// Whether this version needs an object.
+    pub fn reaches(&self, object: &Object) -> bool {
+        match object.kind {
+            Kind::Manifest => self.id == Some(object.id),
+            Kind::Page => self.pages.iter().any(|page| page.id == object.id),
+            Kind::Index | Kind::Chunk(_) => {
+                self.segments.binary_search_by_key(&object.id, |segment| segment.id).is_ok()
+            }
+        }
+    }
+
+    /// The version `id`: without the segments below `start`, and with an added segment and the epoch of its last batch.
+    pub fn next(&self, id: ObjectId, start: Offset, added: Option<(Segment, LeaderEpoch)>) -> Successor {
+        let (expired_pages, pages) = self.pages.split_at(self.pages.partition_point(|page| page.end <= start));
+        let dropped = self.objects_below(start).chain(expired_pages.iter().map(|page| page.id.object(Kind::Page)));
+        let dropped = dropped.chain(self.id.map(|id| id.object(Kind::Manifest))).collect();
+
+        let (end, end_epoch) = added.map_or((self.end, self.end_epoch), |(segment, epoch)| (segment.extent.end, epoch));
+        let segments = self.from(start).iter().copied().chain(added.map(|(segment, _)| segment)).collect();
+        let mut catalog = Catalog { id: Some(id), start, end, end_epoch, pages: pages.to_vec(), segments };
+
+        let mut writes = Vec::new();
+        if catalog.unpaged().len() >= PAGE_SEGMENTS {
+            let page = id.object(Kind::Page);
+            writes.push((page, page.seal(|writer| writer.array(catalog.unpaged(), |writer, it| it.encode(writer)))));
+            catalog.pages.push(Page { id, end });
+        }
+        let manifest = id.object(Kind::Manifest);
+        writes.push((manifest, manifest.seal(|writer| catalog.encode(writer))));
+        Successor { catalog, writes, dropped }
+    }
+
+    /// Without the segments behind the end of `tier`, which is an earlier state of the same tier.
+    #[must_use]
+    pub fn back_to(&self, tier: &Tier) -> Catalog {
+        let segments = self.segments[..self.segments.len() - self.from(tier.end()).len()].to_vec();
+        let end = segments.last().map_or(tier.end(), |last| last.extent.end);
+        let start = if segments.is_empty() { end } else { self.start.max(tier.start) };
+        let end_epoch = tier.manifest.filter(|it| it.end == end).map_or(-1, |it| it.end_epoch);
+        let pages = self.pages.iter().filter(|page| page.end <= end).copied().collect();
+        Catalog { id: self.id, start, end, end_epoch, pages, segments }
+    }
+
+    /// What the metadata says about it.
+    pub fn summary(&self) -> Option<ManifestSummary> {
+        let ObjectId { leader_epoch, nonce, .. } = self.id?;
+        let others = self.segments.iter().skip(1).map(|segment| segment.extent);
+        let sum = |sum: Extent, next: Extent| Extent {
+            end: next.end,
+            bytes: sum.bytes.saturating_add(next.bytes),
+            timestamp: sum.timestamp.max(next.timestamp),
+        };
+        let nothing = Extent { end: self.end, ..Extent::default() };
+        Some(ManifestSummary {
+            leader_epoch,
+            nonce,
+            end: self.end,
+            end_epoch: self.end_epoch,
+            segments: self.segments.len() as u64,
+            max_timestamp: self.segments.iter().map(|segment| segment.max_timestamp).max().unwrap_or(-1),
+            oldest: self.segments.first().map_or(nothing, |oldest| oldest.extent),
+            others: others.fold(nothing, sum),
+        })
+    }
+
+    fn unpaged(&self) -> &[Segment] {
+        self.from(self.pages.last().map_or(-1, |page| page.end))
+    }
+
+    fn encode(&self, writer: &mut Writer<'_>) {
+        writer.int64(self.start);
+        writer.int64(self.end);
+        writer.int32(self.end_epoch);
+        writer.array(&self.pages, |writer, page| {
+            page.id.encode(writer);
+            writer.int64(page.end);
+        });
+        writer.array(self.unpaged(), |writer, segment| segment.encode(writer));
+    }
+}

@@ -1,0 +1,143 @@
+//! The index of a tiered segment, and how an upload makes it.
+
+use bytes::Bytes;
+use milena_metadata::record::Extent;
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::{AbortedTransaction, batch_headers};
+
+use crate::catalog::Segment;
+use crate::object::{Damaged, Kind, Object, ObjectId};
+
+/// The most bytes in a chunk, unless its only batch is larger.
+pub const CHUNK_BYTES: usize = 4 << 20;
+
+/// What the index knows of a chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChunkEntry {
+    /// The end of its last batch, exclusive.
+    pub end: Offset,
+    /// The largest timestamp of its records.
+    pub max_timestamp: Timestamp,
+    /// Its size.
+    pub bytes: u32,
+    /// Covers all its bytes, so also the offsets and epochs that the checksums of batches leave out.
+    checksum: u32,
+}
+
+/// Everything of a tiered segment except its batches.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SegmentIndex {
+    /// Its chunks, in order.
+    pub chunks: Vec<ChunkEntry>,
+    /// Every aborted transaction that overlaps it, wherever its marker is.
+    pub aborted: Vec<AbortedTransaction>,
+    /// The `.snapshot` at its end.
+    pub producers: Bytes,
+}
+
+impl ChunkEntry {
+    /// Checks the bytes that the store has for `chunk`.
+    pub fn check(&self, chunk: Object, bytes: &[u8]) -> Result<(), Damaged> {
+        (crc32c::crc32c(bytes) == self.checksum).then_some(()).ok_or(chunk.damaged("its checksum is wrong"))
+    }
+}
+
+impl SegmentIndex {
+    /// Reads the index of the segment with this id.
+    pub fn decode(id: ObjectId, bytes: &[u8]) -> Result<Self, Damaged> {
+        id.object(Kind::Index).unseal(bytes, |reader| {
+            let chunks = reader.array(24, |reader| {
+                Ok(ChunkEntry {
+                    end: reader.int64()?,
+                    max_timestamp: reader.int64()?,
+                    bytes: reader.int32()? as u32,
+                    checksum: reader.int32()? as u32,
+                })
+            })?;
+            let aborted = reader.array(32, |reader| {
+                Ok(AbortedTransaction {
+                    producer_id: reader.int64()?,
+                    first_offset: reader.int64()?,
+                    last_offset: reader.int64()?,
+                    last_stable_offset: reader.int64()?,
+                })
+            })?;
+            Ok(Self { chunks, aborted, producers: reader.bytes()? })
+        })
+    }
+
+    fn encode(&self, id: ObjectId) -> Bytes {
+        id.object(Kind::Index).seal(|writer| {
+            writer.array(&self.chunks, |writer, chunk| {
+                writer.int64(chunk.end);
+                writer.int64(chunk.max_timestamp);
+                writer.int32(chunk.bytes as i32);
+                writer.int32(chunk.checksum as i32);
+            });
+            writer.array(&self.aborted, |writer, it| {
+                for field in [it.producer_id, it.first_offset, it.last_offset, it.last_stable_offset] {
+                    writer.int64(field);
+                }
+            });
+            writer.bytes(&self.producers);
+        })
+    }
+
+    /// The number of the chunk with the first batch that ends behind `offset`.
+    pub fn chunk_of(&self, offset: Offset) -> u32 {
+        self.chunks.partition_point(|chunk| chunk.end <= offset) as u32
+    }
+
+    /// The aborted transactions that concern `start..end`, in the order of their markers.
+    pub fn aborted_in(&self, start: Offset, end: Offset) -> Vec<AbortedTransaction> {
+        self.aborted.iter().filter(|it| it.last_offset >= start && it.first_offset < end).copied().collect()
+    }
+}
+
+/// Describes a segment while its chunks are uploaded.
+#[derive(Debug)]
+pub struct SegmentWriter {
+    segment: Segment,
+    last_epoch: LeaderEpoch,
+    chunks: Vec<ChunkEntry>,
+}
+
+impl SegmentWriter {
+    /// Begins a segment at the end of the tier. Retention will judge it by `timestamp`.
+    pub fn new(id: ObjectId, base: Offset, timestamp: Timestamp) -> Self {
+        let extent = Extent { end: base, bytes: 0, timestamp };
+        let segment = Segment { id, base, first_epoch: -1, chunks: 0, index_bytes: 0, max_timestamp: -1, extent };
+        Self { segment, last_epoch: -1, chunks: Vec::new() }
+    }
+
+    /// Adds whole batches as the next chunk, and returns its object.
+    pub fn add(&mut self, batches: &[u8]) -> Object {
+        let segment = &mut self.segment;
+        let mut max_timestamp = -1;
+        for header in batch_headers(batches) {
+            if segment.extent.end == segment.base {
+                segment.first_epoch = header.leader_epoch;
+            }
+            (segment.extent.end, self.last_epoch) = (header.next_offset(), header.leader_epoch);
+            max_timestamp = max_timestamp.max(header.max_timestamp);
+        }
+
+        self.chunks.push(ChunkEntry {
+            end: segment.extent.end,
+            max_timestamp,
+            bytes: batches.len() as u32,
+            checksum: crc32c::crc32c(batches),
+        });
+        segment.max_timestamp = segment.max_timestamp.max(max_timestamp);
+        segment.extent.bytes += batches.len() as u64;
+        segment.chunks += 1;
+        segment.id.object(Kind::Chunk(segment.chunks - 1))
+    }
+
+    /// Returns the bytes of the index, and what [`Catalog::next`](crate::Catalog::next) adds.
+    pub fn finish(self, aborted: Vec<AbortedTransaction>, producers: Bytes) -> (Bytes, (Segment, LeaderEpoch)) {
+        let index = SegmentIndex { chunks: self.chunks, aborted, producers }.encode(self.segment.id);
+        let segment = Segment { index_bytes: index.len() as u64, ..self.segment };
+        (index, (segment, self.last_epoch))
+    }
+}

@@ -1,0 +1,21 @@
+//! Tiered storage without IO: the names and formats of the objects in the store, and the rules for them.
+//!
+//! ```text
+//! metadata record ──> manifest ──> pages ──> segments: an index, and chunks of whole batches
+//! ```
+//!
+//! No object is ever overwritten. `docs/tiering-inside.md` has the reasons. Absent: the store, clocks, randomness.
+
+mod catalog;
+mod index;
+mod object;
+mod rules;
+mod spans;
+#[cfg(test)]
+mod tests;
+
+pub use catalog::{Catalog, Manifest, Segment, Successor};
+pub use index::{CHUNK_BYTES, ChunkEntry, SegmentIndex, SegmentWriter};
+pub use object::{Damaged, Kind, MANIFESTS, Object, ObjectId};
+pub use rules::{conflicts, needs_restart, retained_start};
+pub use spans::{Span, Spans};

@@ -1,0 +1,54 @@
+//! How a tier and a local log fit together, and where total retention lets both start.
+
+use std::convert::Infallible;
+
+use milena_metadata::record::{Extent, Tier};
+use milena_protocol::{Offset, Timestamp};
+use milena_storage::retention::{self, SegmentSummary};
+use milena_storage::{LogConfig, LogReader, ReadError};
+
+/// Whether a log ends below the tier or has other records there. Tiered records are final, so it must not lead.
+///
+/// # Errors
+/// Those of the disk. It is read only if the epochs differ.
+pub fn conflicts(tier: &Tier, log: &LogReader) -> Result<bool, ReadError> {
+    if log.log_end_offset() < tier.end() {
+        return Ok(true);
+    }
+    let Some(manifest) = tier.manifest.filter(|it| it.end > log.log_start_offset() && it.end_epoch >= 0) else {
+        return Ok(false);
+    };
+    let last = manifest.end - 1;
+    if log.epoch_for_offset(last) == Some(manifest.end_epoch) {
+        return Ok(false);
+    }
+
+    // An earlier compaction may have removed that batch here, and with it the knowledge of its epoch.
+    Ok(log.header_from(last)?.is_some_and(|header| {
+        header.leader_epoch < manifest.end_epoch
+            || (header.leader_epoch > manifest.end_epoch && header.base_offset <= last)
+    }))
+}
+
+/// Whether a log that begins anew at `offset` skips tiered records, and so needs their producers from the tier.
+pub fn needs_restart(tier: &Tier, offset: Offset) -> bool {
+    tier.is_on() && offset > tier.start
+}
+
+/// The log start after `retention.*`. `local` are the segments behind the end of the tier, so no byte counts twice.
+///
+/// `tiered` may be the two extents of the manifest's summary. The result is then never higher than with all segments.
+pub fn retained_start(
+    start: Offset,
+    tiered: impl Iterator<Item = Extent>,
+    local: &[(SegmentSummary, Timestamp)],
+    config: &LogConfig,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Offset {
+    let tiered = tiered.map(|it| (SegmentSummary { end_offset: it.end, size: it.bytes }, it.timestamp));
+    let (segments, timestamps): (Vec<_>, Vec<_>) = tiered.chain(local.iter().copied()).unzip();
+    let timestamp = |index: usize| Ok::<_, Infallible>(timestamps[index]);
+    let Ok(count) = retention::deletable(&segments, config, now, start, high_watermark, timestamp);
+    segments[..count].last().map_or(start, |last| last.end_offset.max(start))
+}
