@@ -173,6 +173,9 @@ impl Consumer {
             return;
         }
         let Some((leader, leader_epoch)) = leader.filter(|(_, epoch)| *epoch >= self.leader_epoch) else { return };
+        if world.profile.is_tiered && world.random.random_ratio(1, 30) {
+            (self.offset, self.last_fetched_epoch) = (world.history.deleted_up_to, NO_LEADER_EPOCH);
+        }
         self.leader_epoch = leader_epoch;
         self.connection = world.next_connection();
         self.asked = Some(world.now);

@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_metadata::decide::{LogReports, bootstrap_records};
 use milena_metadata::image::registered_features;
 use milena_metadata::log_report::LogReport;
-use milena_metadata::record::{PartitionChangeRecord, Record};
+use milena_metadata::record::{PartitionChangeRecord, Record, Tier};
 use milena_metadata::{Context, MetadataImage, Operation, PartitionRegistration, Response, decide};
 use milena_partition::{AlterPartition, AlterPartitionOutcome};
 use milena_protocol::Timestamp;
@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use crate::messages::{Address, Envelope, Image, Message};
 use crate::planted::Planted;
+use crate::profile::Profile;
 use crate::world::{BROKERS, Event, World};
 
 pub(crate) const TOPIC: &str = "topic";
@@ -36,6 +37,11 @@ const TICK_MS: i64 = 10;
 
 fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
+}
+
+/// The tier of the partition.
+pub(crate) fn tier(image: &MetadataImage) -> Tier {
+    image.topics.by_name(TOPIC).map_or(Tier::NONE, |topic| image.tiers.get(topic.id, 0))
 }
 
 #[derive(Debug)]
@@ -74,15 +80,20 @@ impl Controller {
     }
 
     /// The one partition, on three of the brokers.
-    pub(crate) fn create_topic(&mut self, min_in_sync_replicas: i32) {
-        let config = CreatableTopicConfig::default()
-            .with_name(text("min.insync.replicas"))
-            .with_value(Some(text(&min_in_sync_replicas.to_string())));
+    pub(crate) fn create_topic(&mut self, profile: &Profile) {
+        let config =
+            |key, value: &str| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let mut configs = vec![config("min.insync.replicas", &profile.min_in_sync_replicas.to_string())];
+        if profile.is_tiered {
+            self.static_config.insert("remote.log.storage.system.enable".to_owned(), "true".to_owned());
+            configs.push(config("remote.storage.enable", "true"));
+        }
+
         let topic = CreatableTopic::default()
             .with_name(TopicName(text(TOPIC)))
             .with_num_partitions(1)
             .with_replication_factor(3)
-            .with_configs(vec![config]);
+            .with_configs(configs);
         let request = CreateTopicsRequest::default().with_timeout_ms(1).with_topics(vec![topic]);
         self.run(Operation::CreateTopics { version: 7, request });
         assert!(self.partition().is_some(), "the brokers can have a topic");
@@ -172,6 +183,10 @@ impl Controller {
             Message::ReportLog { broker_epoch, report } => {
                 let request = LogReport::request(id, *broker_epoch, std::slice::from_ref(report));
                 self.run(Operation::AssignReplicasToDirs { version: 0, request });
+                None
+            }
+            Message::ChangeTier(request) => {
+                self.run(Operation::ChangeTier(**request));
                 None
             }
             _ => None,

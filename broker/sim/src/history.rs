@@ -26,6 +26,8 @@ pub(crate) struct History {
     leaders: BTreeMap<LeaderEpoch, i32>,
     /// DeleteRecords or retention has reached this far.
     pub(crate) deleted_up_to: Offset,
+    /// The committed tier ends here.
+    pub(crate) tiered_up_to: Offset,
     /// The largest latest offset that a consumer was told.
     pub(crate) latest_offset: Offset,
     /// What an event found wrong by itself.
@@ -80,12 +82,12 @@ impl History {
         self.taken_as_first.contains(&(record.leader_epoch, record.value))
     }
 
-    /// A producer cannot go on: a batch is refused for good. That may only happen when its records are in the log and deleted,
-    /// or when a leader had no record of the producer and took another batch as its first.
+    /// A producer cannot go on: a batch is refused for good. That may only happen when its records are in the log and deleted
+    /// or tiered, or when a leader had no record of the producer and took another batch as its first.
     pub(crate) fn give_up(&mut self, producer: u64, sequence: i32, last_sequence: i32) {
         let (sequence, last_sequence) = (sequence as u64, i64::from(last_sequence));
         let refused = Record::value(producer, sequence);
-        let is_deleted = self.committed.iter().take(self.deleted_up_to as usize).any(|record| record.value == refused);
+        let is_deleted = self.committed.iter().take(self.needed_from() as usize).any(|record| record.value == refused);
         let is_after_another = self.taken_as_first.iter().any(|&(_, value)| {
             let (of, number) = Record::origin(value);
             of == producer && (sequence < number || sequence as i64 > last_sequence + 1)
@@ -94,6 +96,17 @@ impl History {
             let violation = format!("sequences: {sequence} of producer {producer} is refused after {last_sequence}");
             self.violations.push(violation);
         }
+    }
+
+    /// No replica needs the records below this offset.
+    pub(crate) fn needed_from(&self) -> Offset {
+        self.deleted_up_to.max(self.tiered_up_to)
+    }
+
+    /// Whether the tier has a record of the producer below `end` that is not deleted.
+    pub(crate) fn has_tiered_record_of(&self, producer: u64, end: Offset) -> bool {
+        let mut offsets = self.deleted_up_to..end.min(self.tiered_up_to);
+        offsets.any(|offset| Record::origin(self.committed[offset as usize].value).0 == producer)
     }
 
     pub(crate) fn delete(&mut self, up_to: Offset) {

@@ -3,7 +3,7 @@
 //! The parts under test are the real ones: `milena-partition` decides, `milena-storage` keeps the logs on simulated disks,
 //! `milena-metadata` decides for the controller. Everything around them is made up here and follows from a seed: the time,
 //! a network that delays, loses and reorders, crashes that lose what was not synced, pauses, controller failovers,
-//! reassignments of the three replicas, and for half of the seeds compaction and retention.
+//! reassignments of the three replicas, for some seeds compaction and retention, and for others tiered storage.
 //!
 //! After every step all `invariants` are checked. At the end every fault is healed, and the partition must become whole.
 //! The same seed gives the same bytes of trace. [`Planted`] bugs show that the invariants would notice.
@@ -22,6 +22,7 @@ mod network;
 mod planted;
 mod profile;
 mod simulation;
+mod store;
 mod trace;
 mod world;
 

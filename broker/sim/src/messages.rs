@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use milena_metadata::MetadataImage;
+use milena_metadata::decide::ChangeTier;
 use milena_metadata::log_report::LogReport;
 use milena_partition::{AlterPartition, AlterPartitionOutcome, FetchAnswer, FollowerFetch, Refusal};
 use milena_protocol::file_range::FileRange;
@@ -44,6 +45,7 @@ pub(crate) enum Message {
     Read { leader_epoch: LeaderEpoch, offset: Offset, last_fetched_epoch: LeaderEpoch },
     ReadAnswer { outcome: Result<ReadAnswer, Refusal> },
     DeleteRecords,
+    ChangeTier(Box<ChangeTier>),
 }
 
 /// Why a batch was not acknowledged.

@@ -35,11 +35,15 @@ pub enum Planted {
     ForgetAbsentReplicas,
     /// A replica that is added again continues its earlier log across a gap.
     ContinueEarlierLog,
+    /// Local retention removes a segment when its upload is sent to the controller.
+    RetainBeforeCommit,
+    /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
+    SkipUnreadableTier,
 }
 
 impl Planted {
     /// All of them.
-    pub const ALL: [Planted; 15] = [
+    pub const ALL: [Planted; 17] = [
         Planted::AcknowledgeWithoutEpoch,
         Planted::FlushedEndOnlyGrows,
         Planted::CountOvertakenSync,
@@ -55,11 +59,18 @@ impl Planted {
         Planted::KeepCheckpointsOfRemoved,
         Planted::ForgetAbsentReplicas,
         Planted::ContinueEarlierLog,
+        Planted::RetainBeforeCommit,
+        Planted::SkipUnreadableTier,
     ];
 
     /// The bug of that name, as `--planted` takes it.
     pub fn named(name: &str) -> Option<Planted> {
         Planted::ALL.into_iter().find(|planted| format!("{planted:?}").eq_ignore_ascii_case(&name.replace('-', "")))
+    }
+
+    /// Whether it needs tiered storage to show.
+    pub(crate) fn needs_tier(self) -> bool {
+        matches!(self, Planted::RetainBeforeCommit | Planted::SkipUnreadableTier)
     }
 
     /// Where the core itself must have the bug.

@@ -6,6 +6,7 @@ use rand::rngs::SmallRng;
 
 /// The configuration of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "a seed draws each of them by itself")]
 pub struct Profile {
     /// `min.insync.replicas`
     pub min_in_sync_replicas: i32,
@@ -31,6 +32,8 @@ pub struct Profile {
     pub batch_records_max: u64,
     /// Whether logs are compacted and retention deletes, under a `cleanup.policy` that changes.
     pub ages: bool,
+    /// Whether the partition is tiered. It then does not age.
+    pub is_tiered: bool,
 }
 
 impl Profile {
@@ -50,6 +53,7 @@ impl Profile {
             absence_ms_max: [5, 50, 500][random.random_range(0..3)],
             batch_records_max: random.random_range(1..5),
             ages: random.random(),
+            is_tiered: false,
         }
     }
 

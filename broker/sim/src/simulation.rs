@@ -136,7 +136,7 @@ impl Simulation {
         if !(1..=BROKERS as i32).all(|id| self.controller.image.brokers.is_active(id)) {
             return;
         }
-        self.controller.create_topic(self.world.profile.min_in_sync_replicas);
+        self.controller.create_topic(&self.world.profile);
         self.controller.tell(&mut self.world);
         self.heals_at = self.world.now + self.world.profile.trouble_ms;
         for index in 0..PRODUCERS {
@@ -229,12 +229,14 @@ impl Simulation {
             Event::Killed(id) => faults::stop(&mut self.brokers, id as usize - 1, Stop::Killed, &mut self.world),
             Event::Reassigns(replicas) => self.controller.reassign(Some(replicas), &mut self.world),
             Event::Heals => faults::heal(&mut self.world),
+            Event::StoreCompletes(object, bytes) => self.world.store.apply(object, bytes),
         }
         Ok(())
     }
 
     fn trouble(&mut self) {
         if self.world.now < self.heals_at {
+            self.world.trouble_the_store();
             faults::happen(&mut self.brokers, &mut self.controller, &mut self.world);
             let delay_ms_max =
                 if self.world.random.random_bool(0.3) { 20 } else { self.world.profile.fault_every_ms * 2 };
@@ -243,6 +245,7 @@ impl Simulation {
             return;
         }
         faults::heal(&mut self.world);
+        self.world.store.heal();
         (self.world.profile.lost_one_in, self.world.profile.slow_one_in) = (0, 0);
         self.producers.iter_mut().for_each(|producer| producer.is_done = true);
     }

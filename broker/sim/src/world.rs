@@ -5,14 +5,16 @@ use std::fmt;
 
 use milena_protocol::Timestamp;
 use milena_storage::CleanupPolicy;
+use milena_tier::Object;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::history::History;
-use crate::messages::{Address, Envelope, Message};
+use crate::messages::{Address, Bytes, Envelope, Message};
 use crate::network::Network;
 use crate::planted::Planted;
 use crate::profile::Profile;
+use crate::store::Store;
 use crate::trace::Trace;
 
 /// How many brokers there are. The partition has a replica on three of them.
@@ -46,6 +48,8 @@ pub(crate) enum Event {
     DeletesRecords,
     Killed(i32),
     Reassigns(Vec<i32>),
+    /// The store writes or removes an object, although the request has failed.
+    StoreCompletes(Object, Option<Bytes>),
 }
 
 pub(crate) struct World {
@@ -56,6 +60,7 @@ pub(crate) struct World {
     /// As the operator has set it. Each broker takes it over at its own time.
     pub(crate) cleanup_policy: CleanupPolicy,
     pub(crate) network: Network,
+    pub(crate) store: Store,
     pub(crate) history: History,
     pub(crate) trace: Trace,
     /// The broker, counted from 0, that had the last fault.
@@ -69,7 +74,11 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(seed: u64, planted: Option<Planted>, trace: Trace) -> World {
         let mut random = SmallRng::seed_from_u64(seed);
-        let profile = Profile::draw(&mut random);
+        let mut profile = Profile::draw(&mut random);
+        // This takes no random number, so all other runs are the same as without tiered storage.
+        if planted.map_or(seed % 5 == 3, Planted::needs_tier) {
+            (profile.is_tiered, profile.ages) = (true, false);
+        }
         World {
             now: 0,
             random,
@@ -77,6 +86,7 @@ impl World {
             planted,
             cleanup_policy: CleanupPolicy { delete: false, compact: profile.ages },
             network: Network::default(),
+            store: Store::default(),
             history: History::default(),
             trace,
             victim: 0,

@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::history::Value;
 use crate::produce::{self, PARTITIONS};
+use crate::store;
 
 const PAUSE_MS_MAX: u64 = 200;
 
@@ -122,7 +123,8 @@ pub(crate) async fn read(
                 }
             }
         }
-        if offset == before && is_whole(offset, &row) {
+        let may_be_downloading = store::is_used() && offset < row.last_stable_offset;
+        if offset == before && !may_be_downloading && is_whole(offset, &row) {
             return found;
         }
     }
@@ -150,7 +152,10 @@ async fn fetch(client: &mut Client, Source { partition, replica, isolation }: So
         let row = row.expect("an answer names the partition");
         match ResponseError::try_from_code(row.error_code) {
             None => return row,
-            Some(error) if error.is_retriable() => {
+            Some(error)
+                if error.is_retriable()
+                    || (error == ResponseError::UnknownServerError && store::has_failed_lately()) =>
+            {
                 tracing::info!("partition {partition}: {error}");
                 client.sent_away().await;
             }

@@ -9,8 +9,8 @@ use milena_storage::disk::{Disk, SimDisk};
 use uuid::Uuid;
 
 use crate::network::name;
-use crate::share;
 use crate::world::{Crashes, Kind, Quorum, World};
+use crate::{share, tiering};
 
 /// Where clients and other brokers reach a broker.
 pub(crate) const PORT: u16 = 9092;
@@ -50,10 +50,11 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     // The other nodes delete only what their leaders have deleted.
     let retention = if aging.is_empty() || id % 2 == 0 { "" } else { "log.retention.check.interval.ms=3000\n" };
     let share = if world.has(Kind::ShareGroups) { share::properties(world) } else { String::new() };
+    let tiering = if world.has(Kind::Tiering) { tiering::PROPERTIES } else { "" };
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={LOG_DIR}\n{aging}{retention}{share}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={LOG_DIR}\n{aging}{retention}{share}{tiering}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

@@ -27,6 +27,8 @@ mod produce;
 mod recreation;
 mod share;
 mod simulation;
+mod store;
+mod tiering;
 mod topics;
 mod trace;
 mod transactions;

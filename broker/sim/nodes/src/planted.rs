@@ -19,7 +19,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 16] = [
+const BUGS: [Planted; 18] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 5, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 3, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 6, words: "is refused" },
@@ -42,14 +42,14 @@ const BUGS: [Planted; 16] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 10,
+        seed: 35,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
     Planted {
         bug: "CallGapsDamage",
         kinds: &[Kind::Compaction, Kind::Policies, Kind::Reassignments],
-        seed: 0,
+        seed: 10,
         words: "transactions-",
     },
     Planted { bug: "OverflowSegment", kinds: &[Kind::OldLogs], seed: 1, words: "overflows" },
@@ -60,7 +60,9 @@ const BUGS: [Planted; 16] = [
         words: "has lost records",
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
-    Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 19, words: "comes again" },
+    Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 21, words: "comes again" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 2, words: "the last copy" },
+    Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
 ];
 
 /// Whether each bug is found within so many seeds.

@@ -15,7 +15,7 @@ use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
     administrator, checks, configs, consume, faults, offsets, operator, past, plain, process, produce, recreation,
-    share, topics, transactions,
+    share, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -45,6 +45,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     tracing::info!("seed {seed}: {world:?}");
     let (patience, world) = (world.patience(), Arc::new(world));
     milena_net::socket::replace(Box::new(Simulated(Arc::clone(&world))));
+    milena_net::store::replace(Arc::new(store::Simulated));
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), patience * TROUBLE);
     let clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
 
@@ -54,6 +55,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
             machine.step(TICK);
         }
         clients.step(TICK);
+        tiering::observe(&cluster);
         process::set_now(process::now() + TICK);
 
         if let Some(panic) = PANIC.lock().take() {
@@ -110,6 +112,10 @@ async fn outside(cluster: Arc<Cluster>) {
         (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
     }
 
+    if world.has(Kind::Tiering) {
+        tokio::spawn(store::run(shared()));
+        tiering::topics(world).for_each(|topic| clients.start("tiering", tiering::switch_on(shared(), topic)));
+    }
     let share_groups = (is_strict && world.has(Kind::ShareGroups)).then(|| share::Groups::start(&cluster));
 
     let faults = faults::run(shared()).await;
@@ -122,6 +128,10 @@ async fn outside(cluster: Arc<Cluster>) {
     }
     for id in 1..=world.nodes {
         cluster.until_whole(id).await;
+    }
+    if world.has(Kind::Tiering) {
+        clients.start("uploads", tiering::until_tiered(shared()));
+        clients.0.join_next().await;
     }
     checks::stored::check(&cluster);
     if is_strict {

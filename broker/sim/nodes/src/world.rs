@@ -67,6 +67,8 @@ pub(crate) enum Kind {
     WideTransactions,
     /// Share consumers read three topics.
     ShareGroups,
+    /// Topics are tiered, and their store fails, stalls and completes requests late.
+    Tiering,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -161,8 +163,9 @@ impl World {
         let mut random = SmallRng::seed_from_u64(seed);
         let breadth = if random.random() { 1.0 } else { 0.3 };
         let is_drawn = |kind: &Kind| match kind {
-            // It takes no random number, so the rest of a world is the same with and without it.
+            // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
+            Kind::Tiering => seed % 5 == 3,
             kind => random.random_bool(kind.share(breadth)),
         };
         let drawn = Kind::value_variants().iter().copied().filter(is_drawn).collect();

@@ -20,6 +20,8 @@ pub(super) fn log_config(world: &World) -> Arc<LogConfig> {
         cleanup_policy: world.cleanup_policy,
         retention_ms: 1_500,
         delete_retention_ms: 20,
+        remote_storage_enable: world.profile.is_tiered,
+        local_retention_ms: 100,
         ..LogConfig::default()
     })
 }

@@ -59,6 +59,9 @@ impl Process {
             let reader = log.reader();
             core.on_fetch_answer(fetch, &answer, |epoch| reader.end_offset_for_epoch(epoch), context)
         });
+        if world.profile.is_tiered && self.restarts_from_tier(action, contents, world) {
+            return;
+        }
         match action {
             FollowerAction::None if self.forgets_epoch => self.on_log_changed(world),
             FollowerAction::None => {}

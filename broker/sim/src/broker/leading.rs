@@ -140,6 +140,10 @@ impl Process {
                 let violation = format!("sequences: broker {} has forgotten producer {producer}", self.id);
                 world.history.violations.push(violation);
             }
+            if !is_known && world.history.has_tiered_record_of(producer, self.log.log_start_offset()) {
+                let violation = format!("sequences: broker {} lacks producer {producer} of the tier", self.id);
+                world.history.violations.push(violation);
+            }
             if !is_known {
                 world.history.take_as_first(leader_epoch, first);
             }
@@ -265,6 +269,10 @@ impl Process {
         let published = self.core.published();
         published.check_leader(leader_epoch)?;
         let reader = self.log.reader();
+        if world.profile.is_tiered && offset < reader.log_start_offset() {
+            let records = self.read_tier(offset, world)?;
+            return Ok(ReadAnswer { latest_offset: None, diverges_at: None, records });
+        }
         let epoch_end = reader.end_offset_for_epoch(last_fetched_epoch);
         let position = read_position(offset, last_fetched_epoch, reader.log_start_offset(), epoch_end)?;
         if last_fetched_epoch == NO_LEADER_EPOCH && offset > reader.log_end_offset() {
@@ -294,6 +302,12 @@ impl Process {
             edge if world.random.random_bool(0.5) && (log_start_offset..=high_watermark).contains(&edge) => edge,
             _ => world.random.random_range(log_start_offset..=high_watermark),
         };
+        if world.profile.is_tiered {
+            // Anywhere in the whole log. The local start follows the commit.
+            let start = world.random.random_range(0..=up_to);
+            world.history.delete(start);
+            return self.ask_for_start(start, world);
+        }
         self.log.delete_records(up_to, high_watermark).expect("the offset is in range");
         world.history.delete(up_to);
         self.on_log_changed(world);

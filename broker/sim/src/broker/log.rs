@@ -97,14 +97,14 @@ impl Process {
         self.after_truncation(world);
     }
 
-    fn prepare_truncation(&mut self, offset: Offset, world: &World) {
+    pub(super) fn prepare_truncation(&mut self, offset: Offset, world: &World) {
         let has_moved = self.log.prepare_truncation(offset).expect("the disk is sound");
         if has_moved && !world.has(Planted::FlushedEndOnlyGrows) {
             self.write_checkpoint(OffsetCheckpoint::RecoveryPoint, self.log.recovery_point());
         }
     }
 
-    fn after_truncation(&mut self, world: &mut World) {
+    pub(super) fn after_truncation(&mut self, world: &mut World) {
         self.overstated_flushed = 0;
         self.on_log_changed(world);
     }

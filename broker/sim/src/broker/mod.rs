@@ -6,6 +6,7 @@ mod following;
 mod hosting;
 mod leading;
 mod log;
+mod tiering;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,6 +25,7 @@ use crate::controller::TOPIC;
 use crate::messages::{Address, Envelope, Message};
 use crate::world::{Event, World};
 use leading::Append;
+use tiering::Upload;
 
 const TICK_MS_MAX: i64 = 8;
 const SEGMENT_BYTES: i32 = 8_000;
@@ -75,6 +77,7 @@ pub(crate) struct Process {
     fetch_connection: u64,
     fetch: Option<(FollowerFetch, Timestamp)>,
     sync: Option<SyncHandle>,
+    upload: Option<Upload>,
     /// Appends that have not been answered.
     pub(crate) appends: BTreeMap<u64, Append>,
     next_append: u64,
@@ -158,6 +161,7 @@ impl Broker {
             fetch_connection: 0,
             fetch: None,
             sync: None,
+            upload: None,
             appends: BTreeMap::new(),
             next_append: 0,
             wants_shut_down: false,
@@ -205,6 +209,9 @@ impl Broker {
         process.on_tick(world);
         if world.profile.ages && process.is_replica && world.random.random_ratio(1, 10) {
             process.age(&mut self.contents, world);
+        }
+        if world.profile.is_tiered && process.is_replica {
+            process.keep_tier(world);
         }
         let delay = world.random.random_range(1..=TICK_MS_MAX);
         world.after(delay, Event::BrokerTicks { broker: self.id, incarnation });
@@ -257,6 +264,7 @@ impl Broker {
             | Message::Heartbeat { .. }
             | Message::AlterPartition { .. }
             | Message::ReportLog { .. }
+            | Message::ChangeTier(_)
             | Message::FetchAnswer { .. }
             | Message::ProduceAnswer { .. }
             | Message::ReadAnswer { .. } => {}

@@ -47,7 +47,7 @@ impl Committed {
             let at = *agreed;
             let here = broker.contents.get(at);
             match history.committed.get(at as usize) {
-                Some(_) if at < history.deleted_up_to.min(broker.contents.start()) => {}
+                Some(_) if at < history.needed_from().min(broker.contents.start()) => {}
                 Some(committed) if here == Some(committed) => {}
                 Some(committed) if broker.contents.has_gap_at(at) && history.may_be_compacted(at, committed) => {}
                 Some(committed) if at < high_watermark => {

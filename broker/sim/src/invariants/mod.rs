@@ -10,6 +10,7 @@ mod flushed;
 mod maximal;
 mod survives;
 mod terms;
+mod tiered;
 
 use milena_protocol::Offset;
 
@@ -45,6 +46,9 @@ impl Invariants {
         for image in std::mem::take(&mut controller.news) {
             self.elections.check(&image, brokers).map_err(named("elections"))?;
             world.history.note_leader(&image);
+        }
+        if world.profile.is_tiered {
+            tiered::check(world, controller, brokers).map_err(named("tiered"))?;
         }
         self.committed.check(&mut world.history, brokers, &mut self.agreed).map_err(named("committed"))?;
         // It reads whole logs, so it runs only when a replica may have joined the in-sync ones or become the leader.

@@ -58,12 +58,17 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 /// Whether each partition has two in-sync replicas that are well, and all other nodes are well or do not run. A node that
-/// runs and is in trouble may hold a partition up for `replica.lag.time.max.ms`, or for as long as it leads.
+/// runs and is in trouble may hold a partition up for `replica.lag.time.max.ms`, or for as long as it leads. A leader whose
+/// log lacks tiered records waits for the store.
 fn is_writable(cluster: &Cluster) -> bool {
     let Some(image) = cluster.image() else { return false };
     let well = |isr: &[i32]| isr.iter().filter(|id| cluster.machine(**id).is_well()).count();
+    let awaits_tier = |index| {
+        (1..=cluster.world.brokers).filter_map(|id| cluster.replica(id, TOPIC, index)).any(|it| it.awaits_tier())
+    };
     cluster.machines.iter().all(|machine| machine.is_well() || !machine.is_running())
         && (0..PARTITIONS).all(|index| image.topics.partition(TOPIC, index).is_some_and(|it| well(&it.isr) >= 2))
+        && !(0..PARTITIONS).any(awaits_tier)
 }
 
 /// Creates one topic after the other, at brokers that are well.

@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::files::partition_dir;
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
-use crate::transactions;
+use crate::{tiering, transactions};
 
 const PAUSE: Duration = Duration::from_secs(10);
 
@@ -47,9 +47,10 @@ pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
     history.damages += 1;
 }
 
-/// The acknowledged batches that no disk has.
+/// The acknowledged batches that are neither on a disk nor in an object of a committed manifest.
 fn missing(cluster: &Cluster) -> Vec<Batch> {
-    let mut missing = cluster.history.lock().batches.clone();
+    let (mut missing, tiered) = (cluster.history.lock().batches.clone(), tiering::batches_of_records());
+    missing.retain(|batch| tiered.binary_search(batch).is_err());
     for machine in &cluster.machines {
         if !missing.is_empty() {
             let stored: Vec<Batch> =

@@ -1,0 +1,112 @@
+//! Tiers the topics of the other clients, which must not notice. Their records stay on the disks for a second.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_metadata::ConfigResourceType;
+use milena_metadata::record::Tier;
+use milena_protocol::kafka_uuid;
+use milena_storage::batch_headers;
+use milena_tier::{Kind as ObjectKind, Manifest, Object, ObjectId};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::configs::alter_resource;
+use crate::history::Batch;
+use crate::world::{Crashes, Kind, World};
+use crate::{produce, store, transactions};
+
+/// Lines of every node's file. The cache holds one chunk, so that reads keep meeting the store.
+pub(crate) const PROPERTIES: &str = "remote.log.storage.system.enable=true\nrsm.config.dir=/store\n\
+    rsm.config.fetch.chunk.cache.size=1\nremote.log.manager.task.interval.ms=500\n\
+    remote.log.manager.task.retry.backoff.max.ms=2000\nlog.retention.check.interval.ms=1000\n\
+    log.initial.task.delay.ms=0\nlog.segment.delete.delay.ms=1000\n";
+const CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "delete"),
+    ("segment.ms", "2000"),
+    ("local.retention.ms", "1000"),
+    ("remote.storage.enable", "true"),
+];
+
+/// Partitions and their tiers, by the prefixes of their objects.
+type Tiers = BTreeMap<String, (i32, Tier)>;
+
+/// The newest metadata offset that a node has shown, and the tiers of `records` there.
+static NEWEST: Mutex<(i64, Tiers)> = Mutex::new((-1, BTreeMap::new()));
+
+/// The tiered topics. That of the transactions is compacted at first.
+pub(crate) fn topics(world: &World) -> impl Iterator<Item = &'static str> + use<> {
+    let has_transactions = world.crashes != Crashes::Unsynced && !world.has(Kind::Policies);
+    [produce::TOPIC].into_iter().chain(has_transactions.then_some(transactions::TOPIC))
+}
+
+/// Returns when the topic is tiered.
+pub(crate) async fn switch_on(cluster: Arc<Cluster>, topic: &'static str) {
+    let mut client = produce::client(cluster.world.brokers);
+    for (key, value) in CONFIGS {
+        loop {
+            sleep(LOOK_AGAIN).await;
+            let broker = rand::random_range(1..=cluster.world.brokers);
+            if alter_resource(&mut client, broker, (ConfigResourceType::Topic, topic), &[key], Some(value)).await {
+                break;
+            }
+        }
+    }
+}
+
+/// Notes what is committed. Nothing deletes records of this topic, so its start must not move.
+pub(crate) fn observe(cluster: &Cluster) {
+    if !cluster.world.has(Kind::Tiering) {
+        return;
+    }
+    let mut newest = NEWEST.lock();
+    let Some(image) = cluster.image().filter(|image| image.offset > newest.0) else { return };
+    let Some((topic, cluster_id)) = image.topics.by_name(produce::TOPIC).zip(image.cluster.as_ref()) else { return };
+
+    newest.0 = image.offset;
+    for &index in topic.partitions.keys() {
+        let tier = image.tiers.get(topic.id, index);
+        assert!(tier.start <= 0, "{}-{index} loses its records below {}", topic.name, tier.start);
+        newest.1.insert(format!("{}/{}/{index}/", cluster_id.cluster_id, kafka_uuid::encode(topic.id)), (index, tier));
+    }
+}
+
+/// The batches of `records` in the objects that the committed manifests reach, in order.
+pub(crate) fn batches_of_records() -> Vec<Batch> {
+    let mut found = Vec::new();
+    for (prefix, (partition, tier)) in &NEWEST.lock().1 {
+        let Some(id) = ObjectId::of_manifest(tier) else { continue };
+        let get = |it: Object| {
+            store::object(&format!("{prefix}{it}")).unwrap_or_else(|| panic!("{prefix}{it} is committed and gone"))
+        };
+        // No run is long enough for a page.
+        let catalog = Manifest::decode(id, &get(id.object(ObjectKind::Manifest))).and_then(|it| it.with_pages(&[]));
+        for segment in catalog.expect("a sound manifest").segments {
+            get(segment.id.object(ObjectKind::Index));
+            for chunk in (0..segment.chunks).map(|number| get(segment.id.object(ObjectKind::Chunk(number)))) {
+                found.extend(batch_headers(&chunk).map(|it| Batch {
+                    partition: *partition,
+                    offset: it.base_offset,
+                    crc: it.crc,
+                }));
+            }
+        }
+    }
+    found.sort_unstable();
+    found
+}
+
+/// Returns when every leader has uploaded its closed segments.
+pub(crate) async fn until_tiered(cluster: Arc<Cluster>) {
+    let is_tiered = |topic: &str| {
+        let image = cluster.image()?;
+        image.topics.by_name(topic)?.partitions.iter().try_for_each(|(index, partition)| {
+            let leader = partition.has_leader().then(|| cluster.replica(partition.leader, topic, *index))??;
+            (leader.reader().closed_from(leader.tier()?.end()).0 == 0).then_some(())
+        })
+    };
+    while topics(&cluster.world).any(|topic| is_tiered(topic).is_none()) {
+        sleep(LOOK_AGAIN).await;
+    }
+}
