@@ -144,6 +144,14 @@ impl Client {
         version.and_then(|version| version.split(' ').next()).unwrap_or("unknown").to_owned()
     }
 
+    /// An S3 server on the client's core. It prints the brokers' keys and an empty line, and serves until its input ends.
+    pub(super) fn object_store(&self, latency_ms: u64) -> Command {
+        let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);
+        command.args(["object-store", "--latency-ms", &latency_ms.to_string()]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+    }
+
     /// Takes a step of `compat-tests/src/bench/growth.rs` so many times.
     pub(crate) fn step(&self, broker: &Broker, step: &str, topic: &str, count: u32) -> Outcome {
         let mut command = pinned::command(pinned::CLIENT_CORE, &self.compat);

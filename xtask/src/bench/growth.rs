@@ -1,5 +1,5 @@
 //! W30 to W35: the cost of a unit of work at a usual size, and at ten times that size. They run only when `--only` names them,
-//! and so do W36 and W50 to W53.
+//! and so do W36 and W50 to W63.
 
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::shell::{Outcome, say};
 type Measure = fn(&mut Growth<'_>) -> Outcome;
 
 /// Id, title and function of each workload.
-pub(crate) const ALL: [(&str, &str, Measure); 11] = [
+pub(crate) const ALL: [(&str, &str, Measure); 15] = [
     ("W30", "a consumer catches up on 20, 200 and 1,000 partitions with full segments", catch_up),
     ("W31", "transactions beside 10,000 and 100,000 old producers", old_producers),
     ("W32", "the first retention check after a restart, with 10 and 100 segments", first_retention),
@@ -28,6 +28,10 @@ pub(crate) const ALL: [(&str, &str, Measure); 11] = [
     ("W51", "the same rate on 100 and 1,000 connections", super::spread::connections),
     ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
     ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
+    ("W60", "uploads to an S3 server", super::tiering::uploads),
+    ("W61", "W8 alone, and beside uploads", super::tiering::latency),
+    ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
+    ("W63", "a start with 10 and 100 tiered segments", super::tiering::starts),
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.

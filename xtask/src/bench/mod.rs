@@ -26,6 +26,7 @@ mod share_group;
 mod spread;
 mod steady;
 mod still;
+mod tiering;
 mod tls;
 mod usage;
 mod wire;
@@ -58,7 +59,7 @@ const START_ID: &str = "W18";
 const PAGE: (&str, &str) =
     ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47");
 /// The name and the workloads of each set.
-const SETS: [(&str, &str); 2] = [PAGE, ("growth", "W50 W51 W52 W53")];
+const SETS: [(&str, &str); 3] = [PAGE, ("growth", "W50 W51 W52 W53"), ("tiering", "W60 W61 W62 W63")];
 
 /// Only a broker that hangs takes longer for anything. On a busy machine a JVM starts for a minute, and Kafka makes or
 /// deletes a thousand logs for another two, also before it stops.
@@ -67,7 +68,7 @@ const PATIENCE: Duration = Duration::from_mins(10);
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`). W30 to W36 and W50 to W53 run only if they are named.
+    /// Only these workloads, by their ids (`W1,W8`) or by a set (`page`, `growth`, `tiering`). W30 to W36 and W50 to W63 run only if they are named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often both brokers take their turn.

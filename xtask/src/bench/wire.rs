@@ -1,5 +1,6 @@
-//! The four requests that the benchmark sends itself, by hand: Metadata v1 (does it answer yet?), CreateTopics v2,
-//! ListOffsets v1 (is the topic served yet?) and DeleteTopics v1. Everything else is the real client's business.
+//! The five requests that the benchmark sends itself, by hand: Metadata v1 (does it answer yet?), CreateTopics v2,
+//! ListOffsets v1 (is the topic served yet?), Fetch v4 (is the first record there?) and DeleteTopics v1.
+//! Everything else is the real client's business.
 
 use std::{
     io::{Read, Write},
@@ -11,6 +12,7 @@ use std::{
 use super::PATIENCE;
 use crate::shell::Outcome;
 
+const FETCH: (i16, i16) = (1, 4);
 const LIST_OFFSETS: (i16, i16) = (2, 1);
 const METADATA: (i16, i16) = (3, 1);
 const CREATE_TOPICS: (i16, i16) = (19, 2);
@@ -103,6 +105,16 @@ fn served(answer: &[u8]) -> Outcome<i32> {
         let _timestamp_and_offset = answer.take(16)?;
     }
     Ok(served)
+}
+
+/// Whether one Fetch gets the batch at offset 0 of partition 0.
+pub(crate) fn has_first_record(address: SocketAddr, topic: &str) -> Outcome<bool> {
+    /// An answer without records is shorter, not counting the topic's name.
+    const FIELDS_BYTES: usize = 60;
+    let (a_consumer, max_wait_ms, one_byte, read_committed) = (-1, 500, 1, false);
+    let body = Body::default().i32(a_consumer).i32(max_wait_ms).i32(one_byte).i32(one_byte).bool(read_committed);
+    let body = body.count(1).string(topic).count(1).i32(0).i64(0).i32(one_byte);
+    Ok(call(address, FETCH, &body)?.len() > FIELDS_BYTES + topic.len())
 }
 
 /// Deletes a topic. A workload that failed may not have created it.
