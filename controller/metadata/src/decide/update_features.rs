@@ -105,6 +105,9 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return refuse(reason);
     }
     let present = if name == KRAFT_VERSION { context.kraft_version } else { context.image.features.level(name) };
+    // This is how an operator asks for the guard, also at a higher level.
+    let level =
+        if (name, level, upgrade_type) == (MILENA_VERSION, GUARD_LEVEL, UPGRADE) { level.max(present) } else { level };
     if level < present && upgrade_type == UPGRADE {
         let reason = "Can't downgrade the version of this feature without setting the upgrade type to either safe or \
                       unsafe downgrade.";

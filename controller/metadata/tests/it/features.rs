@@ -157,12 +157,12 @@ fn milenas_level_rises_only_when_every_controller_supports_it_and_never_falls() 
 
 /// Earlier releases cannot read the guard.
 #[test]
-fn only_a_request_for_level_2_or_higher_brings_the_guard() {
+fn only_a_request_for_level_2_brings_the_guard() {
     for first in [0, MILENA_VERSION_MAX] {
         let mut cluster = formatted(&[(MILENA_VERSION, first)]);
         update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
         assert!(!cluster.image.is_guarded);
-        assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, first.max(2), 1)]).0, 0);
+        assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 2, 1)]).0, 0);
         assert!(cluster.image.is_guarded);
     }
 }
