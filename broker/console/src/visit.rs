@@ -25,8 +25,8 @@ pub(crate) struct Account {
     pub(crate) is_examined: Cell<bool>,
     /// The lag history of each group that the user has viewed, as pairs of time and lag.
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
-    /// The last rebalance plan that was shown to the user.
-    pub(crate) plan: RefCell<Option<Rc<milena_rebalance::Plan>>>,
+    /// The last rebalance plan that was shown to the user, with the share of each disk that it leaves free.
+    pub(crate) plan: RefCell<Option<(u8, Rc<milena_rebalance::Plan>)>>,
     /// The state of the last rebalance that this user started.
     pub(crate) rebalance: RefCell<Option<Rebalance>>,
 }

@@ -68,7 +68,9 @@ impl Rebalance {
             let client = &mut self.connect("milena-rebalance", read).await?;
             let plan = plan_rebalance(client, self.keep_free).await?;
             self.show(&plan, &plan.summary());
-            if plan.is_empty() {
+            if plan.is_empty() && plan.lacks_room {
+                say("No replica can move, because the disks lack room. Free some space, or lower --keep-free.");
+            } else if plan.is_empty() {
                 say("The cluster is balanced.");
             } else if self.is_confirmed()? {
                 let moved = self.execute(client, &plan).await?;

@@ -22,6 +22,8 @@ pub struct Plan {
     pub elections: Vec<TopicPartition>,
     /// Topics with throttled replicas. Their throttles are removed at the end.
     pub throttled_topics: Vec<String>,
+    /// Whether a rebalance has no moves only because the disks lack room.
+    pub lacks_room: bool,
     /// Messages about the limitations of the plan.
     pub notes: Vec<String>,
 }

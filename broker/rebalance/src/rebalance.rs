@@ -52,6 +52,30 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
     }
 
     let mut plan = Plan::new(layout, &planner::rebalance(layout));
+    plan.lacks_room = plan.moves.is_empty() && would_move_with_room(layout);
     plan.notes.extend(notes);
     Ok(plan)
+}
+
+fn would_move_with_room(layout: &Layout) -> bool {
+    let mut roomy = layout.clone();
+    for broker in &mut roomy.brokers {
+        broker.room_bytes = u64::MAX;
+    }
+    !Plan::new(&roomy, &planner::rebalance(&roomy)).moves.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_without_room_does_not_count_as_balanced() {
+        for (second_holder, room_bytes, lacks_room) in [(1, 0, true), (1, 50, true), (1, 500, false), (2, 0, false)] {
+            let mut layout = Layout::of("--", &[&[1], &[second_holder]]);
+            layout.partitions.iter_mut().for_each(|partition| partition.bytes = 100);
+            layout.brokers[1].room_bytes = room_bytes;
+            assert_eq!(decide(&layout).unwrap().lacks_room, lacks_room, "{second_holder} {room_bytes}");
+        }
+    }
 }

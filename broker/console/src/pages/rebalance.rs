@@ -53,27 +53,34 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
 }
 
 pub(super) async fn start(visit: &Visit<'_>) -> Outcome {
-    // Run the plan that the user saw, even if partition sizes have changed since.
-    let shown = visit.account.plan.borrow().clone().filter(|_| visit.is_post());
-    let plan = match shown {
-        Some(plan) => plan,
-        None => Rc::new(visit.pool().once(async |client| plan_rebalance(client, KEEP_FREE_PERCENT).await).await?),
-    };
-    visit.account.plan.replace(Some(Rc::clone(&plan)));
-
     let mut form = Form::new(visit, "Rebalance", "./brokers");
     let throttle = form.number("throttle", "Throttle", 1..=i64::MAX, "");
     form.hint("Bytes a second for each broker. Empty for no limit.");
+    let keep_free = form.number("keep_free", "Keep free", 0..=100, &KEEP_FREE_PERCENT.to_string());
+    let keep_free = keep_free.and_then(|percent| u8::try_from(percent).ok()).unwrap_or(KEEP_FREE_PERCENT);
+    form.hint("The percentage of each disk that copies leave free.");
+
+    // Run the plan that the user saw, even if partition sizes have changed since.
+    let shown = visit.account.plan.borrow().clone().filter(|(percent, _)| visit.is_post() && *percent == keep_free);
+    let plan = match shown {
+        Some((_, plan)) => plan,
+        None => Rc::new(visit.pool().once(async |client| plan_rebalance(client, keep_free).await).await?),
+    };
+    visit.account.plan.replace(Some((keep_free, Rc::clone(&plan))));
+
     let is_running = matches!(*visit.account.rebalance.borrow(), Some(Rebalance::Running { .. }));
     form.require("", !is_running, "A rebalance is running already.");
-    form.require("", !plan.is_empty(), "There is nothing to do.");
+    let idle =
+        if plan.lacks_room { "No replica can move, because the disks lack room." } else { "There is nothing to do." };
+    form.require("", !plan.is_empty(), idle);
     form.effect(preview(&plan));
     form.depends_on(plan.moves.iter().map(|it| (it.partition.to_string(), &it.to)).collect::<Vec<_>>());
     form.confirm("rebalance");
-    match throttle {
-        Some(throttle) => form.command("rebalance", &["--throttle", &throttle.to_string()]),
-        None => form.command("rebalance", &[]),
-    }
+    let options = [
+        throttle.map(|rate| format!("--throttle {rate}")),
+        (keep_free != KEEP_FREE_PERCENT).then(|| format!("--keep-free {keep_free}")),
+    ];
+    form.command("rebalance", &options.iter().flatten().flat_map(|option| option.split(' ')).collect::<Vec<_>>());
     if !form.is_ready() {
         return Ok(form.show("Rebalance"));
     }

@@ -202,7 +202,11 @@ fn rebalance(nodes: &Nodes, browser: &mut Browser) {
     nodes.run("topics --create --topic lopsided --replica-assignment 1,1,1,1");
     until("the topic is known", || nodes.try_run("topics --describe --topic lopsided").code.filter(|code| *code == 0));
     browser.follow("aside a", "Brokers");
-    begin(browser, "Rebalance", &[("confirm", "rebalance")]);
+    begin(browser, "Rebalance", &[("keep_free", "100"), ("confirm", "rebalance")]);
+    browser.wait_for_text("dialog .notice", "Broker 2 has too little free disk");
+    // The disk of the test machine may be nearly full.
+    browser.fill("dialog [name=keep_free]", "0");
+    browser.wait_for_text("dialog .command", "--keep-free 0");
     browser.wait_for_text("dialog td", "lopsided-");
     finish(browser);
     until_output(nodes, "topics --describe --topic lopsided", "Replicas: 2\t", true);

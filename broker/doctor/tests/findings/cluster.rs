@@ -86,6 +86,7 @@ fn the_commands_cure_risky_replicas_and_configs() {
     nodes.run("topics --create --topic eastern --replica-assignment 1:2 --config min.insync.replicas=1");
     let diagnosis = until_findings(&servers, &["replicas-in-one-rack"]);
     assert_evidence(&diagnosis, "replicas-in-one-rack", "eastern-0 is on 1, 2, all in rack east");
-    cure(&[format!("{} --yes", diagnosis.report.findings[0].commands[0])]);
+    // The disk of the test machine may be nearly full.
+    cure(&[format!("{} --yes --keep-free 0", diagnosis.report.findings[0].commands[0])]);
     until_findings(&servers, &[]);
 }
