@@ -288,6 +288,11 @@ kinds! {
         cure: "Run the doctor on the client's machine, with its properties file in --command-config, and its \
             --topic and --group.",
     }
+    STORE_NOT_CONFIGURED "store-not-configured" Warning {
+        title: "Only some brokers have a store for tiered storage",
+        consequence: "The other brokers can neither upload nor read tiered records.",
+        cure: "Give every broker remote.log.storage.system.enable=true and the same rsm.config.* keys, and restart it.",
+    }
     STORE_DENIED "store-denied" Error {
         title: "The store of tiered storage refuses a broker's key",
         consequence: "Tiered records cannot be read, and new segments fill the disks.",
@@ -295,10 +300,11 @@ kinds! {
             the broker. The key must be allowed to put, get, delete and list objects. For a directory, check its owner.",
     }
     STORE_BUCKET_MISSING "store-bucket-missing" Error {
-        title: "The bucket or directory of tiered storage does not exist",
+        title: "The bucket or directory of tiered storage is missing, or is another one",
         consequence: "Tiered records cannot be read, and new segments fill the disks.",
-        cure: "Create the bucket or mount the directory. If the name is wrong, correct \
-            rsm.config.storage.s3.bucket.name or rsm.config.dir, and restart the broker.",
+        cure: "Mount the directory, or correct rsm.config.storage.s3.bucket.name or rsm.config.dir and restart the \
+            broker. Before the first upload, create the bucket. If the right store has lost only the object that the \
+            evidence names, create that object with any content.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "The store of tiered storage does not answer",

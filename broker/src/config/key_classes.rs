@@ -204,7 +204,13 @@ pub(super) fn check(
         if SPOKEN_FOR.contains(&name.as_str()) || OF_MONITORING.contains(&name.as_str()) || is_reporter {
             continue;
         }
-        if shipped.get(name) == Some(value) || remote::is_read(name, values) {
+        if remote::is_read(name, values) {
+            if !values.boolean("remote.log.storage.system.enable") {
+                by_reason.entry("remote.log.storage.system.enable is false").or_default().push(name);
+            }
+            continue;
+        }
+        if shipped.get(name) == Some(value) {
             continue;
         }
         if broker_key(name).is_some_and(|key| key.definition.default == Some(value.trim())) {

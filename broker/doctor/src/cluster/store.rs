@@ -11,8 +11,18 @@ const REMOVAL_PAUSED_KEY: &str = "remote.log.orphan.removal.paused";
 
 pub(super) fn examine(brokers: &[(i32, Activity)], mut gaps: Vec<String>, report: &mut Report) {
     let mut seen = Observations::default();
+    let with_store = brokers.iter().find_map(|(id, activity)| Some((id, &activity.tiering.as_ref()?.store)));
     for (id, activity) in brokers {
-        let Some(tiering) = &activity.tiering else { continue };
+        let Some(tiering) = &activity.tiering else {
+            if let Some((other, store)) = with_store {
+                seen.add(
+                    &kinds::STORE_NOT_CONFIGURED,
+                    format!("broker {id} has none, and broker {other} has {store}"),
+                    [],
+                );
+            }
+            continue;
+        };
         let store = &tiering.store;
         if tiering.is_removal_paused {
             let options =
@@ -51,7 +61,7 @@ mod tests {
     fn report(state: StoreState, is_removal_paused: bool) -> Report {
         let (store, error) = ("s3://logs".to_owned(), "no".to_owned());
         let tiering = Some(Tiering { store, state, error, since_ms: 2_000, is_removal_paused, ..Tiering::default() });
-        let brokers = [(1, Activity::default()), (2, Activity { now_ms: 9_000, tiering, ..Activity::default() })];
+        let brokers = [(2, Activity { now_ms: 9_000, tiering, ..Activity::default() })];
 
         let mut report = Report::default();
         examine(&brokers, Vec::new(), &mut report);
@@ -71,6 +81,22 @@ mod tests {
             assert_eq!(findings[0].evidence, ["broker 2 has failed to use s3://logs for 7 s: no"]);
         }
         assert_eq!(ids(&report(StoreState::Ok, true).findings), ["store-removal-paused"]);
+    }
+
+    #[test]
+    fn a_broker_without_a_store_is_named_only_beside_one_with_a_store() {
+        let tiering = Tiering { store: "/shared".to_owned(), state: StoreState::Ok, ..Tiering::default() };
+        let evidence = |tiering| {
+            let mut report = Report::default();
+            examine(
+                &[(1, Activity::default()), (2, Activity { tiering, ..Activity::default() })],
+                Vec::new(),
+                &mut report,
+            );
+            report.findings.into_iter().flat_map(|finding| finding.evidence).collect::<Vec<_>>()
+        };
+        assert_eq!(evidence(Some(tiering)), ["broker 1 has none, and broker 2 has /shared"]);
+        assert!(evidence(None).is_empty());
     }
 
     #[test]

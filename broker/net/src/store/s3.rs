@@ -80,7 +80,10 @@ impl S3Config {
         // The library panics at a URL that its own parser refuses.
         let is_valid = url::Url::parse(&url).is_ok() && !url.contains(['@', '?', '#']);
         parsed.filter(|_| is_valid && is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
-            Failure::Other.because("the endpoint, the bucket and the region make no valid http or https URL")
+            Failure::Other.because(
+                "rsm.config.storage.s3.endpoint.url must begin with http:// or https://, and make a valid URL with \
+                 rsm.config.storage.s3.bucket.name and rsm.config.storage.s3.region",
+            )
         })
     }
 
@@ -322,7 +325,7 @@ mod tests {
             ["127.0.0.1:1", "ftp://127.0.0.1", "http://user:hidden@127.0.0.1", "http://127.0.0.1:99999", "http:// "]
         {
             let error = S3Config { endpoint: Some(endpoint.to_owned()), ..config(1, &KEY) }.url().unwrap_err();
-            assert!(!error.message.contains("hidden"));
+            assert!(error.message.contains("endpoint.url") && !error.message.contains("hidden"));
         }
     }
 }

@@ -252,6 +252,13 @@ fn never_starts_open_where_security_was_asked_for() {
 }
 
 #[test]
+fn a_store_without_the_switch_of_tiered_storage_causes_a_warning() {
+    let warnings = |overrides| load(&sources("", overrides)).unwrap().warnings.join("\n");
+    assert!(warnings("rsm.config.dir=/shared").contains("remote.log.storage.system.enable is false"));
+    assert!(!warnings("rsm.config.dir=/shared | remote.log.storage.system.enable=true").contains("rsm.config.dir"));
+}
+
+#[test]
 fn separate_roles_have_their_own_listeners_and_places_in_the_quorum() {
     let controller = accepted("process.roles=controller | listeners=CONTROLLER://:9093");
     assert!(controller.listeners.is_empty());

@@ -100,8 +100,15 @@ fn until_segments(site: &Site<'_>, topic_id: &str, count: usize) -> Outcome {
     })
 }
 
-/// The doctor names a wrong key, a missing bucket and a store that does not answer, and nothing of a sound store.
+/// The doctor names a broker without a store, a wrong key, a missing bucket and a store that does not answer, and nothing of a
+/// sound store.
 pub(super) fn doctor(site: &mut Site<'_>, _: &Options) -> Outcome {
+    for (is_enabled, expected) in [(false, &["store-not-configured"][..]), (true, &[])] {
+        site.nodes.stop(3)?;
+        site.nodes.node(3).add_settings(&format!("remote.log.storage.system.enable={is_enabled}\n"))?;
+        site.nodes.start_together(&[3])?;
+        until_findings(site, expected)?;
+    }
     site.create_filled_topic(TOPIC, 3)?;
     until_findings(site, &[])?;
 
