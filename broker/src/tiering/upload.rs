@@ -32,12 +32,12 @@ pub(super) async fn upload(
         while let Some(put) = puts.try_join_next() {
             succeeded(put)?;
         }
-        let read = crate::env::spawn_blocking(move || {
+        let read = crate::env::in_background("remote-upload", move || {
             let chunk = closed.read(CHUNK_BYTES).map(|bytes| (writer.add(&bytes), Bytes::from(bytes)));
             (closed, writer, chunk)
         });
         let chunk;
-        (closed, writer, chunk) = read.await.map_err(|_| Refusal::Offline)?;
+        (closed, writer, chunk) = read.await.ok_or(Refusal::Offline)?;
         let (object, bytes) = chunk.map_err(|error| led.partition.on_read_error(error, cuts))?;
 
         duties.remote.pace_upload(bytes.len()).await;

@@ -39,9 +39,11 @@ fn disk_of(fixture: &str) -> SimDisk {
             let extension = target.extension().and_then(|extension| extension.to_str());
             match extension {
                 Some("index") if bytes.len() % 8 != 0 || is_active_of_killed(fixture, &target) => {
-                    bytes.resize(10_485_760, 0);
+                    milena_protocol::buffer::resize(&mut bytes, 10_485_760);
                 }
-                Some("timeindex") if is_active_of_killed(fixture, &target) => bytes.resize(10_485_756, 0),
+                Some("timeindex") if is_active_of_killed(fixture, &target) => {
+                    milena_protocol::buffer::resize(&mut bytes, 10_485_756)
+                }
                 _ => {}
             }
             disk.set_bytes(&target, &bytes);
