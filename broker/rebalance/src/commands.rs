@@ -68,10 +68,8 @@ impl Rebalance {
             let client = &mut self.connect("milena-rebalance", read).await?;
             let plan = plan_rebalance(client, self.keep_free).await?;
             self.show(&plan, &plan.summary());
-            if plan.is_empty() && plan.lacks_room {
-                say("No replica can move, because the disks lack room. Free some space, or lower --keep-free.");
-            } else if plan.is_empty() {
-                say("The cluster is balanced.");
+            if plan.is_empty() {
+                say(if plan.lacks_room { "Nothing was changed." } else { "The cluster is balanced." });
             } else if self.is_confirmed()? {
                 let moved = self.execute(client, &plan).await?;
                 say(format!("Done: {} changed.", counted(moved, "partition")));

@@ -22,7 +22,7 @@ pub struct Plan {
     pub elections: Vec<TopicPartition>,
     /// Topics with throttled replicas. Their throttles are removed at the end.
     pub throttled_topics: Vec<String>,
-    /// Whether a rebalance has no moves only because the disks lack room.
+    /// Whether a rebalance copies nothing only because the disks lack room.
     pub lacks_room: bool,
     /// Messages about the limitations of the plan.
     pub notes: Vec<String>,
@@ -122,13 +122,17 @@ impl Plan {
         self.moves.iter().map(|change| change.bytes).sum()
     }
 
+    /// Returns the number of new replicas.
+    pub(crate) fn copies(&self) -> usize {
+        self.moves.iter().map(|change| change.added().count()).sum()
+    }
+
     /// Returns a sentence for each kind of step, followed by the notes.
     pub fn summary(&self) -> Vec<String> {
-        let copies: usize = self.moves.iter().map(|change| change.added().count()).sum();
         let reordered = self.moves.iter().filter(|change| change.added().next().is_none()).count();
         let steps = [
             (self.running.len(), "Wait for", "running reassignment", String::new()),
-            (copies, "Move", "replica", format!(", with {}", size(self.bytes()))),
+            (self.copies(), "Move", "replica", format!(", with {}", size(self.bytes()))),
             (reordered + self.elections.len(), "Change the leader of", "partition", " without copying".to_owned()),
             (self.throttled_topics.len(), "Remove the throttles of", "topic", " at the end".to_owned()),
         ];

@@ -52,17 +52,22 @@ fn decide(layout: &Layout) -> Result<Plan, Error> {
     }
 
     let mut plan = Plan::new(layout, &planner::rebalance(layout));
-    plan.lacks_room = plan.moves.is_empty() && would_move_with_room(layout);
+    plan.lacks_room = plan.copies() == 0 && would_copy_with_room(layout);
+    if plan.lacks_room {
+        notes.push(
+            "No replica can move, because the disks lack room. Free some space, or lower --keep-free.".to_owned(),
+        );
+    }
     plan.notes.extend(notes);
     Ok(plan)
 }
 
-fn would_move_with_room(layout: &Layout) -> bool {
+fn would_copy_with_room(layout: &Layout) -> bool {
     let mut roomy = layout.clone();
     for broker in &mut roomy.brokers {
         broker.room_bytes = u64::MAX;
     }
-    !Plan::new(&roomy, &planner::rebalance(&roomy)).moves.is_empty()
+    Plan::new(&roomy, &planner::rebalance(&roomy)).copies() > 0
 }
 
 #[cfg(test)]
@@ -77,5 +82,15 @@ mod tests {
             layout.brokers[1].room_bytes = room_bytes;
             assert_eq!(decide(&layout).unwrap().lacks_room, lacks_room, "{second_holder} {room_bytes}");
         }
+    }
+
+    #[test]
+    fn a_plan_that_only_changes_leaders_names_the_lack_of_room() {
+        let mut layout = Layout::of("---", &[&[1, 2], &[1, 2], &[1, 2]]);
+        layout.partitions.iter_mut().for_each(|partition| partition.bytes = 100);
+        layout.brokers[2].room_bytes = 50;
+
+        let summary = decide(&layout).unwrap().summary();
+        assert!(summary[0].starts_with("Change the leader") && summary[1].contains("lack room"), "{summary:?}");
     }
 }

@@ -70,9 +70,7 @@ pub(super) async fn start(visit: &Visit<'_>) -> Outcome {
 
     let is_running = matches!(*visit.account.rebalance.borrow(), Some(Rebalance::Running { .. }));
     form.require("", !is_running, "A rebalance is running already.");
-    let idle =
-        if plan.lacks_room { "No replica can move, because the disks lack room." } else { "There is nothing to do." };
-    form.require("", !plan.is_empty(), idle);
+    form.require("", !plan.is_empty(), "There is nothing to do.");
     form.effect(preview(&plan));
     form.depends_on(plan.moves.iter().map(|it| (it.partition.to_string(), &it.to)).collect::<Vec<_>>());
     form.confirm("rebalance");
