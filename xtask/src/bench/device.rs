@@ -1,4 +1,4 @@
-//! W47: the latency of a producer, alone and while a consumer reads from the device.
+//! W47: the latency of a light load, alone and while a consumer reads from the device.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -9,13 +9,14 @@ use std::{
 use super::{
     brokers::Broker,
     machine, measure,
-    report::{Metric, percentile},
+    report::Metric,
     runs::{Runs, Turn, topic_named},
+    steady::light_p99_us,
     workload::Workload,
 };
 use crate::shell::Outcome;
 
-/// Drives `workload` twice. The second time, a consumer reads the topic of the workload `read` again and again.
+/// Runs the light load twice. The second time, a consumer reads the topic of the workload `read` again and again.
 pub(super) fn beside_a_reader(
     runs: &mut Runs,
     broker: &Broker,
@@ -25,7 +26,7 @@ pub(super) fn beside_a_reader(
 ) -> Outcome {
     let topic = topic_named(read);
     let log = broker.data().join(format!("{topic}-0"));
-    let alone = percentile(&runs.drive(broker, workload)?.latencies_us, 0.99);
+    let alone = light_p99_us(runs, broker)?;
 
     machine::evict(&log)?;
     let (fetched_before, started) = (measure::bytes_fetched_by(broker.pid())?, Instant::now());
@@ -39,25 +40,27 @@ pub(super) fn beside_a_reader(
         }
         Ok(())
     };
-    let (beside, read) = scope(|scope| {
+    let (beside, fetched, seconds, read) = scope(|scope| {
         let reading = scope.spawn(|| keep_reading().map_err(|error| error.to_string()));
-        let beside = runs.drive(broker, workload);
+        let beside = light_p99_us(runs, broker);
+        // The reader ends later, and what it reads alone does not count.
+        let (fetched, seconds) = (measure::bytes_fetched_by(broker.pid()), started.elapsed().as_secs_f64());
         is_done.store(true, Ordering::Relaxed);
-        (beside, reading.join())
+        (beside, fetched, seconds, reading.join())
     });
     read.map_err(|_| "the reader panicked")??;
-    let beside = percentile(&beside?.latencies_us, 0.99);
+    let (beside, fetched) = (beside?, fetched? - fetched_before);
 
-    let fetched = measure::bytes_fetched_by(broker.pid())? - fetched_before;
-    if fetched <= 0.0 {
-        return Err("the broker read nothing from the device".into());
+    // A smoke run may end before its reader has begun.
+    if fetched <= 0.0 && !runs.quick {
+        return Err("the broker read nothing from the device beside the producer".into());
     }
     let mut add = |name, unit, value| {
         runs.report.add(turn.contender, turn.round, Metric { workload: workload.id, name, unit }, value);
     };
-    add("ack p99 alone", "µs", alone);
-    add("ack p99 beside the reader", "µs", beside);
-    add("ack p99 beside the reader", "times that alone", beside / alone);
-    add("read from the device", "MB/s", fetched / 1e6 / started.elapsed().as_secs_f64());
+    add("p99 alone", "µs", alone);
+    add("p99 beside the reader", "µs", beside);
+    add("p99 beside the reader", "times that alone", beside / alone);
+    add("read from the device", "MB/s", fetched / 1e6 / seconds);
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 15] = [
     ("W52", "the same rate to 10 and 100 groups", super::spread::groups),
     ("W53", "a follower catches up over a link with a round trip of 50 ms", super::link::run),
     ("W60", "uploads to an S3 server", super::tiering::uploads),
-    ("W61", "W8 alone, and beside uploads", super::tiering::latency),
+    ("W61", "a light load alone, and beside uploads", super::tiering::latency),
     ("W62", "a consumer reads from a store with a latency of 100 ms", super::tiering::reads),
     ("W63", "a start with 10 and 100 tiered segments", super::tiering::starts),
 ];

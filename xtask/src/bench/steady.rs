@@ -52,6 +52,26 @@ pub(super) struct Load {
     pub(super) settings: &'static [&'static str],
 }
 
+/// The load whose latency is measured beside other work. Its client sleeps between records. That of W8 spins, and would leave
+/// that work no time on the client's core.
+const LIGHT: Load = Load {
+    id: "light",
+    library: Library::Librdkafka,
+    topic: "light",
+    partitions: 1,
+    rate: 1000,
+    record_bytes: 100,
+    producers: 1,
+    groups: 0,
+    settings: &["linger.ms=0"],
+};
+const LIGHT_SECONDS: f64 = 6.0;
+
+/// Runs a light load on one node, and returns the 99th percentile from producer to consumer in microseconds.
+pub(super) fn light_p99_us(runs: &Runs, broker: &Broker) -> Outcome<f64> {
+    Ok(Clients::start(runs, std::slice::from_ref(broker), &LIGHT)?.step(LIGHT.rate, LIGHT_SECONDS)?.p99_ms * 1e3)
+}
+
 impl Load {
     /// Creates its topics, unless they exist.
     pub(super) fn create_topics(&self, nodes: &[Broker]) -> Outcome {

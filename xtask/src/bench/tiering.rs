@@ -15,7 +15,8 @@ use super::{
     brokers::Broker,
     growth::Growth,
     measure,
-    report::{Contender, percentile},
+    report::Contender,
+    steady::light_p99_us,
     wire,
     workload::{self, Job},
 };
@@ -60,18 +61,13 @@ pub(super) fn uploads(growth: &mut Growth<'_>) -> Outcome {
 
 /// W61. The uploads are limited to a rate at which they outlast the producer.
 pub(super) fn latency(growth: &mut Growth<'_>) -> Outcome {
-    let figures = [("ack p99, alone", "µs"), ("ack p99, beside uploads", "µs")];
+    let figures = [("p99, alone", "µs"), ("p99, beside uploads", "µs"), ("uploads", "MB/s")];
     rounds(growth, ("W61", 0), (MEGABYTES, SEGMENT_MEGABYTES), figures, |growth, broker, megabytes| {
-        let p99 = |broker: &Broker| -> Outcome<f64> {
-            wire::create_topic(broker.cluster(), "live", 1, &[])?;
-            let messages = if growth.runs.quick { 1_200 } else { 7_000 };
-            let mut run = growth.runs.client.run(broker, "live", 1, &workload::named("W8")?.job, messages)?;
-            run.latencies_us.sort_by(f64::total_cmp);
-            Ok(percentile(&run.latencies_us, 0.99))
-        };
-        let alone = p99(broker)?;
+        let (alone, segments) = (light_p99_us(growth.runs, broker)?, local_segments(broker)?);
         restart(growth, broker, &format!("remote.log.manager.copy.max.bytes.per.second={}\n", megabytes * 100_000))?;
-        Ok([alone, p99(broker)?])
+        let (started, beside) = (Instant::now(), light_p99_us(growth.runs, broker)?);
+        let uploaded = segments.saturating_sub(local_segments(broker)?) as u64 * SEGMENT_MEGABYTES;
+        Ok([alone, beside, uploaded as f64 / started.elapsed().as_secs_f64()])
     })
 }
 
@@ -116,13 +112,13 @@ pub(super) fn starts(growth: &mut Growth<'_>) -> Outcome {
     Ok(())
 }
 
-/// Records two figures of each round. A round gets a new store, and a new broker with so many megabytes that are not uploaded.
-fn rounds(
+/// Records the figures of each round. A round gets a new store, and a new broker with so many megabytes that are not uploaded.
+fn rounds<const N: usize>(
     growth: &mut Growth<'_>,
     (id, latency_ms): (&'static str, u64),
     (megabytes, segment_megabytes): (u64, u64),
-    figures: [(&'static str, &'static str); 2],
-    measure: impl Fn(&Growth<'_>, &mut Broker, u64) -> Outcome<[f64; 2]>,
+    figures: [(&'static str, &'static str); N],
+    measure: impl Fn(&Growth<'_>, &mut Broker, u64) -> Outcome<[f64; N]>,
 ) -> Outcome {
     if growth.contender != Contender::Milena {
         return Ok(());
@@ -175,9 +171,8 @@ fn restart(growth: &Growth<'_>, broker: &mut Broker, properties: &str) -> Outcom
 
 /// Waits until only the active segment is local. Returns the most anonymous megabytes meanwhile.
 fn until_tiered(broker: &Broker) -> Outcome<f64> {
-    let (dir, give_up, mut peak) = (broker.data().join(format!("{TOPIC}-0")), Instant::now() + PATIENCE, 0.0_f64);
-    while fs::read_dir(&dir)?.flatten().filter(|file| file.path().extension().is_some_and(|it| it == "log")).count() > 1
-    {
+    let (give_up, mut peak) = (Instant::now() + PATIENCE, 0.0_f64);
+    while local_segments(broker)? > 1 {
         if Instant::now() > give_up {
             return Err("the segments are not uploaded".into());
         }
@@ -185,4 +180,9 @@ fn until_tiered(broker: &Broker) -> Outcome<f64> {
         sleep(Duration::from_millis(20));
     }
     Ok(peak)
+}
+
+fn local_segments(broker: &Broker) -> Outcome<usize> {
+    let files = fs::read_dir(broker.data().join(format!("{TOPIC}-0")))?.flatten();
+    Ok(files.filter(|file| file.path().extension().is_some_and(|it| it == "log")).count())
 }

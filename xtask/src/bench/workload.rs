@@ -204,17 +204,10 @@ pub(crate) const ALL: &[Workload] = &[
     },
     Workload {
         id: "W47",
-        title: "W8 alone, and while a consumer reads from the device",
+        title: "a light load alone, and while a consumer reads from the device",
         partitions: 1,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 100,
-            messages: 7_500,
-            quick_messages: 1_100,
-            rate: Some(1000),
-            acks: "1",
-            settings: NO_LINGER,
-        },
+        job: Job::ReadBack { of: "W1" },
         figure: Figure::LatencyBesideReader { of: "W1" },
     },
 ];

@@ -46,13 +46,17 @@ enum Cell {
     Overloaded,
 }
 
-/// Replaces the copy by these runs, if there are any, and generates the charts and the results from it.
+/// Replaces the copy by these runs, if there are any, and generates the charts and the results from it. The first
+/// file may be the copy itself.
 pub(crate) fn run(files: &[PathBuf]) -> Outcome {
     if !files.is_empty() {
         let mut results = Results::default();
         for file in files {
             let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-            results.add(&serde_json::from_str(&text)?)?;
+            match serde_json::from_str(&text) {
+                Ok(copy) => results = copy,
+                Err(_) => results.add(&serde_json::from_str(&text)?)?,
+            }
         }
         fs::write(workspace().join(COPY), results.json()?)?;
     }
