@@ -290,7 +290,7 @@ kinds! {
     }
     STORE_NOT_CONFIGURED "store-not-configured" Warning {
         title: "Only some brokers have a store for tiered storage",
-        consequence: "The other brokers can neither upload nor read tiered records.",
+        consequence: "The brokers without a store can neither upload nor read tiered records.",
         cure: "Give every broker remote.log.storage.system.enable=true and the same rsm.config.* keys, and restart it.",
     }
     STORE_DENIED "store-denied" Error {
