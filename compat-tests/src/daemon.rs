@@ -100,11 +100,17 @@ impl Daemon {
         let give_up = Instant::now() + PATIENCE;
         while self.child.try_wait()?.is_none() {
             if Instant::now() > give_up {
-                return Err(format!("does not end: {}", self.last_words()).into());
+                return Err(format!("does not end: {}\n{}", self.last_words(), self.java_threads()).into());
             }
             thread::sleep(LOOK_AGAIN);
         }
         Ok(())
+    }
+
+    /// The stacks of its threads, if it is a JVM.
+    fn java_threads(&self) -> String {
+        let jstack = Command::new("timeout").args(["30", "jstack", &self.child.id().to_string()]).output();
+        jstack.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
     }
 
     fn last_words(&self) -> String {

@@ -42,7 +42,7 @@ fn disk_of(fixture: &str) -> SimDisk {
                     milena_protocol::buffer::resize(&mut bytes, 10_485_760);
                 }
                 Some("timeindex") if is_active_of_killed(fixture, &target) => {
-                    milena_protocol::buffer::resize(&mut bytes, 10_485_756)
+                    milena_protocol::buffer::resize(&mut bytes, 10_485_756);
                 }
                 _ => {}
             }
