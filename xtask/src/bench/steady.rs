@@ -52,8 +52,8 @@ pub(super) struct Load {
     pub(super) settings: &'static [&'static str],
 }
 
-/// The load whose latency is measured beside other work. Its client sleeps between records. That of W8 spins, and would leave
-/// that work no time on the client's core.
+/// W47 and W61 measure the latency of this load. Its client sleeps between records. The client of W8 spins, so it would
+/// starve the reader or the S3 server on the same core.
 const LIGHT: Load = Load {
     id: "light",
     library: Library::Librdkafka,

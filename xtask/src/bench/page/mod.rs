@@ -46,8 +46,8 @@ enum Cell {
     Overloaded,
 }
 
-/// Replaces the copy by these runs, if there are any, and generates the charts and the results from it. The first
-/// file may be the copy itself.
+/// Writes the given runs to `run.json`, if there are any, and generates the charts and the results from that file.
+/// If `run.json` is the first of `files`, its other workloads stay.
 pub(crate) fn run(files: &[PathBuf]) -> Outcome {
     if !files.is_empty() {
         let mut results = Results::default();
