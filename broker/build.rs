@@ -1,11 +1,12 @@
-//! Gives a release build the name of its commit, for `--version`.
+//! Tells the broker whether it is optimised, and gives a release build the name of its commit, for `--version`.
 //!
-//! Other builds have none: every commit would compile the broker and its tests again.
+//! Other builds have no such name: every commit would compile the broker and its tests again.
 
 use std::{env, path::Path, process::Command};
 
 fn main() {
     println!("cargo::rerun-if-env-changed=MILENA_COMMIT");
+    println!("cargo::rustc-env=MILENA_OPT_LEVEL={}", env::var("OPT_LEVEL").unwrap_or_default());
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let commit = env::var("MILENA_COMMIT").ok().or_else(|| is_release.then(commit_of_checkout).flatten());
     println!(

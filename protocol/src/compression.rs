@@ -267,7 +267,7 @@ fn read_bounded(
         if filled == output.len() {
             // One byte above the bound tells "exactly full" from "too large".
             let room = filled + OUTPUT_STEP_BYTES.max(filled);
-            crate::buffer::resize(output, room.min(max_output.saturating_add(1)));
+            output.resize(room.min(max_output.saturating_add(1)), 0);
         }
         match source.read(output.get_mut(filled..).unwrap_or_default()) {
             Ok(0) => break Ok(()),
@@ -339,7 +339,7 @@ fn snappy(input: &[u8]) -> Result<Vec<u8>, CompressionError> {
     output.extend_from_slice(&1_i32.to_be_bytes());
     for block in input.chunks(XERIAL_BLOCK_BYTES) {
         let length_at = output.len();
-        crate::buffer::resize(&mut output, length_at + 4 + snap::raw::max_compress_len(block.len()));
+        output.resize(length_at + 4 + snap::raw::max_compress_len(block.len()), 0);
         let (_, room) = output.split_at_mut(length_at + 4);
         let length = encoder
             .compress(block, room)
@@ -384,7 +384,7 @@ fn unsnappy_block(block: &[u8], max_output: usize, output: &mut Vec<u8>) -> Resu
     if length > max_output.saturating_sub(filled) {
         return Err(CompressionError::TooLarge { codec, max_output });
     }
-    crate::buffer::resize(output, filled + length);
+    output.resize(filled + length, 0);
     let decompressed = snap::raw::Decoder::new().decompress(block, output.get_mut(filled..).unwrap_or_default());
     match decompressed {
         Ok(count) => {

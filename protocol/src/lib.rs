@@ -8,7 +8,6 @@
 //! allocate more than a small multiple of what was really received or decompressed.
 
 pub mod api;
-pub mod buffer;
 mod bytes_at;
 pub mod compression;
 pub mod control_record;

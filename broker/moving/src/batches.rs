@@ -75,10 +75,7 @@ impl BatchFile {
     fn fill(&mut self, position: u64, size: usize) -> io::Result<usize> {
         let buffer_end = self.buffer_position + self.buffer.len() as u64;
         if position < self.buffer_position || position + size as u64 > buffer_end {
-            milena_protocol::buffer::resize(
-                &mut self.buffer,
-                (self.len - position).min(size.max(READ_BYTES) as u64) as usize,
-            );
+            self.buffer.resize((self.len - position).min(size.max(READ_BYTES) as u64) as usize, 0);
             self.file.read_exact_at(&mut self.buffer, position)?;
             self.buffer_position = position;
         }

@@ -77,7 +77,7 @@ pub(super) fn load<S: Shard>(partition: &Partition, shard: &mut S, end: Offset) 
     while next_offset < end {
         let plan = partition.read(|reader| reader.read(next_offset, READ_BYTES, end, true))?;
         let Some(range) = plan.range else { return Ok(()) };
-        milena_protocol::buffer::resize(&mut buffer, range.len);
+        buffer.resize(range.len, 0);
         range.source.read_exact_at(&mut buffer, range.position)?;
         let before = next_offset;
         next_offset = replay(shard, &buffer, next_offset, &mut decompressed)?;

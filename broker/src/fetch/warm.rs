@@ -170,10 +170,7 @@ impl Reading<'_> {
         let is_large = len > STEP_BYTES;
         let read = if is_large { source.read_exact_at(&mut [0], last) } else { Ok(()) };
         let read = read.and_then(|()| {
-            // Optimised for size, `resize` writes its zeros one by one. That costs several times the read and the checksum.
-            if len > self.buffer.len() {
-                self.buffer = vec![0; len];
-            }
+            self.buffer.resize(self.buffer.len().max(len), 0);
             self.filled = len;
             source.read_exact_at(&mut self.buffer[..len], position)
         });

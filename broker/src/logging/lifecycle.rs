@@ -94,6 +94,9 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka version: {KAFKA_VERSION}");
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Milena version: {}, {}", env!("CARGO_PKG_VERSION"), env!("MILENA_BUILD"));
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka startTimeMs: {}", since_epoch.as_millis());
+    if env!("MILENA_OPT_LEVEL") == "0" {
+        info!(target: "milena", "This build is not optimised. For real load, build with `cargo build --release`.");
+    }
     info!(target: "kafka.server.KafkaRaftServer", "[KafkaRaftServer nodeId={node_id}] Kafka Server started");
     info!(target: "kafka.server.KafkaServer", "[KafkaServer id={node_id}] started");
     let at = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());

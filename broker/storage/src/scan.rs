@@ -7,7 +7,6 @@
 use std::io;
 use std::path::Path;
 
-use milena_protocol::buffer;
 use milena_protocol::legacy::MessageView;
 use milena_protocol::record_batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchView};
 
@@ -64,7 +63,7 @@ impl<'a> HeaderScan<'a> {
         }
         if self.buffered(position).len() < BATCH_HEADER_BYTES {
             let len = (self.limit - position).min(HEADER_CHUNK_BYTES) as usize;
-            buffer::resize(&mut self.buffer, len);
+            self.buffer.resize(len, 0);
             let read = self.file.read_at_most(&mut self.buffer, position)?;
             self.buffer.truncate(read);
             self.buffer_position = position;
@@ -174,7 +173,7 @@ impl<'a> BatchScan<'a> {
         self.buffer_position = self.position;
         let kept = self.buffer.len();
         let left = usize::try_from(self.limit - self.position).unwrap_or(usize::MAX);
-        buffer::resize(&mut self.buffer, needed.max(self.chunk_bytes).min(left).max(kept));
+        self.buffer.resize(needed.max(self.chunk_bytes).min(left).max(kept), 0);
         let mut filled = kept;
         for piece in self.buffer[kept..].chunks_mut(PIECE_BYTES) {
             let read = self.file.read_at_most(piece, self.position + filled as u64)?;

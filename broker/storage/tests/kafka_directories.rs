@@ -39,10 +39,10 @@ fn disk_of(fixture: &str) -> SimDisk {
             let extension = target.extension().and_then(|extension| extension.to_str());
             match extension {
                 Some("index") if bytes.len() % 8 != 0 || is_active_of_killed(fixture, &target) => {
-                    milena_protocol::buffer::resize(&mut bytes, 10_485_760);
+                    bytes.resize(10_485_760, 0);
                 }
                 Some("timeindex") if is_active_of_killed(fixture, &target) => {
-                    milena_protocol::buffer::resize(&mut bytes, 10_485_756);
+                    bytes.resize(10_485_756, 0);
                 }
                 _ => {}
             }

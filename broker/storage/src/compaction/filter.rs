@@ -311,7 +311,7 @@ fn write_empty(header: &BatchHeader, output: &mut Vec<u8>) {
         .with_transactional(header.attributes.is_transactional())
         .with_control(header.attributes.is_control());
     let start = output.len();
-    milena_protocol::buffer::resize(output, start + BATCH_HEADER_BYTES);
+    output.resize(start + BATCH_HEADER_BYTES, 0);
     let batch = &mut output[start..];
     let batch_length = (BATCH_HEADER_BYTES - LOG_OVERHEAD) as i32;
     BatchHeader { batch_length, attributes, base_timestamp: NO_TIMESTAMP, records_count: 0, ..*header }.write(batch);

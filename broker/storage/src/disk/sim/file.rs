@@ -62,7 +62,7 @@ impl DiskFile for SimFile {
             let start = usize::try_from(position).map_err(io::Error::other)?;
             if written > 0 {
                 let end = start + written;
-                milena_protocol::buffer::resize(bytes, bytes.len().max(end));
+                bytes.resize(bytes.len().max(end), 0);
                 bytes[start..end].copy_from_slice(&content[..written]);
             }
             fails.map_or(Ok(()), Err)
@@ -73,7 +73,7 @@ impl DiskFile for SimFile {
         self.with(|state| {
             state.change_whole()?;
             let len = usize::try_from(len).map_err(io::Error::other)?;
-            milena_protocol::buffer::resize(self.bytes(state), len);
+            self.bytes(state).resize(len, 0);
             Ok(())
         })
     }

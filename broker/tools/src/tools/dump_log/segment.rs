@@ -51,7 +51,7 @@ impl Segment {
         if position + size as u64 > self.length {
             return Ok(false);
         }
-        milena_protocol::buffer::resize(&mut self.buffer, size);
+        self.buffer.resize(size, 0);
         self.file.read_exact_at(&mut self.buffer, position).map_err(|error| unreadable(&self.path, &error))?;
         Ok(true)
     }
