@@ -20,7 +20,7 @@ use std::sync::Arc;
 use milena_metadata::authorizer::Requester;
 use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_protocol::control_record::TransactionResult;
-use milena_protocol::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::{BrokenInvariant, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::record::CoordinatorRecord;
 
@@ -172,6 +172,14 @@ pub trait Shard: Sized + Send + Sync + 'static {
 
     /// Decides a request; nothing changes.
     fn decide(&self, at: Moment<'_, Self::Settings>, ticket: Ticket, request: Self::Request) -> Outcome<Self>;
+
+    /// Checks a decision against the present state, before any of it is written.
+    ///
+    /// # Errors
+    /// If only a bug can have decided it. The shard's partition then goes offline.
+    fn check(&self, _outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
+        Ok(())
+    }
 
     /// About how many bytes of memory it takes to keep what clients brought. Costs nothing to ask.
     fn weight(&self) -> usize;

@@ -161,6 +161,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
             let outcome = self.shard.decide(self.at(), ticket, request);
             return self.carry_out(outcome, asker);
         }
+        self.shard.check(&outcome).unwrap();
         for record in outcome.records {
             let context = RecordContext { offset: self.log.len() as i64, producer: outcome.producer };
             self.log.push(LogEntry::Record(context, record.clone()));

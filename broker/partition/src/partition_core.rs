@@ -1,7 +1,7 @@
 //! The state of one partition, and every transition of it.
 
 use milena_metadata::PartitionRegistration;
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, invariant};
 use milena_storage::LogPosition;
 use milena_storage::leader_epochs::EpochEndOffset;
 
@@ -82,7 +82,7 @@ impl PartitionCore {
 
     /// The copy for readers and waiting requests.
     pub fn published(&self) -> Published {
-        self.assert_order();
+        debug_assert!(matches!(self.role, Role::Failed | Role::Stopped | Role::Deleted) || self.check_order().is_ok());
         let standing = match &self.role {
             Role::Led(_) if self.has_resigned || self.epoch_ahead().is_some() => Standing::Followed { leader: -1 },
             Role::Led(_) => Standing::Led,
@@ -104,11 +104,20 @@ impl PartitionCore {
         }
     }
 
-    /// What must hold after every event. The caller publishes after each, so every test checks it.
-    fn assert_order(&self) {
-        let LogPosition { log_start_offset, log_end_offset, flushed, .. } = self.log;
-        debug_assert!((log_start_offset..=log_end_offset).contains(&self.high_watermark), "{self:?}");
-        debug_assert!(flushed <= log_end_offset && self.cleaned_everywhere <= log_end_offset, "{self:?}");
+    /// What must hold after every event.
+    ///
+    /// # Errors
+    /// The caller must fail the partition before it publishes.
+    pub fn check_order(&self) -> Result<(), BrokenInvariant> {
+        let LogPosition { log_start_offset: start, log_end_offset: end, flushed, .. } = self.log;
+        let (high_watermark, cleaned) = (self.high_watermark, self.cleaned_everywhere);
+        invariant!(
+            (start..=end).contains(&high_watermark),
+            "the high watermark {high_watermark} is outside {start} to {end}"
+        );
+        invariant!(flushed <= end, "the recovery point {flushed} is above the log end {end}");
+        invariant!(cleaned <= end, "the compacted end {cleaned} is above the log end {end}");
+        Ok(())
     }
 
     /// The newest leader epoch of the log, if this broker is to lead in an older one: the log comes from another cluster, or the

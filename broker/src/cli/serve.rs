@@ -72,6 +72,7 @@ async fn serve(
     if place == Place::Background {
         signals.outlive_the_terminal();
     }
+    end_on_panic();
     lifecycle::registered_signal_handlers();
     lifecycle::starting(node_id, roles);
     let mut monitoring = Monitoring::open(Ports::read(&config, variables, extras.ports)?, &config)?;
@@ -161,4 +162,13 @@ fn note_addresses_as_reached(config: &ServerConfig) {
             names = names.join(", "),
         );
     }
+}
+
+/// A release build ends at a panic. A test build would otherwise lose only one task, and no test would notice.
+fn end_on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        std::process::abort();
+    }));
 }

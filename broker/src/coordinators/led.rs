@@ -392,6 +392,10 @@ impl<S: Shard> Led<S> {
         outcome: Outcome<S>,
         origin: AppendOrigin,
     ) -> Result<Option<AckWait>, ResponseError> {
+        if let Err(broken) = active.shard.check(&outcome) {
+            return Err(code_of(&self.partition.on_broken_invariant(&broken).into()));
+        }
+
         let Outcome { records, producer, is_divisible, is_immediate, soft, replies, effects, .. } = outcome;
         if !records.is_empty() {
             self.append(active, records, producer, is_divisible, origin).await?;

@@ -335,7 +335,9 @@ impl Shared {
             };
             match partition.with_log_in_background(|log| log.replace_segments(&cleaned)) {
                 Ok(Replacement::Done(deletion)) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
-                Ok(Replacement::Outdated) | Err(StorageError::Offline) => return Ok(Outcome::Aborted),
+                Ok(Replacement::Outdated) | Err(StorageError::Offline | StorageError::Broken(_)) => {
+                    return Ok(Outcome::Aborted);
+                }
                 Err(StorageError::Disk(error)) => return Err(error.into()),
                 Err(StorageError::Corrupt(damage)) => return Err(ReadError::Corrupt(damage).into()),
                 Err(StorageError::InconsistentTopicId(_) | StorageError::OffsetOutOfRange(_)) => {

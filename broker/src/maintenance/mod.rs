@@ -235,8 +235,8 @@ fn retain(node: &Node, partition: &Partition, now: Timestamp) {
             }
             node.replicas.schedule_deletion(partition.log_dir(), deletion);
         }
-        // The topic was deleted meanwhile, or an earlier line has reported the failure of the disk.
-        Ok(None) | Err(StorageError::Offline) => {}
+        // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.
+        Ok(None) | Err(StorageError::Offline | StorageError::Broken(_)) => {}
         Err(error) => {
             tracing::error!(target: "kafka.log.LogManager", "retention of {}: {error}", partition.topic_partition);
         }

@@ -5,6 +5,7 @@
 //! stalled disk suspends tasks, not threads); reads never do. The core is behind a short blocking lock that is never held
 //! while the disk works.
 
+mod failing;
 mod following;
 mod leading;
 mod log_dir;
@@ -493,15 +494,6 @@ impl Partition {
         self.end(PartitionCore::on_deleted);
     }
 
-    /// The log dir has failed, or the log is damaged: who waits for this partition is told.
-    pub fn fail(&self) {
-        let had_failed = self.published.borrow().standing == Standing::Failed;
-        self.end(PartitionCore::on_failed);
-        if !had_failed {
-            self.host.unreported.add([self.topic_id]);
-        }
-    }
-
     /// Without the append lock, which a disk that does not answer may hold.
     fn end(&self, event: fn(&mut PartitionCore)) {
         {
@@ -514,6 +506,9 @@ impl Partition {
 
     /// The core hears where the log stands. A log that went offline without having been closed has met a failing disk.
     fn on_log_changed(&self, log: &mut Log) {
+        if let Some(broken) = log.broken_invariant() {
+            return drop(self.on_broken_invariant(broken));
+        }
         if log.is_offline() && !self.is_retired() {
             return self.fail_log_dir(&format_args!("a write of {} failed", self.topic_partition));
         }
@@ -522,23 +517,24 @@ impl Partition {
         self.followers.on_log_end(self, position.log_end_offset);
     }
 
-    fn fail_log_dir(&self, reason: &dyn std::fmt::Display) {
-        self.directory().fail(reason);
-        self.fail();
-    }
-
     /// Does what the core wants after an event. Under the append lock, so that the log hears of high watermarks in order, and
     /// before anybody else does.
     fn decide(&self, log: &mut Log, event: impl FnOnce(&mut PartitionCore, &Context<'_>) -> Effects) {
-        let effects = self.host.with_context(|context| {
+        let decided = self.host.with_context(|context| {
             let mut core = self.core.lock();
             let effects = event(&mut core, context);
+            core.check_order().inspect_err(|_| core.on_failed())?;
             if let Some(high_watermark) = effects.high_watermark {
                 log.on_high_watermark(high_watermark);
             }
             self.publish(&core);
-            effects
+            Ok(effects)
         });
+        let effects = match decided {
+            Ok(effects) => effects,
+            Err(broken) => return drop(self.on_broken_invariant(&broken)),
+        };
+
         if effects.sync {
             self.directory().committer.expect_progress();
             self.request_commit();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_metadata::decide::TierChange;
 use milena_metadata::record::{Tier, TierRecord};
-use milena_tier::{Kind, MANIFESTS, Object, ObjectId, Successor, needs_restart};
+use milena_tier::{Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
 use tokio::time::sleep;
 
 use super::garbage::Garbage;
@@ -110,7 +110,9 @@ impl Manifests<'_> {
             }
             None => None,
         };
-        self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, added)).await?;
+        let next = catalog.next(id, tier.start, added);
+        check_successor(tier, &next.catalog, stable).map_err(|broken| partition.on_broken_invariant(&broken))?;
+        self.commit(TierChange::Manifest, tier, id, next).await?;
         Ok(true)
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use milena_protocol::BrokenInvariant;
 use milena_protocol::types::{Offset, ProducerEpoch, ProducerId};
 use uuid::Uuid;
 
@@ -239,6 +240,9 @@ pub enum StorageError {
     /// An offset outside the log.
     #[error(transparent)]
     OffsetOutOfRange(#[from] OffsetOutOfRange),
+    /// A bug has taken this log offline.
+    #[error(transparent)]
+    Broken(#[from] BrokenInvariant),
     /// An earlier failure took this log offline.
     #[error("the log is offline after an earlier failure of its disk")]
     Offline,

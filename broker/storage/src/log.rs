@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use milena_protocol::{BrokenInvariant, invariant};
 use uuid::Uuid;
 
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
@@ -97,6 +98,8 @@ pub struct Log {
     recovery_point: Offset,
     /// As the log has last heard it.
     high_watermark: Offset,
+    /// The last stable offset at that high watermark. Only a truncation may reopen a transaction below it.
+    stable_offset: Offset,
     /// Everything below has been compacted; `None` if the log never was.
     first_dirty_offset: Option<Offset>,
     /// The end of the last segment that was closed without a sync.
@@ -114,6 +117,8 @@ pub struct Log {
     /// `leader-epoch-checkpoint` could not be written because the disk was full.
     leader_epochs_unwritten: bool,
     is_offline: bool,
+    /// Why the log is offline, if its disk is not the reason.
+    broken_invariant: Option<BrokenInvariant>,
 }
 
 impl Log {
@@ -159,6 +164,7 @@ impl Log {
             log_end_offset: loaded.log_end_offset,
             recovery_point,
             high_watermark: 0,
+            stable_offset: 0,
             first_dirty_offset,
             last_flush_time: open.now,
             unsynced: UnsyncedFiles::default(),
@@ -169,6 +175,7 @@ impl Log {
             leader_epochs,
             leader_epochs_unwritten: false,
             is_offline: false,
+            broken_invariant: None,
         };
         for segment in &loaded.unsynced {
             log.unsynced.add_segment(segment);
@@ -185,6 +192,7 @@ impl Log {
             log.on_synced(&synced, open.now);
         }
         log.publish();
+        log.check_online()?;
         Ok((log, loaded.report))
     }
 
@@ -192,11 +200,18 @@ impl Log {
         self.segments.last().expect("a log has at least one segment")
     }
 
+    /// Shows readers the present state. If that breaks an invariant, they keep the last sound one and the log goes offline.
     fn publish(&mut self) {
-        let active = self.active();
-        let active_bytes = active.size();
+        let active_bytes = self.active().size();
         let first_unstable = self.producers.first_unstable_offset().map(|offset| offset.max(self.log_start_offset));
-        self.assert_order();
+        if self.broken_invariant.is_none() {
+            self.broken_invariant = self.check_order(first_unstable).err();
+        }
+        if self.broken_invariant.is_some() {
+            self.is_offline = true;
+            return;
+        }
+
         self.reader.publish(|view| {
             if Arc::ptr_eq(&view.segments, &self.segments) {
                 view.size_in_bytes = view.size_in_bytes + active_bytes - view.active_bytes;
@@ -217,11 +232,21 @@ impl Log {
     }
 
     /// The order of offsets that readers rely on.
-    fn assert_order(&self) {
-        let (start, end, name) = (self.log_start_offset, self.log_end_offset, &self.topic_partition);
-        debug_assert!(start <= end, "{name}: log start {start} is above log end {end}");
-        debug_assert!(self.active().base_offset() <= end, "{name}: the active segment begins above log end {end}");
-        debug_assert!(self.recovery_point <= end, "{name}: the recovery point is above log end {end}");
+    fn check_order(&self, first_unstable: Option<Offset>) -> Result<(), BrokenInvariant> {
+        let (start, stable, end) = (self.log_start_offset, self.stable_offset, self.log_end_offset);
+        invariant!(start <= end, "the log start {start} is above the log end {end}");
+        invariant!(self.active().base_offset() <= end, "the active segment begins above the log end {end}");
+        invariant!(self.recovery_point <= end, "the recovery point is above the log end {end}");
+        if let Some(open) = first_unstable {
+            invariant!(open >= stable, "a transaction is open at {open}, below the last stable offset {stable}");
+            invariant!(open <= end, "a transaction is open at {open}, above the log end {end}");
+        }
+        Ok(())
+    }
+
+    /// The invariant whose breach has taken the log offline. Its disk is sound then.
+    pub fn broken_invariant(&self) -> Option<&BrokenInvariant> {
+        self.broken_invariant.as_ref()
     }
 
     /// Close the active segment and begin another at the log end. Nothing happens if it is empty.
@@ -296,6 +321,9 @@ impl Log {
     }
 
     fn write_leader_epochs(&mut self) -> Result<(), DiskError> {
+        if self.broken_invariant.is_some() {
+            return Ok(());
+        }
         let path = self.place.dir().join(LEADER_EPOCH_CHECKPOINT);
         let bytes = checkpoint::encode_epochs(&self.leader_epochs);
         self.leader_epochs_unwritten = true;
@@ -317,7 +345,11 @@ impl Log {
     }
 
     fn check_online(&self) -> Result<(), StorageError> {
-        if self.is_offline { Err(StorageError::Offline) } else { Ok(()) }
+        match &self.broken_invariant {
+            Some(broken) => Err(broken.clone().into()),
+            None if self.is_offline => Err(StorageError::Offline),
+            None => Ok(()),
+        }
     }
 
     fn broken(&mut self, error: DiskError) -> DiskError {
@@ -385,7 +417,7 @@ impl Log {
         self.last_flush_time
     }
 
-    /// Whether a failed disk, a clean stop or a deletion ended appends for good.
+    /// Whether a failed disk, a broken invariant, a clean stop or a deletion ended appends for good.
     pub fn is_offline(&self) -> bool {
         self.is_offline
     }
@@ -411,7 +443,9 @@ impl Log {
         self.high_watermark = high_watermark;
         let before = self.producers.first_unstable_offset();
         self.producers.on_high_watermark(high_watermark);
-        if self.producers.first_unstable_offset() != before {
+        let first_unstable = self.producers.first_unstable_offset();
+        self.stable_offset = first_unstable.unwrap_or(self.log_end_offset).min(high_watermark);
+        if first_unstable != before {
             self.publish();
         }
     }

@@ -129,11 +129,12 @@ impl Manifest {
         segments.extend(&catalog.segments);
         segments.retain(|segment| segment.extent.end > catalog.start);
 
-        let begins = segments.first().is_none_or(|first| first.base <= catalog.start);
-        if !begins || segments.windows(2).any(|pair| pair[0].extent.end != pair[1].base) {
-            return Err(id.object(Kind::Manifest).damaged("its segments leave a gap"));
+        let catalog = Catalog { segments, ..catalog };
+        if catalog.is_whole() {
+            Ok(catalog)
+        } else {
+            Err(id.object(Kind::Manifest).damaged("its segments leave a gap"))
         }
-        Ok(Catalog { segments, ..catalog })
     }
 }
 
@@ -211,6 +212,12 @@ impl Catalog {
             oldest: self.segments.first().map_or(nothing, |oldest| oldest.extent),
             others: others.fold(nothing, sum),
         })
+    }
+
+    /// Whether the segments follow each other from the log start on.
+    pub(crate) fn is_whole(&self) -> bool {
+        let begins = self.segments.first().is_none_or(|first| first.base <= self.start);
+        begins && self.segments.windows(2).all(|pair| pair[0].extent.end == pair[1].base)
     }
 
     fn unpaged(&self) -> &[Segment] {

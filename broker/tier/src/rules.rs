@@ -3,9 +3,11 @@
 use std::convert::Infallible;
 
 use milena_metadata::record::{Extent, Tier};
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::{BrokenInvariant, Offset, Timestamp, invariant};
 use milena_storage::retention::{self, SegmentSummary};
 use milena_storage::{LogConfig, LogReader, ReadError};
+
+use crate::Catalog;
 
 /// Whether a log ends below the tier or has other records there. Tiered records are final, so it must not lead.
 ///
@@ -33,6 +35,22 @@ pub fn conflicts(tier: &Tier, log: &LogReader) -> Result<bool, ReadError> {
 /// Whether a log that begins anew at `offset` skips tiered records, and so needs their producers from the tier.
 pub fn needs_restart(tier: &Tier, offset: Offset) -> bool {
     tier.is_on() && offset > tier.start
+}
+
+/// Checks the catalog that is to follow `tier`, before a leader commits it.
+///
+/// # Errors
+/// If it would lose tiered records, or has records that a truncation or an abort may still take back.
+pub fn check_successor(tier: &Tier, next: &Catalog, last_stable_offset: Offset) -> Result<(), BrokenInvariant> {
+    let (before, end) = (tier.end(), next.end.max(next.start));
+    invariant!(next.start == tier.start, "an upload moves the log start from {} to {}", tier.start, next.start);
+    invariant!(end >= before, "the tiered end falls from {before} to {end}");
+    invariant!(
+        end <= before.max(last_stable_offset),
+        "the tiered end {end} is above the last stable offset {last_stable_offset}"
+    );
+    invariant!(next.is_whole(), "the tiered segments leave a gap between {} and {end}", next.start);
+    Ok(())
 }
 
 /// The log start after `retention.*`. `local` are the segments behind the end of the tier, so no byte counts twice.

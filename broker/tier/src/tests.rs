@@ -131,6 +131,22 @@ fn a_manifest_with_a_gap_is_damaged() {
 }
 
 #[test]
+fn a_successor_keeps_the_tier_and_adds_only_stable_records() {
+    milena_protocol::invariant::return_errors_on_this_thread();
+    let [shorter, same, longer] = [2, 3, 4].map(|count| Store::with_segments(count).catalog);
+    let tier = Tier { start: 0, manifest: same.summary(), ..Tier::NONE };
+    let refusal = |next: &Catalog, stable| check_successor(&tier, next, stable).err().map(|it| it.to_string());
+
+    assert_eq!((refusal(&same, 0), refusal(&longer, 40)), (None, None));
+    assert!(refusal(&longer, 39).unwrap().contains("above the last stable offset 39"));
+    assert!(refusal(&shorter, 40).unwrap().contains("falls from 30 to 20"));
+    assert!(refusal(&longer.next(id(9), 10, None).catalog, 40).unwrap().contains("moves the log start"));
+    let mut with_gap = longer;
+    with_gap.segments.remove(1);
+    assert!(refusal(&with_gap, 40).unwrap().contains("leave a gap"));
+}
+
+#[test]
 fn an_index_finds_chunks_and_aborted_transactions() {
     let (mut writer, first) = (SegmentWriter::new(id(1), 5, 77), [batch(5, 1), batch(6, 1)].concat());
     // Compaction has removed offsets 7 and 8.

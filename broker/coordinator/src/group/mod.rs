@@ -37,6 +37,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use milena_metadata::image::MetadataDelta;
 use milena_protocol::control_record::TransactionResult;
 use milena_protocol::types::{NO_TIMESTAMP, Offset};
+use milena_protocol::{BrokenInvariant, invariant};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use classic::ClassicGroup;
@@ -89,6 +90,16 @@ pub enum Group {
 }
 
 impl Group {
+    /// The generation or the group epoch.
+    fn epoch(&self) -> i32 {
+        match self {
+            Group::Classic(group) => group.generation,
+            Group::Consumer(group) => group.epoch,
+            Group::Share(group) => group.epoch.epoch,
+            Group::Streams(group) => group.epoch.epoch,
+        }
+    }
+
     /// When something in the group ends: a session, a rebalance, a delay.
     fn deadline(&self) -> Option<Millis> {
         match self {
@@ -317,6 +328,19 @@ impl Shard for GroupShard {
             GroupRequest::FenceOne { group, member } => consumer::fence_one(self, at, &group, &member),
             GroupRequest::ListGroups { states, types, .. } => self.list_groups(&states, &types).immediate(),
         }
+    }
+
+    /// A group's epoch never falls: it fences the members of earlier ones.
+    fn check(&self, outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
+        for soft in &outcome.soft {
+            if let GroupSoft::Put(name, after) = soft
+                && let Some(before) = self.groups.get(name).filter(|before| before.type_name() == after.type_name())
+            {
+                let (from, to) = (before.epoch(), after.epoch());
+                invariant!(to >= from, "the epoch of group {name:?} falls from {from} to {to}");
+            }
+        }
+        Ok(())
     }
 
     fn weight(&self) -> usize {

@@ -173,3 +173,16 @@ fn ids_that_are_only_asked_for_take_memory_too() {
     let codes: Vec<_> = codes.collect();
     assert_eq!((codes[0], codes[99]), (79, 15));
 }
+
+#[test]
+fn an_earlier_generation_breaks_an_invariant() {
+    milena_protocol::invariant::return_errors_on_this_thread();
+    let mut groups = Groups::new(GroupSettings::default());
+    let mut members = vec![Member::new("group", &["topic"])];
+    groups.settle(&mut members);
+    let earlier = groups.shard.groups["group"].clone();
+    groups.leave(&members[0]);
+
+    let outcome = crate::Outcome { soft: vec![super::GroupSoft::Put("group".into(), earlier)], ..Default::default() };
+    assert!(groups.shard.check(&outcome).unwrap_err().to_string().ends_with("falls from 2 to 1"));
+}

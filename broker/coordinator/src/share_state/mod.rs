@@ -19,9 +19,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use milena_metadata::image::MetadataDelta;
-use milena_protocol::Offset;
 use milena_protocol::control_record::TransactionResult;
 use milena_protocol::messages::share_state::StateBatch;
+use milena_protocol::{BrokenInvariant, Offset, invariant};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
@@ -124,6 +124,24 @@ impl Shard for ShareStateShard {
             Ok((reply, record)) => Outcome { records: record.into_iter().collect(), ..Outcome::reply(Ok(reply)) },
             Err(error) => Outcome::reply(Err(error)),
         }
+    }
+
+    /// The state epoch never falls, and only a snapshot lowers the start offset.
+    fn check(&self, outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
+        for record in &outcome.records {
+            match record {
+                ShareStateRecord::Snapshot(key, value) if let Some(state) = self.states.get(key) => {
+                    let (from, to) = (state.value.state_epoch, value.state_epoch);
+                    invariant!(to >= from, "the state epoch of {key:?} falls from {from} to {to}");
+                }
+                ShareStateRecord::Update(key, update) if let Some(state) = self.states.get(key) => {
+                    let (from, to) = (state.value.start_offset, update.start_offset);
+                    invariant!(to >= from || to == -1, "the start offset of {key:?} falls from {from} to {to}");
+                }
+                ShareStateRecord::Snapshot(..) | ShareStateRecord::Update(..) | ShareStateRecord::Tombstone(_) => {}
+            }
+        }
+        Ok(())
     }
 
     fn weight(&self) -> usize {

@@ -118,6 +118,20 @@ fn older_epochs_are_fenced_and_so_is_minus_one() {
 }
 
 #[test]
+fn a_decision_that_undoes_something_breaks_an_invariant() {
+    milena_protocol::invariant::return_errors_on_this_thread();
+    let mut states = states();
+    ask(&mut states, 0, initialize(5, 10)).unwrap();
+    let (key, state) = states.shard.states.first_key_value().unwrap();
+    let refusal = |record| states.shard.check(&Outcome { records: vec![record], ..Outcome::default() }).unwrap_err();
+
+    let older = ShareSnapshotValue { state_epoch: 4, ..state.value.clone() };
+    assert!(refusal(ShareStateRecord::Snapshot(key.clone(), older)).to_string().ends_with("falls from 5 to 4"));
+    let earlier = ShareUpdateValue { start_offset: 9, ..ShareUpdateValue::default() };
+    assert!(refusal(ShareStateRecord::Update(key.clone(), earlier)).to_string().ends_with("falls from 10 to 9"));
+}
+
+#[test]
 fn late_requests_undo_nothing() {
     let mut states = states();
     let accepted = [batch(12, 15, 2, 1)];

@@ -16,6 +16,7 @@
 mod add_partitions;
 mod end_transaction;
 mod init_producer_id;
+mod invariants;
 mod list;
 mod partitions;
 pub mod record;
@@ -31,8 +32,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataDelta;
-use milena_protocol::ProducerEpoch;
 use milena_protocol::control_record::TransactionResult;
+use milena_protocol::{BrokenInvariant, ProducerEpoch};
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
 use partitions::Partitions;
@@ -146,6 +147,10 @@ impl Shard for TransactionShard {
             TransactionRequest::Describe { transactional_id } => self.describe(&transactional_id).immediate(),
             TransactionRequest::List(filter) => self.list(at.wall, &filter).immediate(),
         }
+    }
+
+    fn check(&self, outcome: &Outcome<Self>) -> Result<(), BrokenInvariant> {
+        invariants::check(self, &outcome.records)
     }
 
     fn weight(&self) -> usize {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use milena_partition::{ReadPosition, read_position};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::error::{CorruptFile, DiskError};
+use milena_storage::error::DiskError;
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::planted::{self, Bug};
 use milena_storage::{AbortedTransaction, Bounds, Cuts, LogReader, RangeCheck, ReadError, ReadPlan, StorageError};
@@ -249,17 +249,5 @@ impl Partition {
             return Refusal::Offline.into();
         }
         PartitionError::Storage(StorageError::Disk(error))
-    }
-
-    /// The log holds something else than what was written: nobody reads or writes it any more, until a start that finds it mended.
-    pub fn on_damage(&self, damage: &CorruptFile) -> PartitionError {
-        if !self.is_offline() {
-            tracing::error!(
-                target: "kafka.log.LogManager",
-                "{} is offline from now on, the other partitions are not: {damage}", self.topic_partition
-            );
-        }
-        self.fail();
-        Refusal::Offline.into()
     }
 }

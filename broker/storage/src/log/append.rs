@@ -183,7 +183,7 @@ impl Log {
         }
         let segment_rolled = self.roll_if_needed(records.len(), header.max_timestamp, header.last_offset(), now)?;
         self.write(&records)?;
-        self.note_appended(leader_epoch, header.base_offset, header.next_offset());
+        self.note_appended([(leader_epoch, header.base_offset)], header.next_offset())?;
         Ok(AppendInfo {
             first_offset: header.base_offset,
             last_offset: header.last_offset(),
@@ -238,9 +238,7 @@ impl Log {
             segment_rolled = true;
         }
         self.write(records)?;
-        for header in headers {
-            self.note_appended(header.leader_epoch, header.base_offset, header.next_offset());
-        }
+        self.note_appended(headers.iter().map(|header| (header.leader_epoch, header.base_offset)), last.next_offset())?;
         Ok(AppendInfo {
             first_offset: first.base_offset,
             last_offset: last.last_offset(),
@@ -403,16 +401,29 @@ impl Log {
         AppendError::Disk(error)
     }
 
-    fn note_appended(&mut self, leader_epoch: LeaderEpoch, base_offset: Offset, next_offset: Offset) {
-        if self.leader_epochs.latest() != Some(leader_epoch) {
-            self.leader_epochs_unwritten |= Arc::make_mut(&mut self.leader_epochs).assign(leader_epoch, base_offset);
+    /// Publishes written batches, given by their leader epochs and base offsets.
+    fn note_appended(
+        &mut self,
+        batches: impl IntoIterator<Item = (LeaderEpoch, Offset)>,
+        next_offset: Offset,
+    ) -> Result<(), AppendError> {
+        for (leader_epoch, base_offset) in batches {
+            if self.leader_epochs.latest() != Some(leader_epoch) {
+                self.leader_epochs_unwritten |=
+                    Arc::make_mut(&mut self.leader_epochs).assign(leader_epoch, base_offset);
+            }
         }
         self.log_end_offset = next_offset;
         self.publish();
+        if self.broken_invariant.is_some() {
+            return Err(AppendError::Offline);
+        }
+
         // The records are in the log already, and these files can be made again from it: on a full disk the next append tries again.
         let epochs = if self.leader_epochs_unwritten { self.write_leader_epochs() } else { Ok(()) };
         let indexes = self.active().write_indexes_if_many();
         self.is_offline |= [epochs, indexes].iter().any(|result| matches!(result, Err(error) if !error.is_full()));
+        Ok(())
     }
 
     fn roll_if_needed(

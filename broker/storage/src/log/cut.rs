@@ -88,6 +88,7 @@ impl Log {
         self.producers.on_high_watermark(offset);
         let epochs_changed = Arc::make_mut(&mut self.leader_epochs).truncate_from_start(offset);
         self.publish();
+        self.check_online()?;
         if epochs_changed {
             self.write_leader_epochs_when_there_is_room()?;
         }
@@ -127,6 +128,7 @@ impl Log {
         let mut first_base = self.segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
         self.increment_log_start_offset(first_base)?;
         self.publish();
+        self.check_online()?;
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
         for (index, segment) in removed.iter().enumerate() {
             if index > 0 || self.unsynced.has_names() {
@@ -287,6 +289,7 @@ impl Log {
         self.first_dirty_offset = self.first_dirty_offset.map(|dirty| dirty.min(end));
         self.log_start_offset = self.log_start_offset.min(end);
         self.high_watermark = if planted::is(Bug::ForgetHighWatermark) { 0 } else { self.high_watermark.min(end) };
+        self.stable_offset = 0;
         while let Some(&offset) = self.snapshots.last().filter(|offset| **offset > end) {
             self.remove_snapshot(offset)?;
         }

@@ -22,7 +22,7 @@ use crate::weight::{Weigh, Weighed};
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
     /// Rises when members, subscriptions or subscribed topics change: then a new target assignment is due.
-    pub(super) epoch: i32,
+    pub(in crate::group) epoch: i32,
     /// Hash over the subscribed topics' metadata.
     pub(super) metadata_hash: i64,
     /// The group epoch that the target assignment was computed for; -1 once that is deleted.

@@ -77,6 +77,7 @@ impl Driver {
         let at =
             Moment { now: self.now, wall: self.wall(), image: &self.image, settings: &self.settings, room: self.room };
         let outcome = decide(&self.shard, at);
+        self.shard.check(&outcome).unwrap();
         for record in outcome.records {
             self.log.push(record.clone());
             self.shard.apply(RecordContext { offset: self.log.len() as i64 - 1, producer: None }, record);
