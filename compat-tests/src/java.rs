@@ -24,7 +24,8 @@ pub(crate) const SHORT_LIVED_JVM: [&str; 4] =
 pub(crate) fn compile(program: &str, class_path: &str, into: &Path) -> Outcome<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java").join(format!("{program}.java"));
     let mut javac = Command::new("javac");
-    javac.args(["-nowarn", "-cp", class_path, "-d"]).arg(into).arg(source);
+    javac.args(SHORT_LIVED_JVM.map(|flag| format!("-J{flag}")));
+    javac.args(["-nowarn", "-proc:none", "-cp", class_path, "-d"]).arg(into).arg(source);
     let output = javac.output()?;
     if output.status.success() {
         return Ok(into.to_path_buf());

@@ -16,7 +16,14 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use super::{Scenario, alone};
-use crate::{Outcome, cluster::free_port, context::Context, daemon::Daemon, java::SHORT_LIVED_JVM, raw::text};
+use crate::{
+    Outcome,
+    cluster::free_port,
+    context::Context,
+    daemon::Daemon,
+    java::{self, SHORT_LIVED_JVM},
+    raw::text,
+};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     alone("connect/standalone", &[], standalone).with_clients(),
@@ -88,9 +95,13 @@ fn worker_properties(context: &Context<'_>, port: u16) -> String {
 }
 
 fn worker(context: &Context<'_>, class: &str, files: &[PathBuf]) -> Outcome<Daemon> {
-    let jars = context.tools.apps_class_path();
+    let (jars, classes) = (context.tools.apps_class_path(), context.cluster.scratch_dir().join("classes"));
+    if !classes.exists() {
+        java::compile("ConnectWorker", &jars, &classes)?;
+    }
     let mut java = Command::new("java");
-    java.args(SHORT_LIVED_JVM).args(["-Dlog4j2.level=ERROR", "-cp", &jars]);
+    java.args(SHORT_LIVED_JVM).arg("-Dlog4j2.level=ERROR");
+    java.args(["-cp", &format!("{jars}:{}", classes.display()), "ConnectWorker"]);
     Daemon::start(java.arg(format!("org.apache.kafka.connect.cli.{class}")).args(files))
 }
 
