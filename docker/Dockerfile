@@ -9,7 +9,7 @@ ARG DEBIAN=debian:bookworm-slim
 FROM ${RUST} AS build
 WORKDIR /milena
 COPY . .
-RUN [ -f docker/milena ] || { cargo build --release --locked && strip -o docker/milena target/release/milena; }
+RUN [ -f docker/milena ] || { cargo build --profile dist --locked && strip -o docker/milena target/dist/milena; }
 
 FROM ${DEBIAN} AS assemble
 ARG PACKAGES="busybox ca-certificates netcat-openbsd"

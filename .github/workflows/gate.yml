@@ -1,22 +1,26 @@
-# The whole gate. It needs Debian and root: it installs packages, mounts file systems, and makes namespaces.
+# The gate for each change, and everything each night. They need Debian and root:
+# they install packages, mount file systems, and make namespaces.
 name: gate
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.ref }}-${{ github.event_name }}
   cancel-in-progress: true
 
 jobs:
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 90 || 360 }}
     container:
       image: rust:1.95-bookworm
       # The tests wait for the end of daemons, so the container needs an init process that reaps them.
@@ -25,9 +29,13 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
       # It installs SeaweedFS, the S3 server of the tests.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      # The checkout belongs to another user than the container's.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}

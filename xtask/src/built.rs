@@ -9,16 +9,20 @@ use serde_json::Value;
 
 use crate::shell::{Outcome, cargo, say, workspace};
 
-/// All test programs, and the programs that they or the gate start.
+/// The programs that tests start: the broker, the compatibility runner and the simulators.
 ///
 /// Cargo chooses the features of third-party crates by the packages that are selected. So every build here selects the whole
-/// workspace, and finds these crates as the others left them.
-pub(crate) const EVERYTHING: [&str; 7] =
-    ["build", "--workspace", PLANTED_BUGS, "--lib", "--bins", "--tests", "--examples"];
+/// workspace and its examples, and finds these crates as the others left them.
+pub(crate) const PROGRAMS: [&str; 5] = ["build", "--workspace", PLANTED_BUGS, "--bins", "--examples"];
+/// All test programs.
+pub(crate) const TESTS: [&str; 4] = ["build", "--workspace", PLANTED_BUGS, "--tests"];
 /// The bugs of docs/planted-bugs.md. None acts unless a test names it, so one build serves all tests.
 pub(crate) const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim-nodes/planted-bugs";
 /// The compatibility runner only.
 pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin", "compat"];
+
+/// Makes clippy the compiler of the workspace's crates. One pass then lints and builds them.
+pub(crate) const LINTING: (&str, &str) = ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
 
 /// Makes cargo print messages that [`Built::read`] understands, and errors for people.
 const MESSAGES: &str = "--message-format=json-render-diagnostics";
@@ -27,6 +31,7 @@ const MESSAGES: &str = "--message-format=json-render-diagnostics";
 #[derive(Default)]
 pub(crate) struct Built {
     messages: Vec<Value>,
+    has_warnings: bool,
 }
 
 /// A program with tests.
@@ -42,7 +47,9 @@ pub(crate) struct TestProgram {
 impl Built {
     /// The command of a build; its standard output is for [`Built::read`].
     pub(crate) fn command(arguments: &[&str]) -> Command {
-        cargo(arguments.iter().copied().chain([MESSAGES]))
+        let mut command = cargo(arguments.iter().copied().chain([MESSAGES, "--color=never"]));
+        command.envs([LINTING]);
+        command
     }
 
     /// Builds.
@@ -62,7 +69,13 @@ impl Built {
     pub(crate) fn read(&mut self, line: &str) -> bool {
         let message = line.starts_with('{').then(|| serde_json::from_str(line).ok()).flatten();
         self.messages.extend(message.clone());
+        self.has_warnings |= line.starts_with("warning: `") && line.contains(" generated ");
         message.is_some()
+    }
+
+    /// Whether the compiler or clippy has warned of a crate.
+    pub(crate) fn has_warnings(&self) -> bool {
+        self.has_warnings
     }
 
     /// The program of this name; not its tests.
@@ -128,6 +141,15 @@ mod tests {
         let names: Vec<&str> = tests.iter().map(|program| program.name.as_str()).collect();
         assert_eq!(names, ["compat-tests: unit tests", "broker: hostile"]);
         assert_eq!(tests[1].dir, workspace().join("broker"));
+    }
+
+    #[test]
+    fn a_lint_is_a_warning_and_a_slow_download_is_not() {
+        let mut built = Built::default();
+        built.read("warning: spurious network error (3 tries remaining): timeout");
+        assert!(!built.has_warnings());
+        built.read("warning: `milena` (lib test) generated 1 warning");
+        assert!(built.has_warnings());
     }
 
     #[test]

@@ -30,6 +30,11 @@ impl Gate {
         self.tally.check(name, run(command).is_ok());
     }
 
+    /// Counts a check that needs no program.
+    pub(crate) fn count(&mut self, name: &str, has_passed: bool) {
+        self.tally.check(name, has_passed);
+    }
+
     /// Runs a test program and shows its output meanwhile.
     pub(crate) fn tests(&mut self, command: &mut Command) -> Outcome {
         let (started, failed_before) = (Instant::now(), self.tally.failed());
@@ -66,26 +71,28 @@ impl Gate {
     }
 
     /// Runs programs side by side that all the rest depends on: each is a check. `read` gets the lines of their output and
-    /// says which ones are to be shown.
+    /// says which ones are to be shown. Returns whether all succeeded.
     pub(crate) fn checks_side_by_side(
         &mut self,
         jobs: Vec<Job>,
         at_once: usize,
         mut read: impl FnMut(&str, &str) -> bool,
-    ) {
+    ) -> bool {
+        let failed_before = self.tally.failed();
         side_by_side::run(jobs, at_once, |ended| {
             show(&ended, |line, _| read(&ended.name, line));
             self.times.entry(&ended.name, ended.took);
             self.tally.check(&ended.name, ended.failure.is_none());
         });
+        self.tally.failed() == failed_before
     }
 
-    /// Waits for the programs in the background: each is a check, and may tell of tests.
-    pub(crate) fn join(&mut self, background: Background) {
+    /// Waits for the programs in the background: each is a check, and may tell of tests. `read` is as above.
+    pub(crate) fn join(&mut self, background: Background, mut read: impl FnMut(&str, &str) -> bool) {
         for ended in background.ended() {
             show(&ended, |line, _| {
                 self.tally.read(line);
-                true
+                read(&ended.name, line)
             });
             self.tally.check(&ended.name, ended.failure.is_none());
         }
@@ -118,7 +125,7 @@ pub(crate) enum Entry {
 }
 
 fn show(ended: &Ended, mut is_shown: impl FnMut(&str, Duration) -> bool) {
-    say(&format!("{} ({})", ended.name, human(ended.took)));
+    say(&format!("{} ({}, {} of CPU time)", ended.name, human(ended.took), human(ended.cpu)));
     for (line, at) in &ended.lines {
         if is_shown(line, *at) {
             print_line(line);

@@ -11,8 +11,8 @@ use std::{
 };
 
 use crate::{
+    parts::tested_broker,
     shell::{Outcome, print_line, run, run_reading, say, workspace},
-    test::built_broker,
     tools::Tools,
 };
 use expected::Expected;
@@ -61,8 +61,7 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
     if options.on_kafka {
         expected = Expected::default();
     } else {
-        let binary = env::var_os("MILENA_BIN").map_or_else(built_broker, |path| Ok(fs::canonicalize(path)?))?;
-        java.arg(format!("-Dmilena={}", binary.display()));
+        java.arg(format!("-Dmilena={}", tested_broker()?.display()));
     }
     // Our classes come first, so that they hide those of Kafka with the same names.
     java.arg("-cp").arg(env::join_paths([work.join("classes"), sources.join("runner"), jars])?);

@@ -5,7 +5,9 @@ mod built;
 mod fuzz;
 mod gate;
 mod kafka_tests;
+mod nightly;
 mod package;
+mod parts;
 mod schema;
 mod shell;
 mod side_by_side;
@@ -37,11 +39,14 @@ enum Task {
     },
     /// Format, lints, the documentation of the code, and house rules.
     Check,
-    /// All tests; installs what they need first.
+    /// The gate: every kind of test, and a sample of the long ones. Installs what they need first.
     Test {
         /// Only what needs nothing but a Rust toolchain.
         #[arg(long)]
         fast: bool,
+        /// Also the long runs, the `dist` build with its image and package, upgrades, and Kafka's own tests. Takes hours.
+        #[arg(long, conflicts_with = "fast")]
+        all: bool,
     },
     /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf, cargo-deny) and does nothing else.
     Tools,
@@ -144,8 +149,8 @@ enum Task {
     },
     /// Rolls a cluster under load from the binary of an earlier commit to the present one, and back.
     Upgrade {
-        /// The earlier commit. The default is release 0.1.0.
-        #[arg(long, default_value = "79ed68f")]
+        /// The earlier commit. The default is the last release.
+        #[arg(long, default_value = parts::UPGRADES_FROM[0])]
         from: String,
     },
     /// Moves clusters from Apache Kafka 2.8 to 4.3 to Milena and back; installs these Kafkas first.
@@ -187,28 +192,29 @@ fn main() -> ExitCode {
         Task::Bench(options) => bench::run(&options),
         Task::Charts { files } => bench::page::run(&files).map(|()| true),
         Task::Check => test::check(),
-        Task::Test { fast: true } => test::test_fast(),
-        Task::Test { fast: false } => test::test(),
+        Task::Test { fast: true, .. } => Ok(test::test_fast()),
+        Task::Test { all: true, .. } => nightly::run(),
+        Task::Test { .. } => test::test(),
         Task::Tools => tools::Tools::install().map(|_| true),
-        Task::Package { binary } => test::package(binary),
-        Task::Containers { only, from_git: false } => test::containers(only.as_deref()),
-        Task::Containers { only, from_git: true } => test::containers_from_git(only.as_deref()),
+        Task::Package { binary } => parts::package(binary),
+        Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
+        Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
-        Task::Record { only, outdated } => test::record(only.as_deref(), outdated),
+        Task::Record { only, outdated } => parts::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),
-        Task::Faults { only, seed, rounds } => test::faults(only.as_deref(), seed, rounds),
-        Task::Planted { only } => test::planted(only.as_deref()),
-        Task::Simulate { seeds, seed, planted } => test::simulate(seeds, seed, planted.as_deref()),
+        Task::Faults { only, seed, rounds } => parts::faults(only.as_deref(), seed, rounds),
+        Task::Planted { only } => parts::planted(only.as_deref()),
+        Task::Simulate { seeds, seed, planted } => parts::simulate(seeds, seed, planted.as_deref()),
         Task::SimulateNodes { seeds, seed, log, only, without } => {
-            test::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref())
+            parts::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref())
         }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
-        Task::ClusterFaults { groups, minutes, seed } => test::cluster_faults(groups, minutes, seed),
-        Task::Upgrade { from } => test::upgrade(&from),
-        Task::Moving { only, planted } => test::moving(only.as_deref(), planted),
-        Task::Soak { minutes } => test::soak(minutes),
-        Task::Distant { seconds } => test::distant(seconds),
-        Task::Crash { groups, rounds, seed } => test::crash(groups, rounds, seed),
+        Task::ClusterFaults { groups, minutes, seed } => parts::cluster_faults(groups, minutes, seed),
+        Task::Upgrade { from } => parts::upgrade(&from),
+        Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
+        Task::Soak { minutes } => parts::soak(minutes),
+        Task::Distant { seconds } => parts::distant(seconds),
+        Task::Crash { groups, rounds, seed } => parts::crash(groups, rounds, seed),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,

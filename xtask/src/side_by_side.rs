@@ -12,7 +12,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::shell::{Outcome, say, workspace};
+use crate::{
+    bench::cpu_with_children,
+    shell::{Outcome, say, workspace},
+};
 
 /// After so long without a program that ended, a line says which ones are running.
 const QUIET_FOR: Duration = Duration::from_mins(1);
@@ -27,6 +30,8 @@ pub(crate) struct Job {
 pub(crate) struct Ended {
     pub(crate) name: String,
     pub(crate) took: Duration,
+    /// Its CPU time, with that of the programs that it has waited for.
+    pub(crate) cpu: Duration,
     /// Why it did not succeed.
     pub(crate) failure: Option<String>,
     /// Its output, errors included; each line with the time since the program's start.
@@ -107,24 +112,23 @@ fn run_one(job: Job, events: &Sender<Event>) {
     let Job { name, command } = job;
     // The receiver lives as long as the scope of these threads.
     let _ = events.send(Event::Started(name.clone()));
-    let (started, mut lines) = (Instant::now(), Vec::new());
-    let failure = match output_of(command, started, &mut lines) {
-        Ok(failure) => failure,
-        Err(error) => Some(error.to_string()),
-    };
-    let _ = events.send(Event::Ended(Ended { name, took: started.elapsed(), failure, lines }));
+    let mut ended = Ended { name, took: Duration::ZERO, cpu: Duration::ZERO, failure: None, lines: Vec::new() };
+    let started = Instant::now();
+    ended.failure = output_of(command, started, &mut ended).unwrap_or_else(|error| Some(error.to_string()));
+    let _ = events.send(Event::Ended(Ended { took: started.elapsed(), ..ended }));
 }
 
 /// Runs a program to its end and keeps what it prints; none if it succeeded, else how it ended.
-fn output_of(mut command: Command, started: Instant, lines: &mut Vec<(String, Duration)>) -> Outcome<Option<String>> {
+fn output_of(mut command: Command, started: Instant, ended: &mut Ended) -> Outcome<Option<String>> {
     let (output, input) = pipe()?;
     command.stdin(Stdio::null()).stdout(input.try_clone()?).stderr(input);
     let mut child = command.spawn()?;
     // It holds the writing end, which must be closed here for the output to end.
     drop(command);
     for line in BufReader::new(output).split(b'\n') {
-        lines.push((String::from_utf8_lossy(&line?).into_owned(), started.elapsed()));
+        ended.lines.push((String::from_utf8_lossy(&line?).into_owned(), started.elapsed()));
     }
+    ended.cpu = cpu_with_children(child.id()).unwrap_or_default();
     let status = child.wait()?;
     Ok((!status.success()).then(|| status.to_string()))
 }

@@ -11,6 +11,7 @@ mod prometheus;
 mod seaweedfs;
 
 use std::{
+    env,
     fmt::Write as _,
     fs,
     os::unix::fs::PermissionsExt,
@@ -83,9 +84,6 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["golang-go"], present: || is_installed("go") },
     DebianPackage { names: &["python3", "python3-venv"], present: || runs(PYTHON, &["-c", "import ensurepip, venv"]) },
     DebianPackage { names: &["python3-gssapi"], present: || has_file("/usr/lib", "dist-packages/gssapi") },
-    DebianPackage { names: &["docker.io"], present: || is_installed("dockerd") },
-    DebianPackage { names: &["docker-compose"], present: || is_installed("docker-compose") },
-    DebianPackage { names: &["debootstrap"], present: || is_installed("debootstrap") },
     DebianPackage { names: &["iproute2"], present: || is_installed("ip") },
     // librdkafka's build (the rdkafka crate) and the C parts of the compression crates.
     DebianPackage { names: &["build-essential"], present: || is_installed("g++") && is_installed("make") },
@@ -138,7 +136,6 @@ impl Tools {
         tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
         tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
         tools.install_telegraf()?;
-        tools.install_for_containers()?;
         tools.install_cargo_deny()?;
         tools.install_prometheus()?;
         tools.install_kdc()?;
@@ -202,7 +199,10 @@ impl Tools {
             .args(["dependency:copy-dependencies", "-DincludeScope=runtime"])
             .args(options)
             .arg(format!("-DoutputDirectory={}", dir.join("libs").display()));
-        download(&mut maven)?;
+        // Maven ends before the optimising compiler pays.
+        download(
+            maven.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {}", env::var("MAVEN_OPTS").unwrap_or_default())),
+        )?;
         fs::write(complete, "")?;
         Ok(())
     }
@@ -215,12 +215,22 @@ impl Tools {
             return Ok(());
         }
         say(&format!("pip: {package} into {}", dir.display()));
-        run(Command::new(PYTHON).args(["-m", "venv", "--clear"]).arg(&dir))?;
-        let mut pip = Command::new(dir.join("bin/pip"));
+        run(Command::new(PYTHON).args(["-m", "venv", "--clear", "--without-pip"]).arg(&dir))?;
+        let mut pip = Command::new(self.pip()?);
+        pip.arg("--python").arg(dir.join("bin/python"));
         pip.args(["install", "--quiet", "--disable-pip-version-check", package]);
         download(pip.args(extras))?;
         fs::write(complete, "")?;
         Ok(())
+    }
+
+    /// One pip serves all Pythons: installing it takes longer than most packages.
+    fn pip(&self) -> Outcome<PathBuf> {
+        let dir = self.dir.join("pip");
+        if !dir.join("bin/pip").exists() {
+            run(Command::new(PYTHON).args(["-m", "venv", "--clear"]).arg(&dir))?;
+        }
+        Ok(dir.join("bin/pip"))
     }
 
     fn install_npm(&self, package: &str, version: &str) -> Outcome {
@@ -243,7 +253,9 @@ impl Tools {
         say(&format!("Go: Telegraf into {} (some minutes)", bin.display()));
         fs::create_dir_all(&bin)?;
         let mut install = Command::new(&go);
-        install.args(["install", "-p", "2", "-tags", TELEGRAF_TAGS, TELEGRAF]);
+        install.args(["install", "-p", "2", "-tags", TELEGRAF_TAGS]);
+        // It sends a few metrics, so it needs neither optimisation nor debug information.
+        install.args(["-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", TELEGRAF]).env("GOGC", "400");
         install.env("GOBIN", &bin).env("GOFLAGS", "").env("GOTOOLCHAIN", "local").env("CGO_ENABLED", "0");
         if let Some(root) = go.parent().and_then(Path::parent).filter(|_| go.is_absolute()) {
             install.env("GOROOT", root);
@@ -285,12 +297,12 @@ impl Tools {
 
 /// Installs the Debian packages that are missing. Some of them are needed to build third-party crates.
 pub(crate) fn install_debian_packages() -> Outcome {
-    let missing: Vec<&str> = DEBIAN_PACKAGES
-        .iter()
-        .filter(|package| !(package.present)())
-        .flat_map(|package| package.names)
-        .copied()
-        .collect();
+    install_missing(DEBIAN_PACKAGES)
+}
+
+fn install_missing(packages: &[DebianPackage]) -> Outcome {
+    let missing: Vec<&str> =
+        packages.iter().filter(|package| !(package.present)()).flat_map(|package| package.names).copied().collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -30,7 +30,7 @@ const WORKLOADS: [&str; 20] = [
 const ON_MILENA_ONLY: &str = "W20 W-TLS W-TLS/fetch W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
 
 #[test]
-#[ignore = "needs a release build, a JVM and Apache Kafka: part of the full run"]
+#[ignore = "needs `MILENA_BIN`, a JVM and Apache Kafka: part of the full run"]
 fn a_smoke_run_reads_every_workload_on_both_brokers() {
     let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(["bench", "--quick"]).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);

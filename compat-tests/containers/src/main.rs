@@ -13,6 +13,8 @@ mod libraries;
 #[path = "../../src/guides/page.rs"]
 mod page;
 mod shell;
+#[cfg(feature = "testcontainers")]
+mod testcontainers;
 
 use std::{
     env,
@@ -26,15 +28,17 @@ use clap::Parser;
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 type Test = (&'static str, fn() -> Outcome);
 
-const TESTS: [Test; 15] = [
+const TESTS: &[Test] = &[
     ("image/size", image::is_small),
     ("image/read-only", image::keeps_its_data_on_a_volume),
     ("image/volume-of-kafka", image::finds_a_volume_of_another_user),
     ("image/variables", compose::variables_of_other_images),
     ("image/scripts", image::server_scripts),
     ("image/secured", compose::secured),
-    ("testcontainers/rust-apache", libraries::rust_apache),
-    ("testcontainers/rust-confluent", libraries::rust_confluent),
+    #[cfg(feature = "testcontainers")]
+    ("testcontainers/rust-apache", testcontainers::apache),
+    #[cfg(feature = "testcontainers")]
+    ("testcontainers/rust-confluent", testcontainers::confluent),
     ("testcontainers/java", libraries::java),
     ("testcontainers/python", libraries::python),
     ("compose/one-node", compose::one_node),
@@ -63,7 +67,7 @@ struct Arguments {
 fn main() -> Outcome<ExitCode> {
     let arguments = Arguments::parse();
     let is_chosen = |test: &Test| arguments.only.iter().any(|part| test.0.contains(part));
-    let tests: Vec<Test> = TESTS.into_iter().filter(is_chosen).collect();
+    let tests: Vec<Test> = TESTS.iter().copied().filter(is_chosen).collect();
     let passed = if arguments.apart {
         run(&tests)?
     } else if let Err(error) = shell::run(&format!("unshare {} dockerd --version", APART.join(" "))) {

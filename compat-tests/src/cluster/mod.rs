@@ -173,7 +173,7 @@ impl Tools {
         let from = |name: &str, default: PathBuf| std::env::var_os(name).map_or(default, PathBuf::from);
         Self {
             dir: from("MILENA_TOOLS", target.join("tools")),
-            milena: from("MILENA_BIN", target.join("release/milena")),
+            milena: from("MILENA_BIN", target.join("debug/milena")),
         }
     }
 

@@ -210,8 +210,8 @@ impl<T: Field> Field for Option<T> {
 
 /// Declares structs that implement [`Field`](crate::messages::flexible::Field). Their fields stand in the order of Kafka's schema:
 ///
-/// ```
-/// milena_protocol::flexible_structs! {
+/// ```text
+/// flexible_structs! {
 ///     pub struct Example {
 ///         partitions: Vec<i32>,
 ///         [since 1] lag: i64 = -1,
@@ -219,7 +219,6 @@ impl<T: Field> Field for Option<T> {
 ///         0 => epoch: i32 = -1,
 ///     }
 /// }
-/// assert_eq!(Example::default().lag, -1);
 /// ```
 ///
 /// A field that its version lacks has its default. A tagged field that has its default is not written.
@@ -369,6 +368,19 @@ mod tests {
     use super::*;
     use crate::schema::sample::{self, Sample, SiteKind};
     use crate::schema::{self, Message};
+
+    #[test]
+    fn a_declared_struct_has_its_defaults() {
+        flexible_structs! {
+            struct Example {
+                partitions: Vec<i32>,
+                [since 1] lag: i64 = -1,
+            } + tagged {
+                0 => epoch: i32 = -1,
+            }
+        }
+        assert_eq!(Example::default(), Example { partitions: Vec::new(), lag: -1, epoch: -1 });
+    }
 
     /// These messages have no tagged fields, and forget the unknown ones of a sample.
     fn without_tags(sample: &Sample) -> Vec<u8> {

@@ -2,12 +2,14 @@
 
 use std::{
     fs::{self, File},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
 };
+
+use milena_test_nodes::free_port;
 
 use super::{PATIENCE, pinned, wire};
 use crate::shell::{Outcome, say, workspace};
@@ -28,8 +30,6 @@ const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// How often a broker that starts is asked whether it answers.
 const ASK_INTERVAL: Duration = Duration::from_micros(500);
-/// Below the ports that Linux hands out to outgoing connections.
-const PORTS: std::ops::Range<u16> = 25_000..25_500;
 
 /// Which broker.
 #[derive(Clone)]
@@ -98,15 +98,15 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker on an empty directory.
     pub(crate) fn start(program: &Program, dir: &Path) -> Outcome<(Self, Started)> {
-        let (mut broker, format) = Self::launch(program, dir, &free_ports(1)?, 0, "")?;
+        let (mut broker, format) = Self::launch(program, dir, &free_ports(1), 0, "")?;
         let start = broker.await_first_answer(program.executable())?;
         Ok((broker, Started { format, start }))
     }
 
     /// Starts a broker with a second listener, which has TLS.
     pub(crate) fn start_with_tls(program: &Program, dir: &Path) -> Outcome<Self> {
-        let free = free_ports(2)?;
-        let (mut broker, _) = Self::launch(program, dir, &[Ports { tls: Some(free[1].plain), ..free[0] }], 0, "")?;
+        let ports = Ports { tls: Some(free_port()), ..free_ports(1)[0] };
+        let (mut broker, _) = Self::launch(program, dir, &[ports], 0, "")?;
         broker.await_first_answer(program.executable())?;
         Ok(broker)
     }
@@ -123,7 +123,7 @@ impl Broker {
         count: usize,
         properties: impl Fn(&str) -> Outcome<String>,
     ) -> Outcome<Vec<Self>> {
-        let ports = free_ports(count)?;
+        let ports = free_ports(count);
         let launch = |index: usize| {
             let more = properties(&ports[index].listeners())?;
             Ok(Self::launch(program, &dir.join(index.to_string()), &ports, index, &more)?.0)
@@ -341,9 +341,6 @@ impl Ports {
     }
 }
 
-/// Ports for this many nodes on which nothing listens right now.
-fn free_ports(nodes: usize) -> Outcome<Vec<Ports>> {
-    let mut free = PORTS.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
-    let mut next = || free.next().ok_or("no free ports");
-    (0..nodes).map(|_| Ok(Ports { plain: next()?, controller: next()?, tls: None })).collect()
+fn free_ports(nodes: usize) -> Vec<Ports> {
+    (0..nodes).map(|_| Ports { plain: free_port(), controller: free_port(), tls: None }).collect()
 }

@@ -8,10 +8,11 @@ mod proxy;
 
 use std::{
     fs,
-    net::TcpListener,
     thread::sleep,
     time::{Duration, Instant},
 };
+
+use milena_test_nodes::free_port;
 
 use super::{
     brokers::Broker,
@@ -53,8 +54,8 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
 
 /// The properties of a node that the other brokers reach through a proxy.
 fn behind_a_proxy(listeners: &str) -> Outcome<String> {
-    let near = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    let far = proxy::start(near.to_string(), ROUND_TRIP)?;
+    let near = format!("127.0.0.1:{}", free_port());
+    let far = proxy::start(near.clone(), ROUND_TRIP)?;
     Ok(format!(
         "listeners={listeners},FAR://{near}\n\
          advertised.listeners={listeners},FAR://{far}\n\

@@ -26,6 +26,12 @@ pub(crate) fn cpu_of_ended_children() -> Outcome<Duration> {
     cpu_in(&stat, Fields::Children).ok_or_else(|| "cannot read the CPU time of ended children".into())
 }
 
+/// User and system time of a process and of the children that it has waited for.
+pub(crate) fn cpu_with_children(pid: u32) -> Option<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    Some(cpu_in(&stat, Fields::Own)? + cpu_in(&stat, Fields::Children)?)
+}
+
 /// The bytes that a process has read with system calls. Those of mapped files are not among them.
 pub(crate) fn bytes_read_by(pid: u32) -> Outcome<f64> {
     Ok(number_in(&fs::read_to_string(format!("/proc/{pid}/io"))?, "rchar").ok_or("no rchar")?)

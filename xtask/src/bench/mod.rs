@@ -42,12 +42,13 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
-    shell::{Outcome, cargo, print_line, run as run_command, say, workspace},
+    parts,
+    shell::{Outcome, print_line, say, workspace},
     tools::Tools,
 };
 use brokers::Program;
 use client::Client;
-pub(crate) use measure::cpu_of_ended_children;
+pub(crate) use measure::{cpu_of_ended_children, cpu_with_children};
 use report::Report;
 use runs::Runs;
 use session::Session;
@@ -130,13 +131,12 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     Ok(Session { options, named, milena, kafka, runs, calibrations: Vec::new(), shared_kafka: None })
 }
 
-/// The binary that `MILENA_BIN` names, or the release build of this tree.
+/// The binary that `MILENA_BIN` names, or the `dist` build of this tree.
 fn milena_binary() -> Outcome<PathBuf> {
     if let Some(binary) = std::env::var_os("MILENA_BIN") {
         return Ok(binary.into());
     }
-    run_command(&mut cargo(["build", "--release", "--package", "milena"]))?;
-    Ok(workspace().join("target/release/milena"))
+    parts::dist_broker()
 }
 
 fn publish(runs: &Runs, took: Duration) {

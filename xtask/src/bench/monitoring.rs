@@ -2,10 +2,12 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     thread::sleep,
     time::{Duration, Instant},
 };
+
+use milena_test_nodes::free_port;
 
 use super::{brokers::Program, growth::Growth, measure, wire};
 use crate::shell::Outcome;
@@ -24,9 +26,7 @@ pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     if matches!(growth.program, Program::Kafka { .. }) {
         return Ok(());
     }
-    let free = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-    let (metrics, console) = (free[0].local_addr()?, free[1].local_addr()?);
-    drop(free);
+    let [metrics, console] = [free_port(), free_port()].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     let mut nodes = growth.start(1)?;
     nodes[0].terminate()?;
     nodes[0].start_again(

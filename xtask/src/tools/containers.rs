@@ -2,18 +2,25 @@
 
 use std::{fs, process::Command};
 
-use super::{SLF4J_VERSION, Tools, as_root, download};
-use crate::shell::{Outcome, output_of, run, say};
+use super::{DebianPackage, SLF4J_VERSION, Tools, as_root, download, install_missing};
+use crate::shell::{Outcome, is_installed, output_of, run, say};
 
 const JAVA_VERSION: &str = "1.21.4";
 const PYTHON_VERSION: &str = "4.15.0";
+
+const DEBIAN_PACKAGES: &[DebianPackage] = &[
+    DebianPackage { names: &["docker.io"], present: || is_installed("dockerd") },
+    DebianPackage { names: &["docker-compose"], present: || is_installed("docker-compose") },
+    DebianPackage { names: &["debootstrap"], present: || is_installed("debootstrap") },
+];
 
 /// What the Dockerfile would install, and what a server has. The tests have no network.
 const PACKAGES: &str = "--include=busybox,ca-certificates,netcat-openbsd,systemd,logrotate";
 
 impl Tools {
     /// Installs what `cargo xtask containers` needs beside Kafka's clients and ZooKeeper.
-    pub(super) fn install_for_containers(&self) -> Outcome {
+    pub(crate) fn install_for_containers(&self) -> Outcome {
+        install_missing(DEBIAN_PACKAGES)?;
         let artifacts = [("org.testcontainers", "kafka", JAVA_VERSION), ("org.slf4j", "slf4j-nop", SLF4J_VERSION)];
         self.install_jars(&format!("testcontainers-java-{JAVA_VERSION}"), &artifacts)?;
         let name = format!("testcontainers-python-{PYTHON_VERSION}");

@@ -1,6 +1,6 @@
 //! Simulates whole nodes and their clients, one seed in each process.
 //!
-//! [`run`] is the command `simulate-nodes`, and the example `simulate_nodes_with_planted_bugs`, whose nodes can have a bug.
+//! [`run`] is the command `simulate-nodes`. With the feature `planted-bugs`, its nodes can have a bug.
 
 #![expect(clippy::print_stdout, reason = "it is a command")]
 

@@ -1,0 +1,187 @@
+//! The commands that run one part of the tests alone, usually for longer than the gate does.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use crate::{
+    built::{Built, PROGRAMS},
+    gate::Gate,
+    package,
+    shell::{Outcome, cargo, run, workspace},
+    test::compat_command,
+    tools::Tools,
+};
+
+/// The commit of the last release, and the oldest one that has clusters.
+pub(crate) const UPGRADES_FROM: [&str; 2] = ["c856783", "79ed68f"];
+
+/// Builds the binary of the package and the image, and returns its path.
+pub(crate) fn dist_broker() -> Outcome<PathBuf> {
+    run(&mut cargo(["build", "--locked", "--profile=dist", "--package=milena"]))?;
+    Ok(workspace().join("target/dist/milena"))
+}
+
+/// The binary in `MILENA_BIN`, or the test build with its assertions.
+pub(crate) fn tested_broker() -> Outcome<PathBuf> {
+    match env::var_os("MILENA_BIN") {
+        Some(path) => Ok(fs::canonicalize(path)?),
+        None => Built::build(&PROGRAMS)?.program("milena"),
+    }
+}
+
+/// Records what Apache Kafka answers to the scenarios, or to some of them.
+pub(crate) fn record(only: Option<&str>, outdated: bool) -> Outcome<bool> {
+    let mut arguments = vec!["record"];
+    arguments.extend(option("--only", only).chain(outdated.then_some("--outdated")));
+    compat_alone(&arguments)
+}
+
+/// Builds the Debian package.
+pub(crate) fn package(binary: Option<PathBuf>) -> Outcome<bool> {
+    package::build(&binary.map_or_else(dist_broker, Ok)?).map(|_| true)
+}
+
+/// The tests of the image and of the package, or some of them.
+pub(crate) fn containers(only: Option<&str>) -> Outcome<bool> {
+    containers_alone(&dist_broker()?, only)
+}
+
+/// The same with the binary of `cargo install --git`.
+pub(crate) fn containers_from_git(only: Option<&str>) -> Outcome<bool> {
+    let (repository, root) = (format!("file://{}", workspace().display()), workspace().join("target/installed"));
+    let mut install = cargo(["install", "--locked", "--git", &repository, "milena", "--root"]);
+    // Not in our target directory: cargo would take any earlier build there for that of this commit.
+    run(install.arg(&root).env_remove("CARGO_TARGET_DIR"))?;
+    containers_alone(&root.join("bin/milena"), only)
+}
+
+fn containers_alone(binary: &Path, only: Option<&str>) -> Outcome<bool> {
+    Tools::install()?;
+    let mut gate = Gate::default();
+    gate.section("the image and the package");
+    gate.tests(container_tests(binary)?.args(option("--only", only)))?;
+    Ok(gate.finish(true))
+}
+
+/// Builds the package, and returns the command that tests it and the image.
+pub(crate) fn container_tests(binary: &Path) -> Outcome<Command> {
+    Tools::at_default().install_for_containers()?;
+    let built = Built::build(&["build", "--package=milena-container-tests", "--features=testcontainers"])?;
+    let mut command = compat_command(&built.program("containers")?, binary, []);
+    command.arg("--package").arg(package::build(binary)?);
+    Ok(command)
+}
+
+/// Any number of rounds of a crash test.
+pub(crate) fn crash(groups: bool, rounds: u32, seed: Option<u64>) -> Outcome<bool> {
+    let (rounds, seed) = (rounds.to_string(), seed.map(|seed| seed.to_string()));
+    let mut arguments = vec![if groups { "crash-groups" } else { "crash" }, "--rounds", &rounds];
+    arguments.extend(option("--seed", seed.as_deref()));
+    compat_alone(&arguments)
+}
+
+/// Three nodes whose processes and connections break.
+pub(crate) fn cluster_faults(groups: bool, minutes: Option<u64>, seed: Option<u64>) -> Outcome<bool> {
+    let (minutes, seed) = (minutes.map(|minutes| minutes.to_string()), seed.map(|seed| seed.to_string()));
+    let mut arguments = vec!["cluster-faults"];
+    arguments.extend(groups.then_some("--groups"));
+    arguments.extend(option("--minutes", minutes.as_deref()).chain(option("--seed", seed.as_deref())));
+    compat_alone(&arguments)
+}
+
+/// Rolls a cluster from an earlier commit to the present one.
+pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
+    compat_alone(&["upgrade", "--from", &earlier_broker(commit)?.to_string_lossy()])
+}
+
+/// Builds the binary of an earlier commit without optimisation, and returns its path.
+pub(crate) fn earlier_broker(commit: &str) -> Outcome<PathBuf> {
+    let dir = workspace().join("target/earlier").join(commit);
+    let archive = dir.with_extension("tar");
+    fs::create_dir_all(&dir)?;
+    run(Command::new("git").current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit))?;
+    run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&dir))?;
+
+    // Not in our target directory: cargo would take a build there for that of this commit.
+    run(cargo(["build", "--locked", "--package", "milena"]).current_dir(&dir).env_remove("CARGO_TARGET_DIR"))?;
+    Ok(dir.join("target/debug/milena"))
+}
+
+/// All moves from real Apache Kafkas and back, or some of them.
+pub(crate) fn moving(only: Option<&str>, is_planted: bool) -> Outcome<bool> {
+    Tools::install()?.install_older_kafkas()?;
+    let mut arguments = vec!["moving", if is_planted { "--planted" } else { "--all" }];
+    arguments.extend(option("--only", only));
+    compat_alone(&arguments)
+}
+
+/// Three nodes with slow networks and disks.
+pub(crate) fn distant(seconds: u64) -> Outcome<bool> {
+    compat_alone(&["distant", "--seconds", &seconds.to_string()])
+}
+
+/// Three nodes under waves that come and expire.
+pub(crate) fn soak(minutes: u64) -> Outcome<bool> {
+    compat_alone(&["soak", "--minutes", &minutes.to_string()])
+}
+
+/// Disk trouble, or some of it.
+pub(crate) fn faults(only: Option<&str>, seed: Option<u64>, rounds: u32) -> Outcome<bool> {
+    let (rounds, seed) = (rounds.to_string(), seed.map(|seed| seed.to_string()));
+    let mut arguments = vec!["faults", "--rounds", &rounds];
+    arguments.extend(option("--only", only).chain(option("--seed", seed.as_deref())));
+    compat_alone(&arguments)
+}
+
+/// Whether the suite notices the planted bugs, or some of them.
+pub(crate) fn planted(only: Option<&str>) -> Outcome<bool> {
+    let mut arguments = vec!["planted"];
+    arguments.extend(option("--only", only));
+    compat_alone(&arguments)
+}
+
+/// Simulates the replication of a partition.
+pub(crate) fn simulate(seeds: u64, seed: u64, planted: Option<&str>) -> Outcome<bool> {
+    Ok(run(simulator("simulate", seeds, seed)?.args(option("--planted", planted))).is_ok())
+}
+
+/// Simulates whole nodes.
+pub(crate) fn simulate_nodes(
+    seeds: u64,
+    seed: u64,
+    is_logged: bool,
+    only: Option<&str>,
+    without: Option<&str>,
+) -> Outcome<bool> {
+    let mut command = simulator("simulate-nodes", seeds, seed)?;
+    command.args(option("--only", only)).args(option("--without", without));
+    command.args(is_logged.then_some(["--one", "--log"]).into_iter().flatten());
+    Ok(run(&mut command).is_ok())
+}
+
+/// Builds a simulator with optimisation and assertions, and returns its command.
+pub(crate) fn simulator(program: &str, seeds: u64, seed: u64) -> Outcome<Command> {
+    let both = ["--package=milena-sim", "--package=milena-sim-nodes"];
+    run(cargo(["build", "--profile=checked", "--bin", program]).args(both))?;
+    let mut command = Command::new(workspace().join("target/checked").join(program));
+    command.args(["--seeds", &seeds.to_string(), "--seed", &seed.to_string()]).current_dir(workspace());
+    Ok(command)
+}
+
+/// Builds what one command of the compatibility runner needs, and runs it.
+fn compat_alone(arguments: &[&str]) -> Outcome<bool> {
+    let mut gate = Gate::default();
+    gate.section("build");
+    let compat = Built::build(&PROGRAMS)?.program("compat")?;
+    let mut command = compat_command(&compat, &tested_broker()?, arguments.iter().copied());
+    gate.section(&arguments.join(" "));
+    gate.tests(&mut command)?;
+    Ok(gate.finish(false))
+}
+
+fn option<'a>(name: &'a str, value: Option<&'a str>) -> impl Iterator<Item = &'a str> {
+    value.map(|value| [name, value]).into_iter().flatten()
+}
