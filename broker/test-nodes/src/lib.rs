@@ -1,18 +1,23 @@
-//! Runs real nodes for tests. Each is a process of the binary in `MILENA_BIN`, on free ports of 127.0.0.1.
+//! Runs real nodes for tests. Each is a process on free ports of 127.0.0.1.
 //!
 //! [`Nodes::started`] is enough for most tests. Others call [`Nodes::new`], change single nodes, and call
 //! [`Nodes::start_all`]. Node ids begin at 1. Properties are `key=value` lines; a later value replaces an earlier one.
 //!
 //! Every function blocks, and panics if it fails. Dropping [`Nodes`] kills the processes, and prints the ends of their
-//! logs if the test has failed. Mark a test that uses this crate `#[ignore]`: the gate runs it with the release binary.
+//! logs if the test has failed.
+//!
+//! The binary is the one in `MILENA_BIN`, unless the test calls [`Nodes::with_binary`]. Mark a test that needs
+//! `MILENA_BIN` `#[ignore]`: the gate runs it with the release binary.
 
 mod ports;
+mod process;
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    ffi::OsStr,
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
@@ -20,13 +25,13 @@ use std::{
 use tempfile::TempDir;
 
 pub use ports::free_port;
+pub use process::{Process, signal};
 
 /// How long a test waits for an event before it fails.
 pub const PATIENCE: Duration = Duration::from_mins(2);
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const STARTED: &str = "Kafka Server started";
-const LOG_LINES_SHOWN: usize = 40;
 
 /// How the controllers find each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,22 +45,23 @@ pub enum Voters {
 /// The nodes of one cluster.
 #[derive(Debug)]
 pub struct Nodes {
-    dir: TempDir,
+    binary: Option<PathBuf>,
     voters: Voters,
     /// The ports of the controllers, by node id.
     controllers: BTreeMap<i32, u16>,
     /// The properties that a new node gets.
     shared: BTreeMap<String, String>,
     by_id: BTreeMap<i32, Node>,
+    /// It comes last, so that it is removed after the processes have ended.
+    dir: TempDir,
 }
 
 #[derive(Debug)]
 struct Node {
     port: u16,
     properties: BTreeMap<String, String>,
-    process: Option<Child>,
-    /// How many start messages the node's log held before its current process began.
-    starts: usize,
+    ended: Vec<Process>,
+    process: Option<Process>,
 }
 
 /// The exit code and the output of a command.
@@ -81,22 +87,10 @@ impl Nodes {
     /// Configures `count` combined nodes with a PLAINTEXT listener, without starting them. Internal topics get three
     /// partitions, and all topics get up to three replicas.
     pub fn new(count: i32, voters: Voters) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let controllers: BTreeMap<i32, u16> = (1..=count).map(|id| (id, free_port())).collect();
-        let quorum = match voters {
-            Voters::Fixed => format!("voters={}", list(&controllers, |id, port| format!("{id}@127.0.0.1:{port}"))),
-            Voters::Changeable => {
-                format!("bootstrap.servers={}", list(&controllers, |_, port| format!("127.0.0.1:{port}")))
-            }
-        };
-
         let (replicas, in_sync) = (count.min(3), if count < 3 { 1 } else { 2 });
-        let mut nodes = Self { dir, voters, controllers, shared: BTreeMap::new(), by_id: BTreeMap::new() };
+        let mut nodes = Self::with_kafka_defaults(count, voters);
         nodes.set_all(&format!(
-            "controller.quorum.{quorum}
-             controller.listener.names=CONTROLLER
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
-             group.initial.rebalance.delay.ms=0
+            "group.initial.rebalance.delay.ms=0
              default.replication.factor={replicas}
              min.insync.replicas={in_sync}
              offsets.topic.num.partitions=3
@@ -105,6 +99,24 @@ impl Nodes {
              transaction.state.log.replication.factor={replicas}
              transaction.state.log.min.isr={in_sync}"
         ));
+        nodes
+    }
+
+    /// As [`new`](Self::new), but sets only roles, ids, addresses and directories.
+    pub fn with_kafka_defaults(count: i32, voters: Voters) -> Self {
+        let mut nodes = Self::none(voters);
+        nodes.controllers = (1..=count).map(|id| (id, free_port())).collect();
+        let quorum = match voters {
+            Voters::Fixed => format!("voters={}", nodes.voters()),
+            Voters::Changeable => {
+                format!("bootstrap.servers={}", list(&nodes.controllers, |_, port| format!("127.0.0.1:{port}")))
+            }
+        };
+        nodes.set_all(&format!(
+            "controller.quorum.{quorum}
+             controller.listener.names=CONTROLLER
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"
+        ));
 
         for _ in 0..count {
             nodes.add_broker();
@@ -112,10 +124,25 @@ impl Nodes {
         nodes
     }
 
+    /// Configures one node whose properties name neither roles nor a quorum, without starting it.
+    pub fn lone() -> Self {
+        let mut nodes = Self::none(Voters::Fixed);
+        let id = nodes.add_broker();
+        nodes.node(id).properties.remove("process.roles");
+        nodes
+    }
+
+    /// Runs this binary instead of the one in `MILENA_BIN`.
+    #[must_use]
+    pub fn with_binary(mut self, binary: impl Into<PathBuf>) -> Self {
+        self.binary = Some(binary.into());
+        self
+    }
+
     /// Configures one more node, without the controller role, and returns its id. It does not run yet.
     pub fn add_broker(&mut self) -> i32 {
         let (id, port) = (self.by_id.len() as i32 + 1, free_port());
-        self.by_id.insert(id, Node { port, properties: self.shared.clone(), process: None, starts: 0 });
+        self.by_id.insert(id, Node { port, properties: self.shared.clone(), ended: Vec::new(), process: None });
 
         let (roles, controller) = match self.controllers.get(&id) {
             Some(port) => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{port}")),
@@ -175,37 +202,43 @@ impl Nodes {
     /// Starts one node without waiting.
     pub fn launch(&mut self, id: i32) {
         assert!(self.node(id).process.is_none(), "node {id} runs already");
-        let file = self.write_properties(id);
         if self.voters == Voters::Changeable && self.controllers.contains_key(&id) && !self.log_dir(id).exists() {
-            self.format(id);
+            // A directory id is 16 bytes in base64.
+            let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
+            self.format(id, CLUSTER_ID, &["--initial-controllers", &initial]);
         }
+        let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)));
+        self.node(id).process = Some(process);
+    }
 
-        self.node(id).starts = self.log(id).matches(STARTED).count();
-        let log = File::options().create(true).append(true).open(self.log_file(id)).expect("the log opens");
-        let mut command = milena();
-        command.arg(file).stderr(log.try_clone().expect("a second descriptor")).stdout(log);
-        self.node(id).process = Some(command.spawn().expect("MILENA_BIN starts"));
+    /// Runs `milena storage format` for a node. [`launch`](Self::launch) does so for a new changeable voter.
+    pub fn format(&self, id: i32, cluster_id: &str, options: &[&str]) {
+        let mut command = self.milena();
+        command.args(["storage", "format", "-t", cluster_id, "-c"]).arg(self.properties_file(id));
+        let ran = run(command.args(options));
+        assert_eq!(ran.code, Some(0), "{ran:?}");
     }
 
     /// Waits until a launched node serves.
     pub fn until_started(&mut self, id: i32) {
-        until(&format!("node {id} serves"), || {
-            let ended = self.process(id).try_wait().expect("the process is a child");
-            assert!(ended.is_none(), "node {id} has ended: {ended:?}");
-            (self.log(id).matches(STARTED).count() > self.by_id[&id].starts).then_some(())
-        });
+        self.until_printed(id, STARTED);
+    }
+
+    /// Waits until a node's current process prints `text`, and returns the rest of that line.
+    pub fn until_printed(&mut self, id: i32, text: &str) -> String {
+        self.process(id).until_printed(text)
     }
 
     /// Kills a node with SIGKILL.
     pub fn kill(&mut self, id: i32) {
-        self.process(id).kill().expect("the process is a child");
+        self.process(id).end("KILL");
         self.until_ended(id);
     }
 
-    /// Stops a node with SIGTERM, and waits until it exits.
-    pub fn stop(&mut self, id: i32) {
+    /// Stops a node with SIGTERM, waits until it exits, and returns its exit code.
+    pub fn stop(&mut self, id: i32) -> Option<i32> {
         self.signal(id, "TERM");
-        self.until_ended(id);
+        self.until_ended(id)
     }
 
     /// Stops a node and starts it again.
@@ -215,20 +248,26 @@ impl Nodes {
     }
 
     /// Sends a signal such as `STOP` or `CONT` to a node.
-    pub fn signal(&mut self, id: i32, name: &str) {
-        signal(self.process(id), name);
+    pub fn signal(&self, id: i32, name: &str) {
+        self.by_id[&id].process.as_ref().expect("the node runs").signal(name);
     }
 
     /// Waits until a node's process ends, and returns its exit code.
     pub fn until_ended(&mut self, id: i32) -> Option<i32> {
-        let status = until(&format!("node {id} ends"), || self.process(id).try_wait().expect("the process is a child"));
-        self.node(id).process = None;
-        status.code()
+        let code = self.process(id).until_ended();
+        let node = self.node(id);
+        node.ended.extend(node.process.take());
+        code
     }
 
     /// Returns the process id of a running node.
     pub fn pid(&self, id: i32) -> u32 {
-        self.by_id[&id].process.as_ref().expect("the node runs").id()
+        self.by_id[&id].process.as_ref().expect("the node runs").pid()
+    }
+
+    /// Returns the ids of the nodes that were launched and not stopped.
+    pub fn running(&self) -> Vec<i32> {
+        self.ids().into_iter().filter(|id| self.by_id[id].process.is_some()).collect()
     }
 
     /// Returns the ids of all nodes, including stopped ones.
@@ -236,14 +275,29 @@ impl Nodes {
         self.by_id.keys().copied().collect()
     }
 
+    /// Returns the port of a node's PLAINTEXT listener.
+    pub fn port(&self, id: i32) -> u16 {
+        self.by_id[&id].port
+    }
+
+    /// Returns the port of a node's CONTROLLER listener.
+    pub fn controller_port(&self, id: i32) -> u16 {
+        self.controllers[&id]
+    }
+
+    /// Returns all controllers in the form of `controller.quorum.voters`.
+    pub fn voters(&self) -> String {
+        list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}"))
+    }
+
     /// Returns the `host:port` of a node's PLAINTEXT listener.
     pub fn address(&self, id: i32) -> String {
-        format!("127.0.0.1:{}", self.by_id[&id].port)
+        format!("127.0.0.1:{}", self.port(id))
     }
 
     /// Returns the `host:port` of a node's CONTROLLER listener.
     pub fn controller_address(&self, id: i32) -> String {
-        format!("127.0.0.1:{}", self.controllers[&id])
+        format!("127.0.0.1:{}", self.controller_port(id))
     }
 
     /// Returns the addresses of all nodes, for `--bootstrap-server`.
@@ -263,12 +317,21 @@ impl Nodes {
 
     /// Returns everything that a node has printed, across restarts.
     pub fn log(&self, id: i32) -> String {
-        String::from_utf8_lossy(&fs::read(self.log_file(id)).unwrap_or_default()).into_owned()
+        let node = &self.by_id[&id];
+        node.ended.iter().chain(&node.process).map(Process::log).collect()
+    }
+
+    /// Writes a node's properties to its file, and returns the path.
+    pub fn properties_file(&self, id: i32) -> PathBuf {
+        let file = self.log_dir(id).with_extension("properties");
+        let lines: Vec<_> = self.by_id[&id].properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        fs::write(&file, lines.concat()).expect("the properties are written");
+        file
     }
 
     /// Builds the command `milena SUBCOMMAND --bootstrap-server … OPTIONS`. `words` is split at whitespace.
     pub fn command(&self, words: &str) -> Command {
-        let mut command = milena();
+        let mut command = self.milena();
         let mut words = words.split_whitespace();
         // Some tools accept `--bootstrap-server` only before their action.
         command.args(words.next()).arg("--bootstrap-server").arg(self.bootstrap()).args(words);
@@ -288,56 +351,39 @@ impl Nodes {
         ran.stdout
     }
 
+    fn none(voters: Voters) -> Self {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        Self {
+            binary: None,
+            voters,
+            controllers: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            by_id: BTreeMap::new(),
+            dir,
+        }
+    }
+
+    fn milena(&self) -> Command {
+        self.binary.as_ref().map_or_else(milena, command_of)
+    }
+
     fn node(&mut self, id: i32) -> &mut Node {
         self.by_id.get_mut(&id).expect("the node is configured")
     }
 
-    fn process(&mut self, id: i32) -> &mut Child {
+    fn process(&mut self, id: i32) -> &mut Process {
         self.node(id).process.as_mut().expect("the node runs")
     }
-
-    fn log_file(&self, id: i32) -> PathBuf {
-        self.log_dir(id).with_extension("log")
-    }
-
-    fn write_properties(&self, id: i32) -> PathBuf {
-        let file = self.log_dir(id).with_extension("properties");
-        let lines: Vec<_> = self.by_id[&id].properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        fs::write(&file, lines.concat()).expect("the properties are written");
-        file
-    }
-
-    fn format(&self, id: i32) {
-        // A directory id is 16 bytes in base64.
-        let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
-        let mut command = milena();
-        command.args(["storage", "format", "-t", CLUSTER_ID, "--initial-controllers", &initial, "-c"]);
-        let ran = run(command.arg(self.write_properties(id)));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
-    }
 }
 
-impl Drop for Nodes {
-    #[expect(clippy::print_stderr, reason = "the test harness shows this with the failure")]
-    fn drop(&mut self) {
-        for id in self.ids() {
-            if thread::panicking() {
-                let log = self.log(id);
-                let lines: Vec<&str> = log.lines().collect();
-                eprintln!("---- node {id}\n{}", lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n"));
-            }
-            if let Some(mut process) = self.node(id).process.take() {
-                // The process may have ended by itself.
-                let _ = process.kill();
-                let _ = process.wait();
-            }
-        }
-    }
-}
-
-/// Returns a command for the binary in `MILENA_BIN`, with empty input and an empty environment.
+/// Returns [`command_of`] the binary in `MILENA_BIN`.
 pub fn milena() -> Command {
-    let mut command = Command::new(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"));
+    command_of(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"))
+}
+
+/// Returns a command with empty input and an empty environment.
+pub fn command_of(binary: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(binary);
     command.env_clear().stdin(Stdio::null());
     command
 }
@@ -349,27 +395,22 @@ pub fn run(command: &mut Command) -> Ran {
     Ran { code: output.status.code(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
 }
 
-/// Sends a signal such as `INT` to a child process.
-pub fn signal(process: &Child, name: &str) {
-    let ran = run(Command::new("sh").arg("-c").arg(format!("kill -s {name} {}", process.id())));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-}
-
 /// Calls `look` until it returns a value. Panics with `event` after [`PATIENCE`].
 #[track_caller]
 pub fn until<T>(event: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let give_up = Instant::now() + PATIENCE;
+    let (give_up, mut pause) = (Instant::now() + PATIENCE, Duration::from_millis(1));
     loop {
         if let Some(value) = look() {
             return value;
         }
         assert!(Instant::now() < give_up, "waited in vain until {event}");
-        thread::sleep(Duration::from_millis(25));
+        thread::sleep(pause);
+        pause = (2 * pause).min(Duration::from_millis(25));
     }
 }
 
 fn parsed(properties: &str) -> impl Iterator<Item = (String, String)> {
-    properties.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| {
+    properties.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| {
         let (key, value) = line.split_once('=').expect("a property is key=value");
         (key.to_owned(), value.to_owned())
     })

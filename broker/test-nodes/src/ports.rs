@@ -2,7 +2,7 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
-    net::TcpListener,
+    net::{Ipv4Addr, SocketAddrV4},
     ops::Range,
     os::{
         linux::net::SocketAddrExt as _,
@@ -10,6 +10,9 @@ use std::{
     },
     sync::Mutex,
 };
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt::set_socket_reuseaddr};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The range to choose from. It is below the ports that Linux gives to outgoing connections.
 const PORTS: Range<u16> = 30_000..32_700;
@@ -21,15 +24,26 @@ const PORTS: Range<u16> = 30_000..32_700;
 pub fn free_port() -> u16 {
     static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
 
+    // Each claim is a descriptor, and a large test program needs more than the usual 1,024.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("a soft limit may rise to the hard one");
+
     let random = RandomState::new();
     let mut ports = (0..1000).map(|attempt| PORTS.start + (random.hash_one(attempt) % PORTS.len() as u64) as u16);
     let claimed = ports.find_map(|port| {
         let name = SocketAddr::from_abstract_name(format!("milena-test-port-{port}")).ok()?;
         let claim = UnixDatagram::bind_addr(&name).ok()?;
-        TcpListener::bind(("127.0.0.1", port)).ok().map(|_| (port, claim))
+        try_to_bind(port).ok().map(|()| (port, claim))
     });
 
     let (port, claim) = claimed.expect("a port is free");
     CLAIMS.lock().expect("no thread panics with this lock").push(claim);
     port
+}
+
+/// The socket does not listen. A child that another thread starts holds it for a moment, which must not block the node.
+fn try_to_bind(port: u16) -> rustix::io::Result<()> {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    set_socket_reuseaddr(&socket, true)?;
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
 }
