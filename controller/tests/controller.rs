@@ -1,7 +1,5 @@
 //! The controller as the broker uses it: start, submit, follow changes, stop, start again.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests stand outside of test functions")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,

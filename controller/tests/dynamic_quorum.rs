@@ -1,7 +1,5 @@
 //! Quorums whose members are in the metadata log (KIP-853): named controllers form one, others are added and removed, and a static quorum becomes one.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests stand outside of test functions")]
-
 use std::{
     collections::BTreeMap,
     net::TcpListener,
@@ -22,6 +20,7 @@ use milena_storage::{
     disk::{Disk, SimDisk},
     env::{Env, InlineThreads, ManualClock},
 };
+use milena_test_nodes::free_port;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -45,9 +44,7 @@ struct Node {
 impl Node {
     /// Nodes on free ports, each with an empty disk; all know the first one's address.
     fn new(count: i32) -> Vec<Self> {
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
+        let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let node = |(id, port): (i32, &u16)| Self {
             id,
             port: *port,

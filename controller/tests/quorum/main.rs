@@ -1,7 +1,5 @@
 //! Several controllers over real sockets: they form a quorum, agree, outlive each other and take newcomers in.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests stand outside of test functions")]
-
 mod identity;
 mod operators;
 mod releases;
@@ -29,6 +27,7 @@ use milena_storage::{
     disk::{Disk, SimDisk},
     env::{Env, InlineThreads, ManualClock},
 };
+use milena_test_nodes::free_port;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -44,13 +43,8 @@ struct Nodes {
 
 impl Nodes {
     fn new(count: i32) -> Self {
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let voters = (1..).zip(&sockets).map(|(node_id, socket)| VoterAddress {
-            node_id,
-            host: "127.0.0.1".to_owned(),
-            port: socket.local_addr().unwrap().port(),
-        });
+        let voters =
+            (1..=count).map(|node_id| VoterAddress { node_id, host: "127.0.0.1".to_owned(), port: free_port() });
         Self { voters: voters.collect(), disks: (0..count).map(|_| empty_disk()).collect() }
     }
 
@@ -417,13 +411,12 @@ async fn a_broker_without_the_controller_role_is_fenced_when_its_process_has_end
     let nodes = Nodes::new(1);
     let controller = nodes.start(1).await;
     let ending = nodes.start_observer(4, &empty_disk()).await;
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
     broker_at(&ending, 4, vec![listener.local_addr().unwrap().port()]).await;
 
     // Nobody reaches the listener of this one, and a connection in its name ends; but it lives.
     let hidden = nodes.start_observer(5, &empty_disk()).await;
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    broker_at(&hidden, 5, vec![closed]).await;
+    broker_at(&hidden, 5, vec![free_port()]).await;
     drop(releases::greet(nodes.voters[0].port, 5, Some(milena_metadata::image::MILENA_VERSION_MAX)).unwrap());
 
     drop(listener);
