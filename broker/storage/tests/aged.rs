@@ -1,10 +1,7 @@
 //! Logs with a past: wide gaps, large indexes, many aborts, and retention on a full disk.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
 #[path = "../../../protocol/tests/guard/allocations.rs"]
 mod allocations;
-mod support;
 
 use std::path::Path;
 
@@ -15,8 +12,9 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::{AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, SimDisk};
-use support::compaction::clean;
-use support::*;
+
+use crate::support::compaction::clean;
+use crate::support::*;
 
 const FIRST_LOG: &str = "/data/topic-0/00000000000000000000.log";
 

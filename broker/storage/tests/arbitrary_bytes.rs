@@ -3,10 +3,6 @@
 //!
 //! `MILENA_SEED` tries another seed; the one that is used is printed.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
@@ -21,7 +17,8 @@ use milena_storage::validate::{ValidateConfig, check_first_batch, check_replicat
 use milena_storage::{AppendOrigin, LogConfig, checkpoint, offset_index, snapshot, time_index, transaction_index};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::NOW;
+
+use crate::support::NOW;
 
 const ROUNDS: usize = 4_000;
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;

@@ -1,16 +1,13 @@
 //! Partition directories that no log ever wrote, opened: what fuzzing found stays found.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::path::Path;
 
 use bytes::BytesMut;
 use milena_protocol::record_batch::set_base_offset;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::{Disk, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 const DIR: &str = "/data/topic-0";
 

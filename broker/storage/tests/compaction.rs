@@ -1,9 +1,5 @@
 //! What a cleaned log holds: the last value of every key, what producers and transactions need, and every offset where it was.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -12,8 +8,9 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::compaction::{Cleaner, KeyMapLimits};
 use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, Replacement, SimDisk};
-use support::compaction::{clean, clean_source, clean_with, committed_entries, entries};
-use support::*;
+
+use crate::support::compaction::{clean, clean_source, clean_with, committed_entries, entries};
+use crate::support::*;
 
 fn config() -> LogConfig {
     LogConfig {

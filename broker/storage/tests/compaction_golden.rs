@@ -2,10 +2,6 @@
 //!
 //! `src/compaction/golden/Cleanings.java` writes the file and says what its lines mean.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -19,8 +15,9 @@ use milena_protocol::types::{NO_PRODUCER_ID, ProducerId, Timestamp};
 use milena_storage::compaction::KeyMapLimits;
 use milena_storage::transaction_index;
 use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, SimDisk, TimestampType};
-use support::compaction::clean_with;
-use support::{NOW, Opener};
+
+use crate::support::compaction::clean_with;
+use crate::support::{NOW, Opener};
 
 const GOLDEN: &str = include_str!("../src/compaction/golden/cleanings.txt");
 

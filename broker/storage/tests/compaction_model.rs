@@ -3,10 +3,6 @@
 //! The model knows what was written, offset by offset. A reader of committed data, which does with aborted transactions what Java's consumer does, must see offsets
 //! grow, every offset with the value it always had, and of each key the last value, or nothing if that was a tombstone whose time is over.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -21,8 +17,9 @@ use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::compaction::{clean_with, committed_entries};
-use support::{NOW, headers, read_bytes};
+
+use crate::support::compaction::{clean_with, committed_entries};
+use crate::support::{NOW, headers, read_bytes};
 
 const DELETE_RETENTION_MS: i64 = 1000;
 

@@ -3,10 +3,6 @@
 //! A scenario runs on a simulated disk until operation number `n` stops the machine, for every `n`. After a process's death everything written must be
 //! there; after a power cut everything that was synced, and of the rest a beginning. Recovery itself is stopped, too, and must end the same.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +13,8 @@ use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::*;
+
+use crate::support::*;
 
 const PRODUCER: i64 = 5;
 

@@ -3,10 +3,6 @@
 //! A scenario of appends, rolls, syncs, deletions and new leader epochs runs once for every operation of the disk (or every read), which fails. A full
 //! disk refuses and goes on by itself when there is room; EIO takes the log offline for good, and a sync that failed acknowledges nothing.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::path::Path;
 
 use milena_protocol::types::Offset;
@@ -15,7 +11,8 @@ use milena_storage::error::DiskError;
 use milena_storage::{
     AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, SimDisk, StorageError, TimestampOffset,
 };
-use support::*;
+
+use crate::support::*;
 
 const PRODUCER: i64 = 5;
 const STEPS: usize = 60;

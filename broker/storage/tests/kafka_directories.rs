@@ -1,9 +1,7 @@
 //! Directories that Apache Kafka 4.3.1 wrote (`fixtures/kafka-4.3.1/README.md`): they open, serve the same records, and what we write from the same
 //! batches is byte for byte the same.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read their fixtures and fail by panicking")]
-
-mod support;
+#![allow(clippy::disallowed_methods, reason = "tests read their fixtures")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +13,8 @@ use milena_protocol::records::records;
 use milena_protocol::types::{Offset, TopicPartition};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, Descriptors, Disk, Log, LogConfig, LogDir, RecoveryReport, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 3000, index_interval_bytes: 200, retention_ms: -1, ..LogConfig::default() }

@@ -1,9 +1,5 @@
 //! A log through its public API: what is appended is read, survives reopening, rolls, is deleted and cut.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +10,8 @@ use milena_storage::error::{OffsetOutOfRange, ProducerStateError};
 use milena_storage::{
     AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, RecoveryReport, SimDisk, StorageError,
 };
-use support::*;
+
+use crate::support::*;
 
 fn owned(expected: &[(Offset, &str)]) -> Vec<(Offset, String)> {
     expected.iter().map(|&(offset, value)| (offset, value.to_owned())).collect()

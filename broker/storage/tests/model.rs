@@ -1,16 +1,13 @@
 //! Random histories of one log against a model that keeps everything in memory; and any bytes in any file.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 
 use milena_protocol::types::Offset;
 use milena_storage::disk::Crash;
 use milena_storage::{Disk, Log, LogConfig, SimDisk};
 use proptest::prelude::*;
-use support::*;
+
+use crate::support::*;
 
 #[derive(Clone, Debug)]
 enum Step {

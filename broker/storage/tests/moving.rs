@@ -2,10 +2,6 @@
 //!
 //! A scenario of appends, syncs, rolls, deletions and moves runs on a simulated disk until operation number `n` stops the machine or fails, for every `n`.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +14,9 @@ use milena_storage::{
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::*;
 use uuid::Uuid;
+
+use crate::support::*;
 
 const PRODUCER: i64 = 5;
 /// Much less than a segment: a move needs more than one round.

@@ -1,9 +1,5 @@
 //! A process that may open no more files refuses appends; its disk is sound, and they go on when there are descriptors.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_storage::disk::{DirEntry, DiskFile, DiskLock, Metadata, Open, Space};
 use milena_storage::{AppendError, Disk, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 const EMFILE: i32 = 24;
 

@@ -1,9 +1,7 @@
 //! Segments of message formats 0 and 1, made by Kafka's own classes (`fixtures/kafka-3.9.1/README.md`): they open, are recovered, searched and served as
 //! they are, and what old clients send today is stored in format 2.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read their fixtures and fail by panicking")]
-
-mod support;
+#![allow(clippy::disallowed_methods, reason = "tests read their fixtures")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +11,8 @@ use milena_protocol::legacy::{Magic, MessageSetBuilder, MessageView};
 use milena_protocol::record_batch::{BatchHeader, BatchView};
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, SimDisk, StorageError};
-use support::*;
+
+use crate::support::*;
 
 const DIR: &str = "/data/topic-0";
 const SEGMENTS: [Offset; 3] = [0, 20, 40];

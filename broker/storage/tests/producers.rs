@@ -1,9 +1,5 @@
 //! What a log knows of its producers, through its public API: their last batches, and their transactions.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use bytes::BytesMut;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::records::BatchBuilder;
@@ -11,7 +7,8 @@ use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::error::ProducerStateError;
 use milena_storage::{AppendError, AppendOrigin, Disk as _, Log, LogConfig, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 /// A `.snapshot` keeps one batch of a producer; a retry of any of the last five must still be recognised after a restart.
 #[test]

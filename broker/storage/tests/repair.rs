@@ -1,9 +1,5 @@
 //! A repair loses only the damaged batches, and keeps the outcome of every transaction.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -16,7 +12,8 @@ use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::repair::{DamagedLog, Repair};
 use milena_storage::{AppendOrigin, Disk as _, Log, LogConfig, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 /// A log that was closed cleanly, and what it held.
 struct Written {

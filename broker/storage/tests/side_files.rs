@@ -1,9 +1,5 @@
 //! Files beside the log that are gone, cut or hold something else: they are made anew from the log or ignored, never trusted against it.
 
-#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
-
-mod support;
-
 use std::path::Path;
 
 use bytes::BytesMut;
@@ -11,7 +7,8 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::Crash;
 use milena_storage::{AppendOrigin, Disk, LogConfig, SimDisk};
-use support::*;
+
+use crate::support::*;
 
 const DIR: &str = "/data/topic-0";
 const PRODUCER: i64 = 5;

@@ -1,0 +1,22 @@
+//! Tests of logs and log dirs. `idle_partitions` is a program of its own, because it measures its process.
+
+#![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
+
+mod aged;
+mod arbitrary_bytes;
+mod arbitrary_directories;
+mod compaction;
+mod compaction_golden;
+mod compaction_model;
+mod crash;
+mod disk_faults;
+mod kafka_directories;
+mod log;
+mod model;
+mod moving;
+mod no_descriptors;
+mod old_formats;
+mod producers;
+mod repair;
+mod side_files;
+mod support;
