@@ -1,16 +1,13 @@
 //! A broker that compacts while it is written to and read, on a simulated disk.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
 use milena::config::ServerConfig;
 use milena::node::Node;
@@ -19,23 +16,20 @@ use milena_metadata::decide::Operation;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, records};
 use milena_storage::{AppendOrigin, SimDisk};
+use milena_test_nodes::until;
 
-const PATIENCE: Duration = Duration::from_mins(2);
+use crate::client::{PATIENCE, text};
+use crate::harness::alone;
+use crate::support::{InProcess, lone_config, runtime};
 
 fn config() -> ServerConfig {
-    let properties = [
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("log.dirs", "/data"),
-        ("log.cleaner.backoff.ms", "1"),
-        ("log.cleaner.threads", "2"),
-        ("log.cleaner.dedupe.buffer.size", "4194304"),
-        ("log.segment.delete.delay.ms", "0"),
-    ];
-    ServerConfig::from_properties(properties).unwrap()
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
+    lone_config(
+        "log.dirs=/data
+         log.cleaner.backoff.ms=1
+         log.cleaner.threads=2
+         log.cleaner.dedupe.buffer.size=4194304
+         log.segment.delete.delay.ms=0",
+    )
 }
 
 async fn create_topic(node: &Node, name: &str, configs: &[(&str, &str)]) -> Arc<Partition> {
@@ -80,9 +74,8 @@ fn read(partition: &Partition) -> Vec<(String, i64, String)> {
 
 #[test]
 fn a_compacted_topic_keeps_the_last_value_of_each_key_while_it_is_used() {
-    let disk = SimDisk::new(3);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async {
+    let (_alone, disk) = (alone(), SimDisk::new(3));
+    runtime(2).block_on(async {
         let broker = Broker::start_on(config(), Arc::new(disk.clone())).await.unwrap();
         let node = Arc::clone(broker.node());
         let configs =
@@ -118,23 +111,19 @@ fn niceness(stat: &Path) -> Option<i32> {
     stat.rsplit_once(") ")?.1.split(' ').nth(16)?.parse().ok()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cleaner_threads_let_those_that_serve_clients_go_first() {
-    let broker = Broker::start_on(config(), Arc::new(SimDisk::new(1))).await.unwrap();
+#[test]
+fn cleaner_threads_let_those_that_serve_clients_go_first() {
+    let _alone = alone();
+    let broker = InProcess::start(config(), SimDisk::new(1), 2);
     let expected = (niceness(Path::new("/proc/thread-self/stat")).unwrap() + 10).min(19);
-    let give_up = Instant::now() + PATIENCE;
-    loop {
+    until(&format!("both cleaners have the nice value {expected}"), || {
         let tasks = std::fs::read_dir("/proc/self/task").unwrap().map(|task| task.unwrap().path());
         let is_cleaner = |task: &std::path::PathBuf| {
             std::fs::read_to_string(task.join("comm")).is_ok_and(|name| name.starts_with("kafka-log-clea"))
         };
         let cleaners: Vec<i32> = tasks.filter(is_cleaner).filter_map(|task| niceness(&task.join("stat"))).collect();
         // A thread lowers its priority just after its start.
-        if cleaners.len() >= 2 && cleaners.iter().all(|niceness| *niceness == expected) {
-            break;
-        }
-        assert!(Instant::now() < give_up, "{cleaners:?} instead of {expected}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    broker.shutdown().await;
+        (cleaners.len() >= 2 && cleaners.iter().all(|niceness| *niceness == expected)).then_some(())
+    });
+    broker.stop();
 }

@@ -1,5 +1,8 @@
 //! The curtains inside the broker: which module may name which. Crates are walls that Cargo keeps; modules are not.
 
+#[path = "documents/main.rs"]
+mod documents;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -260,5 +263,41 @@ fn every_setting_of_the_broker_is_read() {
         let field = format!(".{name}");
         let is_read = others.match_indices(&field).any(|(at, _)| !others[at + field.len()..].starts_with(is_part));
         assert!(is_read, "nothing reads the setting {name}");
+    }
+}
+
+/// Adds a source file to `found`, and the files of all its modules. `folder` has those that have no `#[path]`.
+fn add_with_modules(file: &Path, folder: &Path, found: &mut BTreeSet<PathBuf>) {
+    found.insert(file.canonicalize().expect("the file of a module exists"));
+    let mut named = None;
+    for line in fs::read_to_string(file).expect("a source file is text").lines() {
+        if let Some(path) = line.strip_prefix("#[path = \"") {
+            named = Some(file.with_file_name(path.trim_end_matches("\"]")));
+        }
+        let Some(name) = line.trim_start_matches("pub(crate) ").strip_prefix("mod ") else { continue };
+        let Some(name) = name.strip_suffix(';') else { continue };
+        if let Some(file) = named.take() {
+            add_with_modules(&file, file.parent().expect("a file has a folder"), found);
+        } else {
+            let (folder, beside) = (folder.join(name), folder.join(format!("{name}.rs")));
+            add_with_modules(&if beside.exists() { beside } else { folder.join("mod.rs") }, &folder, found);
+        }
+    }
+}
+
+/// These crates have `autotests = false`, so Cargo ignores a test file that no `mod` line names.
+#[test]
+fn every_test_file_belongs_to_a_test_program() {
+    for package in [".", "storage", "../controller"] {
+        let package = Path::new(env!("CARGO_MANIFEST_DIR")).join(package).canonicalize().unwrap();
+        let mut found = BTreeSet::new();
+        for program in fs::read_to_string(package.join("Cargo.toml")).unwrap().split("[[test]]").skip(1) {
+            let path = program.lines().find_map(|line| line.strip_prefix("path = ")).unwrap();
+            let root = package.join(path.trim_matches('"'));
+            add_with_modules(&root, root.parent().unwrap(), &mut found);
+        }
+        let mut left_out = sources(&package.join("tests"));
+        left_out.retain(|file| !found.contains(file));
+        assert!(left_out.is_empty(), "add a `mod` line to a test program for each of {left_out:#?}");
     }
 }

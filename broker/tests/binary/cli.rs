@@ -2,19 +2,22 @@
 //! 4.3.1 unless said otherwise.
 
 use std::{
-    io::{BufRead as _, BufReader, Read as _},
+    io::{BufRead as _, BufReader},
     net::TcpListener,
     path::{Path, PathBuf},
-    process::{Child, ChildStdout, Command, Output, Stdio},
+    process::{Command, Output, Stdio},
 };
 
+use milena_test_nodes::{Process, free_port};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+use crate::support::{self, MILENA};
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 fn milena(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_milena")).args(arguments).env_clear().output().unwrap()
+    support::milena().args(arguments).output().unwrap()
 }
 
 /// Exit code, stdout, stderr.
@@ -214,13 +217,7 @@ fn random_uuids_are_22_characters_and_no_option() {
 /// Runs a start that must be refused: one line on stderr, nothing on stdout, exit code 1, no data directory.
 #[track_caller]
 fn refused_start(dir: &Path, arguments: &[&str], environment: &[(&str, &str)], expected: &str) {
-    let output = Command::new(env!("CARGO_BIN_EXE_milena"))
-        .args(arguments)
-        .env_clear()
-        .envs(environment.iter().copied())
-        .current_dir(dir)
-        .output()
-        .unwrap();
+    let output = support::milena().args(arguments).envs(environment.iter().copied()).current_dir(dir).output().unwrap();
     assert_eq!(outcome(&output), (1, String::new(), format!("{expected}\n")));
     assert!(std::fs::read_dir(dir).unwrap().next().is_none(), "something was touched");
 }
@@ -295,44 +292,21 @@ fn arguments_that_people_try_first_get_an_answer_that_helps() {
     );
 }
 
-/// A broker that has said it is ready.
-struct Running {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
-    lines: Vec<String>,
+/// Starts a broker, and waits until it is ready.
+fn start(node: &Node) -> Process {
+    start_as(support::milena(), node)
 }
 
-impl Running {
-    fn start(node: &Node) -> Self {
-        Self::start_as(Command::new(env!("CARGO_BIN_EXE_milena")), node)
-    }
+/// `command` runs the binary with the arguments behind its own.
+fn start_as(mut command: Command, node: &Node) -> Process {
+    let mut process = Process::spawn("the broker", command.arg(&node.file).env_clear());
+    process.until_ready();
+    process
+}
 
-    /// A command that runs the binary with the arguments behind its own.
-    fn start_as(mut command: Command, node: &Node) -> Self {
-        let mut child =
-            command.arg(&node.file).env_clear().stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        let mut lines = Vec::new();
-        while !lines.last().is_some_and(|line: &String| line.contains(" Ready. Next: milena topics ")) {
-            let mut line = String::new();
-            if stdout.read_line(&mut line).unwrap() == 0 {
-                let mut stderr = String::new();
-                child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
-                panic!("the broker ended: {lines:#?} {stderr}");
-            }
-            lines.push(line.trim_end().to_owned());
-        }
-        Self { child, stdout, lines }
-    }
-
-    /// Sends a signal; returns the exit code and all lines.
-    fn stop(mut self, signal: Signal) -> (Option<i32>, Vec<String>) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-        let mut rest = String::new();
-        self.stdout.read_to_string(&mut rest).unwrap();
-        self.lines.extend(rest.lines().map(str::to_owned));
-        (self.child.wait().unwrap().code(), self.lines)
-    }
+/// Sends a signal; returns the exit code and all lines.
+fn stop(mut broker: Process, signal: &str) -> (Option<i32>, Vec<String>) {
+    (broker.end(signal), broker.stdout().lines().map(str::to_owned).collect())
 }
 
 /// Asserts that these stand in the lines in this order.
@@ -349,19 +323,18 @@ fn acls_survive_a_kill_and_denials_are_logged_on_one_line() {
     let node = Node::new(
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n",
     );
-    let tool = |broker: &Running, words: &str| {
-        let address =
-            broker.lines.last().unwrap().split(' ').skip_while(|word| *word != "--bootstrap-server").nth(1).unwrap();
+    let tool = |broker: &mut Process, words: &str| {
+        let address = &*broker.until_ready();
         outcome(&milena(&words.split(' ').chain(["--bootstrap-server", address]).collect::<Vec<_>>())).0
     };
-    let broker = Running::start(&node);
+    let mut broker = start(&node);
     let added =
-        tool(&broker, "acls --add --cluster --topic secret --topic secret\nforged --allow-principal User:alice");
-    broker.stop(Signal::KILL);
-    let broker = Running::start(&node);
-    let created =
-        ["open", "secret", "secret\nforged"].map(|topic| tool(&broker, &format!("topics --create --topic {topic}")));
-    let (_, lines) = broker.stop(Signal::TERM);
+        tool(&mut broker, "acls --add --cluster --topic secret --topic secret\nforged --allow-principal User:alice");
+    stop(broker, "KILL");
+    let mut broker = start(&node);
+    let created = ["open", "secret", "secret\nforged"]
+        .map(|topic| tool(&mut broker, &format!("topics --create --topic {topic}")));
+    let (_, lines) = stop(broker, "TERM");
     assert_eq!((added, created), (0, [0, 1, 1]));
     in_order(
         &lines,
@@ -373,15 +346,13 @@ fn acls_survive_a_kill_and_denials_are_logged_on_one_line() {
 
 #[test]
 fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
-    for (signal, name, code) in
-        [(Signal::TERM, "SIGTERM", 143), (Signal::INT, "SIGINT", 130), (Signal::HUP, "SIGHUP", 129)]
-    {
+    for (signal, code) in [("TERM", 143), ("INT", 130), ("HUP", 129)] {
         let node = Node::with_voters();
         // A shell starts its background jobs with SIGINT ignored, and the broker would inherit that.
         let mut command = Command::new("/usr/bin/env");
-        command.args(["--default-signal", env!("CARGO_BIN_EXE_milena")]);
-        let (ended, lines) = Running::start_as(command, &node).stop(signal);
-        assert_eq!(ended, Some(code), "{name}: {lines:#?}");
+        command.args(["--default-signal", MILENA]);
+        let (ended, lines) = stop(start_as(command, &node), signal);
+        assert_eq!(ended, Some(code), "{signal}: {lines:#?}");
         let after_ready = lines.iter().skip_while(|line| !line.contains(" Ready. ")).nth(1).unwrap();
         assert!(after_ready.contains("Terminating"), "Ready is not the last line of the start: {lines:#?}");
         in_order(
@@ -395,7 +366,7 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
                 "INFO [KafkaRaftServer nodeId=1] Kafka Server started (kafka.server.KafkaRaftServer)",
                 "INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
                 &format!(
-                    "INFO Terminating process due to signal {name} (org.apache.kafka.common.utils.LoggingSignalHandler)"
+                    "INFO Terminating process due to signal SIG{signal} (org.apache.kafka.common.utils.LoggingSignalHandler)"
                 ),
                 "INFO [BrokerServer id=1] shut down completed (kafka.server.BrokerServer)",
             ],
@@ -406,23 +377,18 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
 #[test]
 fn a_data_directory_in_use_and_a_port_in_use_are_one_line() {
     let node = Node::with_voters();
-    let running = Running::start(&node);
-    let second = Command::new(env!("CARGO_BIN_EXE_milena")).arg(&node.file).env_clear().output().unwrap();
+    let running = start(&node);
+    let second = support::milena().arg(&node.file).output().unwrap();
     let (code, _, err) = outcome(&second);
     assert_eq!((code, err.lines().count()), (1, 1), "{err}");
     assert!(err.contains("is using this directory"), "{err}");
-    assert_eq!(running.stop(Signal::TERM).0, Some(143));
+    assert_eq!(stop(running, "TERM").0, Some(143));
 
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let node = Node::with_voters();
     let listeners =
         format!("listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://:9093", taken.local_addr().unwrap().port());
-    let output = Command::new(env!("CARGO_BIN_EXE_milena"))
-        .arg(&node.file)
-        .args(["--override", &listeners])
-        .env_clear()
-        .output()
-        .unwrap();
+    let output = support::milena().arg(&node.file).args(["--override", &listeners]).output().unwrap();
     let (code, _, err) = outcome(&output);
     assert_eq!((code, err.lines().count()), (1, 1), "{err}");
     assert!(err.contains("in use"), "{err}");
@@ -434,16 +400,11 @@ fn a_formatted_directory_is_taken_over_and_another_clusters_is_refused() {
     let node = Node::with_voters();
     assert_eq!(node.storage(&["format", "-t", CLUSTER_ID]).0, 0);
     let formatted = node.meta_properties("a");
-    let refused = Command::new(env!("CARGO_BIN_EXE_milena"))
-        .arg(&node.file)
-        .env_clear()
-        .env("CLUSTER_ID", "AnotherClusterIdAltogt")
-        .output()
-        .unwrap();
+    let refused = support::milena().arg(&node.file).env("CLUSTER_ID", "AnotherClusterIdAltogt").output().unwrap();
     let (code, _, err) = outcome(&refused);
     assert_eq!((code, err.lines().count()), (1, 1), "{err}");
     assert!(err.contains(&format!("Expected AnotherClusterIdAltogt, but read {CLUSTER_ID}")), "{err}");
-    assert_eq!(Running::start(&node).stop(Signal::TERM).0, Some(143));
+    assert_eq!(stop(start(&node), "TERM").0, Some(143));
     assert_eq!(node.meta_properties("a"), formatted);
 }
 
@@ -453,24 +414,24 @@ fn a_formatted_directory_is_taken_over_and_another_clusters_is_refused() {
 fn signals_that_were_ignored_at_the_start_stay_ignored() {
     let node = Node::with_voters();
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", "trap '' HUP INT; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_milena")]);
-    let running = Running::start_as(shell, &node);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", running.child.id())).unwrap();
+    shell.args(["-c", "trap '' HUP INT; exec \"$0\" \"$@\"", MILENA]);
+    let running = start_as(shell, &node);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", running.pid())).unwrap();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
     let ignored = u64::from_str_radix(ignored.trim(), 16).unwrap();
-    for (signal, expected) in [(Signal::HUP, 1), (Signal::INT, 1), (Signal::TERM, 0)] {
+    for (name, signal, expected) in [("HUP", Signal::HUP, 1), ("INT", Signal::INT, 1), ("TERM", Signal::TERM, 0)] {
         assert_eq!(ignored >> (signal.as_raw() - 1) & 1, expected, "{signal:?} in {status}");
         if expected == 1 {
-            kill_process(Pid::from_child(&running.child), signal).unwrap();
+            running.signal(name);
         }
     }
-    assert_eq!(running.stop(Signal::TERM).0, Some(143));
+    assert_eq!(stop(running, "TERM").0, Some(143));
 }
 
 /// A command with a `$LOG_DIR` of its own, so that it touches no broker of somebody else.
 fn with_log_dir(log_dir: &Path, arguments: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    outcome(&command.args(arguments).env_clear().env("LOG_DIR", log_dir).output().unwrap())
+    let mut command = support::milena();
+    outcome(&command.args(arguments).env("LOG_DIR", log_dir).output().unwrap())
 }
 
 /// As `kafka-server-start.sh -daemon server.properties` and `kafka-server-stop.sh` do.
@@ -495,16 +456,11 @@ fn a_daemon_serves_when_its_command_has_ended_until_it_is_stopped() {
 
 #[test]
 fn a_daemon_says_what_it_waits_for() {
-    // Nothing listens on these ports, and no other process gets them.
-    let absent = [(); 2].map(|()| socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap());
-    let [two, three] = absent.each_ref().map(|socket| {
-        socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
-        socket.local_addr().unwrap().as_socket().unwrap()
-    });
+    let [two, three] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let node = Node::new(&format!("controller.quorum.voters=1@127.0.0.1:0,2@{two},3@{three}\n"));
     let logs = node.dir.path().join("logs");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    command.arg("-daemon").arg(&node.file).env_clear().env("LOG_DIR", &logs).stderr(Stdio::piped());
+    let mut command = support::milena();
+    command.arg("-daemon").arg(&node.file).env("LOG_DIR", &logs).stderr(Stdio::piped());
     let mut daemon = command.spawn().unwrap();
     let mut said = String::new();
     BufReader::new(daemon.stderr.take().unwrap()).read_line(&mut said).unwrap();
@@ -519,8 +475,8 @@ fn check_tells_where_values_come_from_and_starts_nothing() {
     let file = "log.dirs=data\nssl.key.password=secret\nnum.partition=3\n";
     std::fs::write(dir.path().join("a.properties"), file).unwrap();
     let check = |over: &str| {
-        let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
-        check.args(["check", "a.properties", "--override", over]).current_dir(dir.path()).env_clear();
+        let mut check = support::milena();
+        check.args(["check", "a.properties", "--override", over]).current_dir(dir.path());
         outcome(&check.envs([("KAFKA_CFG_NODE_ID", "7"), ("KAFKA_NODE_ID", "8")]).output().unwrap())
     };
     let (code, out, err) = check("broker.rack=r");
@@ -547,9 +503,8 @@ fn check_warns_of_a_replication_factor_that_one_broker_cannot_meet() {
     let dir = tempfile::tempdir().unwrap();
     let file = "log.dirs=data\ndefault.replication.factor=2\noffsets.topic.replication.factor=3\n";
     std::fs::write(dir.path().join("a.properties"), file).unwrap();
-    let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
-    let (code, out, _) =
-        outcome(&check.args(["check", "a.properties"]).current_dir(&dir).env_clear().output().unwrap());
+    let mut check = support::milena();
+    let (code, out, _) = outcome(&check.args(["check", "a.properties"]).current_dir(&dir).output().unwrap());
     assert_eq!(code, 0);
     assert!(out.contains("warning: default.replication.factor=2 is more than the number of brokers"), "{out}");
     assert!(out.contains("warning: offsets.topic.replication.factor=3 needs as many brokers"), "{out}");
@@ -564,9 +519,8 @@ fn the_sample_configuration_has_no_fault_with_or_without_its_examples() {
         .map(|line| line.strip_prefix('#').filter(|rest| rest.starts_with(char::is_lowercase)).unwrap_or(line));
     for text in [sample.to_owned(), enabled.collect::<Vec<_>>().join("\n")] {
         std::fs::write(dir.path().join("sample"), text).unwrap();
-        let mut check = Command::new(env!("CARGO_BIN_EXE_milena"));
-        let (code, out, err) =
-            outcome(&check.args(["check", "sample"]).current_dir(&dir).env_clear().output().unwrap());
+        let mut check = support::milena();
+        let (code, out, err) = outcome(&check.args(["check", "sample"]).current_dir(&dir).output().unwrap());
         assert_eq!((code, err.as_str()), (0, ""));
         assert!(!out.contains("warning") && !out.contains("no effect"), "{out}");
     }

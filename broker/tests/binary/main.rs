@@ -8,6 +8,17 @@ mod cli;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+#[path = "../data_path/main.rs"]
+mod data_path;
+#[path = "../limits/main.rs"]
+mod limits;
 mod local_cluster;
 mod producers;
+#[path = "../replication/main.rs"]
+mod replication;
 mod secured_upgrade;
+#[expect(dead_code, reason = "each test program uses another part of it")]
+#[path = "../support/mod.rs"]
+mod support;
+#[path = "../tls/main.rs"]
+mod tls;

@@ -3,12 +3,11 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use milena::Broker;
-use milena::config::{Sources, load};
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
+use milena_test_nodes::{Nodes, signal, until};
+
+use crate::support::{self, MILENA};
 
 const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -18,17 +17,13 @@ const TOKEN: &str = r#"{"access_token":"eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4iLCJl
 /// A broker whose first listener is open. The tools run in its directory.
 struct Node {
     broker: Broker,
-    dir: TempDir,
+    files: Nodes,
 }
 
 impl Node {
     async fn start(more: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("server.properties");
-        let text = format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}/data\n{more}", dir.path().display());
-        std::fs::write(&file, text).unwrap();
-        let config = load(&Sources { file: Some(file), ..Sources::default() }).unwrap().config;
-        Self { broker: Broker::start(config).await.unwrap(), dir }
+        let files = support::lone_node(more);
+        Self { broker: support::start(&files, 1).await.unwrap(), files }
     }
 
     async fn with_sasl(more: &str) -> Self {
@@ -38,14 +33,14 @@ impl Node {
     /// A tool for the topic `t`, at the listener of this number.
     fn tool(&self, listener: usize, words: &str) -> Command {
         let mut command = Command::new("/usr/bin/env");
-        command.args(["--default-signal", env!("CARGO_BIN_EXE_milena")]).args(words.split(' '));
+        command.args(["--default-signal", MILENA]).args(words.split(' '));
         command.args(["--topic", "t", "--bootstrap-server", &self.broker.addresses()[listener].to_string()]);
-        command.current_dir(&self.dir).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.current_dir(self.files.dir()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     fn write(&self, file: &str, text: impl AsRef<[u8]>) {
-        std::fs::write(self.dir.path().join(file), text).unwrap();
+        std::fs::write(self.files.dir().join(file), text).unwrap();
     }
 
     /// The number of records in the topic.
@@ -164,10 +159,7 @@ async fn the_lines_that_were_read_are_sent_at_sighup() {
     let mut producer = feed(&mut node.tool(0, "console-producer --timeout 100000"), "a\n");
     let _open = producer.stdin.take();
     // The first line creates the topic.
-    let began = Instant::now();
-    while !node.tool(0, "topics --describe").output().unwrap().status.success() {
-        assert!(began.elapsed() < Duration::from_mins(1), "the line is not read");
-    }
-    kill_process(Pid::from_child(&producer), Signal::HUP).unwrap();
+    until("the line is read", || node.tool(0, "topics --describe").output().unwrap().status.success().then_some(()));
+    signal(&producer, "HUP");
     assert_eq!((producer.wait().unwrap().code(), node.records()), (Some(129), 1));
 }

@@ -1,88 +1,48 @@
 //! The log dirs of a secured cluster of format version 2 open whole. `tests/data/format-2` says what is in them.
 
-use std::fs::{self, File};
-use std::net::TcpListener;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::fs;
+use std::process::Command;
 
-use tempfile::TempDir;
+use milena_test_nodes::{Nodes, Voters, run, until};
+
+use crate::support;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-2");
-const MILENA: &str = env!("CARGO_BIN_EXE_milena");
 
-struct Cluster {
-    dir: TempDir,
-    nodes: Vec<Child>,
-    bootstrap: String,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            // One that has ended is no error.
-            let _ = (node.kill(), node.wait());
-        }
-    }
-}
+/// Nodes with the tools of these tests.
+struct Cluster(Nodes);
 
 impl Cluster {
     fn start() -> Self {
-        // All are bound before one is let go, so that they differ.
-        let sockets = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let addresses = sockets.map(|socket| socket.local_addr().unwrap());
-        let voters = [1, 2, 3].map(|id| format!("{id}@{}", addresses[id + 2])).join(",");
-        let dir = tempfile::tempdir().unwrap();
-        let start = |id: usize| {
-            let log_dir = dir.path().join(id.to_string());
+        let properties = fs::read_to_string(format!("{DATA}/server.properties")).unwrap().replace("\\\n", "");
+        let mut nodes = support::nodes(3, Voters::Fixed, &properties);
+        for id in 1..=3 {
+            let (archive, log_dir) = (format!("{DATA}/node-{id}.tar.gz"), nodes.log_dir(id));
             fs::create_dir(&log_dir).unwrap();
-            let unpacked =
-                Command::new("tar").args(["-xzf", &format!("{DATA}/node-{id}.tar.gz"), "-C"]).arg(&log_dir).status();
-            assert!(unpacked.unwrap().success());
-
-            let settings = [
-                format!("node.id={id}"),
-                format!("log.dirs={}", log_dir.display()),
-                format!("listeners=CLIENT://{},CONTROLLER://{}", addresses[id - 1], addresses[id + 2]),
-                format!("controller.quorum.voters={voters}"),
-            ];
-            let mut node = Command::new(MILENA);
-            node.arg(format!("{DATA}/server.properties")).args(settings.iter().flat_map(|line| ["--override", line]));
-            node.env_clear().stdout(File::create(log_dir.with_extension("log")).unwrap()).spawn().unwrap()
-        };
-        let nodes = (1..=3).map(start).collect();
-        Self { dir, nodes, bootstrap: addresses[0].to_string() }
-    }
-
-    /// All that a tool prints for this user.
-    fn tool(&self, user: &str, arguments: &str) -> String {
-        let (tool, arguments) = arguments.split_once(' ').unwrap();
-        let mut command = Command::new(MILENA);
-        command.args([
-            tool,
-            "--bootstrap-server",
-            &self.bootstrap,
-            "--command-config",
-            &format!("{DATA}/{user}.properties"),
-        ]);
-        let output = command.args(arguments.split(' ')).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+            assert!(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(log_dir).status().unwrap().success());
+            let (client, controller) = (nodes.address(id), nodes.controller_address(id));
+            nodes.set(id, &format!("listeners=CLIENT://{client},CONTROLLER://{controller}"));
+            nodes.launch(id);
+        }
+        Self(nodes)
     }
 
     fn logs(&self) -> String {
-        (1..=3).map(|id| fs::read_to_string(self.dir.path().join(format!("{id}.log"))).unwrap()).collect()
+        (1..=3).map(|id| self.0.log(id)).collect()
     }
 
-    /// Runs a tool until its output is as wanted.
+    /// Runs a tool as this user until its output is as wanted.
+    #[expect(clippy::print_stderr, reason = "the test harness shows this with the failure")]
     fn until(&self, user: &str, arguments: &str, is_wanted: impl Fn(&str) -> bool) {
-        let give_up = Instant::now() + Duration::from_mins(2);
-        loop {
-            let printed = self.tool(user, arguments);
-            if is_wanted(&printed) {
-                return;
-            }
-            assert!(Instant::now() < give_up, "{arguments} printed: {printed}\n{}", self.logs());
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let (tool, options) = arguments.split_once(' ').unwrap();
+        let mut command = self.0.command(tool);
+        command.arg("--command-config").arg(format!("{DATA}/{user}.properties")).args(options.split(' '));
+        until(&format!("{arguments} prints what is wanted"), || {
+            let ran = run(&mut command);
+            let printed = ran.stdout + &ran.stderr;
+            eprintln!("{printed}");
+            is_wanted(&printed).then_some(())
+        });
     }
 
     fn shows(&self, user: &str, arguments: &str, wanted: &str) {

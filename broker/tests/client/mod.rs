@@ -6,15 +6,12 @@ mod requests;
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_protocol::api;
-
-/// How long to wait for an answer before the test fails: far longer than any takes.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
+pub(crate) use milena_test_nodes::PATIENCE;
 
 pub(crate) struct Client {
     pub(crate) socket: TcpStream,

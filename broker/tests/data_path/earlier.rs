@@ -14,10 +14,10 @@ use kafka_protocol::protocol::StrBytes;
 use milena_protocol::compression::decompress;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::records;
-use rustix::process::Signal;
+use milena_test_nodes::until;
 
-use super::client::{Client, topic_name};
 use super::node::Node;
+use crate::client::{Client, topic_name};
 
 /// Offset, key and value.
 pub(super) type Row = (i64, String, Option<String>);
@@ -83,12 +83,7 @@ fn read_on(
 pub(super) type Committed = (String, i32, i64, String);
 
 fn committed(client: &mut Client, group: &str) -> Vec<Committed> {
-    loop {
-        if let Some(rows) = try_committed(client, group) {
-            return rows;
-        }
-        std::thread::yield_now();
-    }
+    until("the coordinator is loaded", || try_committed(client, group))
 }
 
 /// `None` while another broker has the coordinator, or nobody, or it is being loaded.
@@ -172,7 +167,7 @@ fn check(archive: &str, log_start_of_lz4: i64) {
     assert_eq!(config(&mut client, 2, "compacted", "max.message.bytes").as_deref(), Some("123456"));
     assert_eq!(config(&mut client, 4, "1", "log.retention.ms").as_deref(), Some("777000000"));
     assert_eq!(read(&mut client, "deleted", 0, 0), Err(3));
-    broker.end(Signal::TERM);
+    broker.end("TERM");
 }
 
 #[test]

@@ -1,13 +1,9 @@
 //! A lone node or a cluster of an earlier version becomes a cluster of three whose partitions have three replicas.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
@@ -16,116 +12,44 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::records::BatchBuilder;
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
+use milena_test_nodes::{Nodes, Voters, until};
 
-use super::client::{Client, PATIENCE, topic_name};
 use super::earlier::{read, try_committed, unpack};
-
-/// Before another look.
-const PAUSE: Duration = Duration::from_millis(50);
+use crate::client::{Client, topic_name};
+use crate::support;
 
 /// `cluster.id` of the archives.
 const CLUSTER_ID: &str = "0BXHpiDUQTS3B55TadFKMg";
 
-/// How the files of all nodes name the controllers. Format version 1 had no use for either.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Quorum {
-    /// `controller.quorum.voters`
-    Static,
-    /// `controller.quorum.bootstrap.servers`
-    Dynamic,
+/// Configures three nodes. Format version 1 had no use for either way to name the voters.
+fn three_nodes(voters: Voters) -> Nodes {
+    let nothing_expires = "offsets.retention.minutes=2147483647
+                           transaction.remove.expired.transaction.cleanup.interval.ms=2147483647";
+    let mut nodes = support::nodes(3, voters, nothing_expires);
+    if voters == Voters::Changeable {
+        nodes.set_all("controller.quorum.auto.join.enable=true");
+    }
+    nodes
 }
 
-/// Three nodes, of which the first one has a past.
-struct Cluster {
-    quorum: Quorum,
-    dir: TempDir,
-    ports: Vec<u16>,
-    running: Vec<Option<Child>>,
+/// Stops a node as a service manager does, and waits until it is back and has caught up.
+fn restart(nodes: &mut Nodes, id: i32) {
+    assert_eq!(nodes.stop(id), Some(143), "as a JVM");
+    nodes.launch(id);
+    ask_at(&[nodes.address(id)], "it has caught up", |client| is_whole(&metadata(client)?).then_some(()));
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        (0..self.running.len()).for_each(|index| self.kill(index));
-    }
+/// Asks every running node in turn until one has the answer.
+fn ask<T>(nodes: &Nodes, what: &str, question: impl Fn(&mut Client) -> Option<T>) -> T {
+    ask_at(&addresses(nodes), what, question)
 }
 
-impl Cluster {
-    fn new(quorum: Quorum) -> Self {
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
-        let running = vec![None, None, None];
-        Self { quorum, dir: tempfile::tempdir().unwrap(), ports, running }
-    }
-
-    fn log_dir(&self, index: usize) -> std::path::PathBuf {
-        self.dir.path().join(format!("node-{index}"))
-    }
-
-    fn start(&mut self, index: usize) {
-        let named = [0, 1, 2].map(|index| match self.quorum {
-            Quorum::Static => format!("{}@127.0.0.1:{}", index + 1, self.ports[3 + index]),
-            Quorum::Dynamic => format!("127.0.0.1:{}", self.ports[3 + index]),
-        });
-        let key = match self.quorum {
-            Quorum::Static => "controller.quorum.voters",
-            Quorum::Dynamic => "controller.quorum.auto.join.enable=true\ncontroller.quorum.bootstrap.servers",
-        };
-        let file = format!(
-            "process.roles=broker,controller\nnode.id={}\n{key}={}\n\
-             controller.listener.names=CONTROLLER\noffsets.retention.minutes=2147483647\n\
-             transaction.remove.expired.transaction.cleanup.interval.ms=2147483647\n\
-             listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}\nlog.dirs={}\n",
-            index + 1,
-            named.join(","),
-            self.ports[index],
-            self.ports[3 + index],
-            self.log_dir(index).display()
-        );
-        let path = self.dir.path().join(format!("{index}.properties"));
-        std::fs::write(&path, file).unwrap();
-        if self.quorum == Quorum::Dynamic && !self.log_dir(index).exists() {
-            let mut format = milena(Path::new("storage"));
-            format.args(["format", "-t", CLUSTER_ID, "--no-initial-controllers", "-c"]).arg(&path);
-            assert!(format.output().unwrap().status.success());
-        }
-        self.running[index] = Some(milena(&path).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    }
-
-    fn kill(&mut self, index: usize) {
-        if let Some(mut process) = self.running[index].take() {
-            // One that has ended by itself cannot be killed.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-
-    /// Stops a node as a service manager does, and waits until it is back and has caught up.
-    fn restart(&mut self, index: usize) {
-        let mut process = self.running[index].take().unwrap();
-        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
-        assert_eq!(process.wait().unwrap().code(), Some(143), "as a JVM");
-        self.start(index);
-        ask(&self.ports[index..=index], "it has caught up", |client| is_whole(&metadata(client)?).then_some(()));
-    }
-
-    /// Asks every running node in turn until one has the answer.
-    fn ask<T>(&self, what: &str, question: impl Fn(&mut Client) -> Option<T>) -> T {
-        let running = (0..3).filter(|index| self.running[*index].is_some());
-        ask(&running.map(|index| self.ports[index]).collect::<Vec<_>>(), what, question)
-    }
-
-    fn until_brokers(&self, count: usize) {
-        self.ask("the brokers are there", |client| (metadata(client)?.brokers.len() == count).then_some(()));
-    }
+fn addresses(nodes: &Nodes) -> Vec<String> {
+    nodes.running().into_iter().map(|id| nodes.address(id)).collect()
 }
 
-fn milena(argument: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    command.arg(argument).env_clear();
-    command
+fn until_brokers(nodes: &Nodes, count: usize) {
+    ask(nodes, "the brokers are there", |client| (metadata(client)?.brokers.len() == count).then_some(()));
 }
 
 fn metadata(client: &mut Client) -> Option<MetadataResponse> {
@@ -133,19 +57,9 @@ fn metadata(client: &mut Client) -> Option<MetadataResponse> {
     client.try_to_receive(ApiKey::Metadata, 12).ok()
 }
 
-/// Asks the nodes at these ports in turn until one has the answer.
-fn ask<T>(ports: &[u16], what: &str, question: impl Fn(&mut Client) -> Option<T>) -> T {
-    let give_up = Instant::now() + PATIENCE;
-    loop {
-        for port in ports {
-            let client = Client::try_to_connect(("127.0.0.1", *port));
-            if let Some(answer) = client.ok().and_then(|mut client| question(&mut client)) {
-                return answer;
-            }
-        }
-        assert!(Instant::now() < give_up, "not yet: {what}");
-        thread::sleep(PAUSE);
-    }
+/// Asks the nodes at these addresses in turn until one has the answer.
+fn ask_at<T>(addresses: &[String], what: &str, question: impl Fn(&mut Client) -> Option<T>) -> T {
+    until(what, || addresses.iter().find_map(|address| question(&mut Client::try_to_connect(address).ok()?)))
 }
 
 /// Whether three brokers live and every partition has three replicas in sync.
@@ -156,7 +70,7 @@ fn is_whole(metadata: &MetadataResponse) -> bool {
 }
 
 /// Writes one record after the other to a partition until `stop`. Returns their offsets and values.
-fn write(ports: &[u16], stop: &AtomicBool) -> Vec<(i64, String)> {
+fn write(addresses: &[String], stop: &AtomicBool) -> Vec<(i64, String)> {
     let mut written = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         let value = format!("during the restarts {}", written.len());
@@ -167,7 +81,7 @@ fn write(ports: &[u16], stop: &AtomicBool) -> Vec<(i64, String)> {
         let topic =
             TopicProduceData::default().with_name(topic_name("codec-none")).with_partition_data(vec![partition]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5_000).with_topic_data(vec![topic]);
-        let offset = ask(ports, "a record is acknowledged", |client| {
+        let offset = ask_at(addresses, "a record is acknowledged", |client| {
             client.try_to_send(ApiKey::Produce, 9, &request).ok()?;
             let response: ProduceResponse = client.try_to_receive(ApiKey::Produce, 9).ok()?;
             let row = &response.responses[0].partition_responses[0];
@@ -184,73 +98,73 @@ fn voters(client: &mut Client) -> Option<usize> {
 
 #[test]
 fn one_node_of_format_1_becomes_three_with_three_replicas() {
-    grow(Quorum::Static, "killed");
+    grow(Voters::Fixed, "killed");
 }
 
 #[test]
 fn one_node_of_format_1_becomes_three_controllers_that_the_metadata_log_names() {
-    grow(Quorum::Dynamic, "clean");
+    grow(Voters::Changeable, "clean");
 }
 
 #[test]
 fn a_cluster_of_the_release_before_replication_gets_three_replicas() {
-    let mut cluster = Cluster::new(Quorum::Static);
-    for index in 0..3 {
-        unpack(&format!("before-replication/node-{}", index + 1), &cluster.log_dir(index));
-        cluster.start(index);
+    let mut nodes = three_nodes(Voters::Fixed);
+    for id in 1..=3 {
+        unpack(&format!("before-replication/node-{id}"), &nodes.log_dir(id));
+        nodes.launch(id);
     }
-    replicate(cluster);
+    replicate(nodes);
 }
 
-fn grow(quorum: Quorum, archive: &str) {
-    let mut cluster = Cluster::new(quorum);
-    unpack(&format!("format-1/{archive}"), &cluster.log_dir(0));
-    cluster.start(0);
-    cluster.until_brokers(1);
-    cluster.start(1);
-    cluster.start(2);
-    replicate(cluster);
+fn grow(voters: Voters, archive: &str) {
+    let mut nodes = three_nodes(voters);
+    unpack(&format!("format-1/{archive}"), &nodes.log_dir(1));
+    nodes.launch(1);
+    until_brokers(&nodes, 1);
+    for id in [2, 3] {
+        if voters == Voters::Changeable {
+            nodes.format(id, CLUSTER_ID, &["--no-initial-controllers"]);
+        }
+        nodes.launch(id);
+    }
+    replicate(nodes);
 }
 
-fn replicate(mut cluster: Cluster) {
-    cluster.until_brokers(3);
-    cluster.ask("all vote", |client| (voters(client)? == 3).then_some(()));
+fn replicate(mut nodes: Nodes) {
+    until_brokers(&nodes, 3);
+    ask(&nodes, "all vote", |client| (voters(client)? == 3).then_some(()));
 
-    let servers = format!("127.0.0.1:{},127.0.0.1:{}", cluster.ports[1], cluster.ports[0]);
-    let mut command = milena(Path::new("replicate"));
-    let output = command.args(["--replication-factor", "3", "--bootstrap-server", &servers]).output().unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    let said = nodes.run("replicate --replication-factor 3");
     assert!(said.ends_with("every partition has at least 3 replicas\n"), "{said}");
 
-    let topics = cluster.ask("metadata", metadata).topics;
+    let topics = ask(&nodes, "metadata", metadata).topics;
     let names: BTreeSet<&str> = topics.iter().filter_map(|topic| topic.name.as_deref()).map(|name| &**name).collect();
     assert!(names.is_superset(&["__consumer_offsets", "__transaction_state", "codec-none"].into()), "{names:?}");
-    cluster.ask("all are in sync", |client| is_whole(&metadata(client)?).then_some(()));
+    ask(&nodes, "all are in sync", |client| is_whole(&metadata(client)?).then_some(()));
 
-    let (stop, ports) = (AtomicBool::new(false), cluster.ports[..3].to_vec());
+    let (stop, addresses) = (AtomicBool::new(false), addresses(&nodes));
     let written = thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&ports, &stop));
-        let restarted = catch_unwind(AssertUnwindSafe(|| (0..3).for_each(|index| cluster.restart(index))));
+        let writer = scope.spawn(|| write(&addresses, &stop));
+        let restarted = catch_unwind(AssertUnwindSafe(|| (1..=3).for_each(|id| restart(&mut nodes, id))));
         stop.store(true, Ordering::Relaxed);
         restarted.unwrap();
         writer.join().unwrap()
     });
 
-    cluster.kill(0);
+    nodes.kill(1);
     let end = written.last().unwrap().0;
     // A new leader shows its newest records once the others have told it that they have them.
-    let rows = cluster.ask("another leader", |client| {
+    let rows = ask(&nodes, "another leader", |client| {
         let (rows, _) = read(client, "codec-none", 0, 0).ok()?;
         (rows.last()?.0 >= end).then_some(rows)
     });
     for (offset, value) in written {
         assert_eq!(rows[offset as usize], (offset, "key".to_owned(), Some(value)));
     }
-    let committed = cluster.ask("another coordinator", |client| try_committed(client, "readers"));
+    let committed = ask(&nodes, "another coordinator", |client| try_committed(client, "readers"));
     assert_eq!(committed[0], ("codec-none".to_owned(), 0, 5, "five".to_owned()));
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![StrBytes::from("writer").into()]);
-    let transaction = cluster.ask("a coordinator of the old transactions", |client| {
+    let transaction = ask(&nodes, "a coordinator of the old transactions", |client| {
         client.try_to_send(ApiKey::DescribeTransactions, 0, &request).ok()?;
         let mut answer: DescribeTransactionsResponse = client.try_to_receive(ApiKey::DescribeTransactions, 0).ok()?;
         answer.transaction_states.pop().filter(|row| row.error_code == 0)

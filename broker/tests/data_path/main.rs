@@ -1,25 +1,20 @@
 //! The data path of the real binary over a raw socket: what only a restart, a failing disk or a rude client shows.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
-#[expect(dead_code, reason = "each test program uses another part of the client")]
-#[path = "../client/mod.rs"]
-mod client;
 mod earlier;
 mod growing;
 mod neighbours;
-mod node;
+pub(crate) mod node;
 mod pipelines;
 mod restarts;
 mod retries;
 
 use std::io::{Read as _, Write as _};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use milena_protocol::records::BatchBuilder;
-use rustix::process::Signal;
+use milena_test_nodes::until;
 
 use node::{Node, batch, copy_dir};
 
@@ -37,7 +32,7 @@ fn a_duplicate_that_is_not_on_stable_storage_yet_asks_for_its_sync() {
     let mut client = broker.connect();
     client.create_topic("t", 1, &[("flush.messages", "1")]);
     assert_eq!(client.produce("t", 0, records.clone()), (0, 0));
-    broker.end(Signal::KILL);
+    broker.end("KILL");
 
     let broker = node.start();
     assert_eq!(broker.connect().produce("t", 0, records), (0, 0));
@@ -63,10 +58,7 @@ fn open_logs_forget_their_producers_by_a_new_expiration_time() {
     assert_eq!(client.set_broker_config("producer.id.expiration.ms", "1"), 0);
 
     // A producer that is not known may begin with any sequence.
-    let give_up = Instant::now() + Duration::from_mins(1);
-    while client.produce("t", 0, records(5)) != (0, 1) {
-        assert!(Instant::now() < give_up, "the producer is still known");
-    }
+    until("the producer is forgotten", || (client.produce("t", 0, records(5)) == (0, 1)).then_some(()));
 }
 
 /// A crash between the record that deletes a topic and the renaming of its directories left them behind, and a topic
@@ -83,7 +75,7 @@ fn the_directory_of_a_deleted_topic_makes_room_for_a_new_topic_of_that_name() {
     assert_eq!(client.produce("t", 0, batch(10)), (0, 1));
     copy_dir(&node.directories("t-0")[0], &left_behind);
     assert_eq!(client.delete_topic("t"), 0);
-    broker.end(Signal::KILL);
+    broker.end("KILL");
     let in_the_way = node.log_dirs[0].join("t-0");
     std::fs::rename(&left_behind, &in_the_way).unwrap();
 
@@ -94,7 +86,7 @@ fn the_directory_of_a_deleted_topic_makes_room_for_a_new_topic_of_that_name() {
     assert_eq!(client.produce("t", 0, batch(10)), (0, 0));
     let stray = node.directories("t-0.").into_iter().find(|path| path.to_string_lossy().ends_with("-stray")).unwrap();
     assert!(stray.join("00000000000000000000.log").metadata().unwrap().len() > 100, "the old records are kept");
-    broker.end(Signal::KILL);
+    broker.end("KILL");
 
     let broker = node.start();
     assert_eq!(broker.connect().produce("t", 0, batch(10)), (0, 1));
@@ -106,7 +98,7 @@ fn the_directory_of_a_deleted_topic_makes_room_for_a_new_topic_of_that_name() {
 fn a_new_topic_begins_at_zero_whatever_the_checkpoints_say_of_an_old_one() {
     let node = Node::new(1);
     let broker = node.start();
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     for name in ["log-start-offset-checkpoint", "recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         std::fs::write(node.log_dirs[0].join(name), "0\n1\nt 0 50\n").unwrap();
     }
@@ -139,9 +131,8 @@ fn a_broker_stops_with_its_last_log_dir() {
             assert_eq!(client.receive_produced().0, 56);
         }
     }
-    let (status, said) = broker.ended();
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("all log dirs"), "{said}");
+    assert_eq!(broker.process.until_ended(), Some(1));
+    assert!(broker.process.stdout().contains("all log dirs"));
 }
 
 /// `connections.max.idle.ms` was read and forgotten: peers that had gone without a word were kept for ever, and one that
@@ -152,7 +143,7 @@ fn idle_connections_are_closed_and_so_are_those_that_wait_for_ever() {
     // A topic may take longer than an idle connection has.
     let broker = node.start();
     broker.connect().create_topic("t", 1, &[]);
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     node.overrides.push("connections.max.idle.ms=400");
     let broker = node.start();
     let mut idle = broker.connect();
@@ -190,7 +181,7 @@ fn a_log_that_could_not_be_opened_is_recovered_by_a_later_start() {
     client.create_topic("t", 1, &[]);
     assert_eq!(client.produce("t", 0, batch(10)), (0, 0));
     assert_eq!(client.produce("t", 0, batch(10)), (0, 1));
-    broker.end(Signal::KILL);
+    broker.end("KILL");
     let dir = node.log_dirs[0].clone();
     std::fs::write(dir.join("log-start-offset-checkpoint"), "0\n1\nt 0 1\n").unwrap();
     // A torn tail, and something in the way.
@@ -204,7 +195,7 @@ fn a_log_that_could_not_be_opened_is_recovered_by_a_later_start() {
 
     let broker = node.start();
     assert_eq!(broker.connect().produce("t", 0, batch(10)).0, 56);
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     assert_eq!(node.directories("t-0").len(), 1, "no empty log in the other log dir");
     assert!(!dir.join(".kafka_cleanshutdown").exists());
     assert_eq!(std::fs::read_to_string(dir.join("log-start-offset-checkpoint")).unwrap(), "0\n1\nt 0 1\n");
@@ -223,7 +214,7 @@ fn log_dirs_whose_metadata_lies_elsewhere_are_refused_untouched() {
     let mut node = Node::new(2);
     let broker = node.start();
     broker.connect().create_topic("kept", 2, &[]);
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     node.log_dirs.reverse();
     let files = || -> Vec<_> {
         let entries = node.log_dirs.iter().flat_map(|dir| std::fs::read_dir(dir).unwrap());
@@ -254,7 +245,7 @@ fn copies_of_a_partition_or_of_a_log_dir_are_refused() {
     let mut node = Node::new(2);
     let broker = node.start();
     broker.connect().create_topic("once", 1, &[]);
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     let partition = node.directories("once-0").remove(0);
     let other = node.log_dirs.iter().find(|dir| !partition.starts_with(dir)).unwrap().join("once-0");
     copy_dir(&partition, &other);
@@ -267,7 +258,7 @@ fn copies_of_a_partition_or_of_a_log_dir_are_refused() {
     node.log_dirs.push(copy);
     assert!(node.refused().contains("have the same directory.id"));
     node.log_dirs.pop();
-    node.start().end(Signal::TERM);
+    node.start().end("TERM");
 }
 
 /// Format version 1 did not bind the controller's port, so two such nodes could share a machine.

@@ -5,7 +5,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
-use rustix::process::{Signal, kill_process};
 
 use super::node::{Node, batch};
 
@@ -14,7 +13,7 @@ use super::node::{Node, batch};
 #[test]
 fn a_log_dir_is_locked_for_java_and_by_java() {
     let node = Node::new(1);
-    node.start().end(Signal::TERM);
+    node.start().end("TERM");
     let path = node.log_dirs[0].join(".lock");
     let file = File::options().write(true).open(&path).unwrap();
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).unwrap();
@@ -26,7 +25,7 @@ fn a_log_dir_is_locked_for_java_and_by_java() {
 
     let broker = node.start();
     assert!(fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_err());
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).unwrap();
 }
 
@@ -41,7 +40,7 @@ fn what_a_kafka_did_to_the_log_dir_is_said_and_can_be_undone() {
     for partition in [0, 1] {
         assert_eq!(client.produce("t", partition, batch(10)), (0, 0));
     }
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     let dir = &node.log_dirs[0];
     std::fs::create_dir(dir.join("__cluster_metadata-0")).unwrap();
     std::fs::rename(dir.join("t-0"), dir.join("t-0.0123456789abcdef0123456789abcdef-stray")).unwrap();
@@ -57,7 +56,7 @@ fn what_a_kafka_did_to_the_log_dir_is_said_and_can_be_undone() {
     let mut client = broker.connect();
     assert_eq!(client.produce("t", 0, batch(10)).0, 56, "no empty log in its place");
     assert_eq!(client.produce("t", 1, batch(10)), (0, 1));
-    broker.end(Signal::TERM);
+    broker.end("TERM");
 
     assert!(Command::new("sh").args(["-c", &command]).status().unwrap().success(), "{command}");
     let broker = node.start();
@@ -89,7 +88,7 @@ fn a_log_that_is_gone_is_an_error_with_its_name() {
     let mut client = broker.connect();
     client.create_topic("t", 2, &[]);
     assert_eq!(client.produce("t", 0, batch(10)), (0, 0));
-    broker.end(Signal::TERM);
+    broker.end("TERM");
     std::fs::remove_dir_all(node.log_dirs[0].join("t-0")).unwrap();
     let broker = node.start();
     assert!(broker.said.contains("ERROR The log of t-0 is missing"), "{}", broker.said);
@@ -120,23 +119,16 @@ fn deleting_topics_during_retention_and_stopping_log_no_error() {
     let mut node = Node::new(1);
     node.overrides = vec!["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=1"];
     let mut broker = node.start();
-    let (mut client, pid) = (broker.connect(), broker.pid());
+    let mut client = broker.connect();
 
-    let (_, said) = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| broker.ended());
-        let deleting = scope.spawn(|| {
-            // Retention runs once a second.
-            let began = Instant::now();
-            while began.elapsed() < Duration::from_secs(4) {
-                client.create_topic("t", 100, &[]);
-                assert_eq!(client.delete_topic("t"), 0);
-            }
-        });
-        let deleted = deleting.join();
-        kill_process(pid, Signal::TERM).unwrap();
-        deleted.unwrap();
-        reading.join().unwrap()
-    });
+    // Retention runs once a second.
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(4) {
+        client.create_topic("t", 100, &[]);
+        assert_eq!(client.delete_topic("t"), 0);
+    }
+    broker.process.end("TERM");
 
+    let said = broker.process.stdout();
     assert!(said.contains("shut down completed") && !said.contains(" ERROR "), "{said}");
 }

@@ -1,18 +1,18 @@
 //! A broker of the real binary with its log dirs, and a client of it.
 
-use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::Command;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceRequest, ProduceResponse};
 use milena_protocol::records::BatchBuilder;
-use rustix::process::{Pid, Signal, kill_process};
+use milena_test_nodes::Process;
 use tempfile::TempDir;
 
 use crate::client::{Client, topic_name};
+use crate::support::milena;
 
 /// A broker with its log dirs, which outlive it.
 pub(crate) struct Node {
@@ -28,37 +28,32 @@ impl Node {
         Self { dir, log_dirs, overrides: Vec::new() }
     }
 
-    pub(crate) fn command(&self) -> Command {
+    /// `command` runs the binary with the arguments behind its own.
+    fn spawn(&self, mut command: Command) -> Process {
         let log_dirs: Vec<_> = self.log_dirs.iter().map(|path| path.display().to_string()).collect();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
         command
             .args(["--override", "listeners=PLAINTEXT://127.0.0.1:0"])
             .args(["--override", &format!("log.dirs={}", log_dirs.join(","))])
             .args(self.overrides.iter().flat_map(|line| ["--override", line]))
-            .current_dir(self.dir.path())
-            .env_clear();
-        command
+            .current_dir(self.dir.path());
+        Process::spawn("the broker", &mut command)
     }
 
     /// What a start says that must be refused.
     pub(crate) fn refused(&self) -> String {
-        let output = self.command().output().unwrap();
-        assert_eq!(output.status.code(), Some(1));
-        String::from_utf8(output.stderr).unwrap()
+        let mut process = self.spawn(milena());
+        assert_eq!(process.until_ended(), Some(1));
+        process.stderr()
     }
 
     pub(crate) fn start(&self) -> Running {
-        let mut child = self.command().stdout(Stdio::piped()).spawn().unwrap();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        let mut said = String::new();
-        let address = loop {
-            let before = said.len();
-            assert_ne!(stdout.read_line(&mut said).unwrap(), 0, "the broker ended: {said}");
-            if let Some((_, rest)) = said[before..].split_once("kcat -b ") {
-                break rest.split_once(' ').unwrap().0.replace("localhost", "127.0.0.1");
-            }
-        };
-        Running { child, stdout, said, address }
+        self.start_as(milena())
+    }
+
+    pub(crate) fn start_as(&self, command: Command) -> Running {
+        let mut process = self.spawn(command);
+        let address = process.until_ready();
+        Running { said: process.stdout(), process, address }
     }
 
     /// Directories of a partition, whole names, in all log dirs.
@@ -72,11 +67,10 @@ impl Node {
 }
 
 pub(crate) struct Running {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
+    pub(crate) process: Process,
     /// What it said until it was ready.
     pub(crate) said: String,
-    address: String,
+    pub(crate) address: String,
 }
 
 impl Running {
@@ -84,28 +78,9 @@ impl Running {
         Client::connect(&self.address)
     }
 
-    pub(crate) fn pid(&self) -> Pid {
-        Pid::from_child(&self.child)
-    }
-
-    pub(crate) fn end(mut self, signal: Signal) {
-        kill_process(self.pid(), signal).unwrap();
-        self.ended();
-    }
-
-    /// Waits until the broker has ended; answers how and what it said meanwhile.
-    pub(crate) fn ended(&mut self) -> (ExitStatus, String) {
-        let mut said = String::new();
-        self.stdout.read_to_string(&mut said).unwrap();
-        (self.child.wait().unwrap(), said)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // A failed test leaves no broker behind; one that ended is no error.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    pub(crate) fn end(mut self, signal: &str) {
+        assert!(self.process.is_running(), "the broker has ended by itself");
+        self.process.end(signal);
     }
 }
 

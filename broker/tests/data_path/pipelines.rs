@@ -4,8 +4,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 
-use super::client::{encoded, frame, topic_name};
 use super::*;
+use crate::client::{encoded, frame, topic_name};
 
 fn produce(partition: i32, acks: i16) -> Vec<u8> {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch(10)));

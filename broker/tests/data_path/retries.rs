@@ -7,8 +7,8 @@ use kafka_protocol::messages::{
 };
 use milena_protocol::records::BatchBuilder;
 
-use super::client::topic_name;
 use super::node::Node;
+use crate::client::topic_name;
 
 /// A producer's first batch met no topic, and the second one came just after the topic: it was taken for the first.
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::{files, in_workspace};
+use super::{files, in_workspace};
 
 const PAGES_AT_THE_ROOT: [&str; 4] = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
 

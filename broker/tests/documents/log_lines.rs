@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{files, in_workspace};
+use super::{files, in_workspace};
 
 const PAGE: &str = "docs/log-lines.md";
 

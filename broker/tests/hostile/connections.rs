@@ -80,7 +80,7 @@ fn a_length_that_is_no_frames_ends_the_connection_before_memory_is_taken() {
 
 #[test]
 fn a_frame_over_socket_request_max_bytes_is_refused_by_its_length_alone() {
-    let target = Target::start_with(&[("socket.request.max.bytes", "1000")]);
+    let target = Target::start_with("socket.request.max.bytes=1000");
     assert!(!target.closes_after(&frame(API_VERSIONS, 0, &[0; 900])));
     assert!(target.closes_after(&frame(API_VERSIONS, 0, &[0; 1000])));
     target.assert_serves();

@@ -8,38 +8,42 @@ use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use milena::Broker;
-use milena::config::ServerConfig;
 use milena_protocol::api;
 use milena_protocol::records::BatchBuilder;
-use tokio::runtime::Runtime;
+use milena_storage::OsDisk;
+use milena_test_nodes::Nodes;
 
 use crate::client::{Client, encoded, frame, topic_name};
+use crate::support::{self, InProcess};
 
 pub(crate) const TOPIC: &str = "well-behaved";
 pub(crate) const MIB: usize = 1 << 20;
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// Waits until no other test of this program runs.
+pub(crate) fn alone() -> MutexGuard<'static, ()> {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A broker with one topic, alone in this process.
 pub(crate) struct Target {
-    runtime: Runtime,
-    broker: Option<Broker>,
+    broker: Option<InProcess>,
     pub(crate) address: SocketAddr,
     panics_before: usize,
-    _dir: tempfile::TempDir,
+    _files: Nodes,
     _alone: MutexGuard<'static, ()>,
 }
 
 impl Target {
     pub(crate) fn start() -> Target {
-        Self::start_with(&[])
+        Self::start_with("")
     }
 
-    pub(crate) fn start_with(properties: &[(&str, &str)]) -> Target {
+    pub(crate) fn start_with(properties: &str) -> Target {
         static COUNT_PANICS: Once = Once::new();
-        let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let alone = alone();
         COUNT_PANICS.call_once(|| {
             let print = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |info| {
@@ -47,21 +51,12 @@ impl Target {
                 print(info);
             }));
         });
-        let dir = tempfile::tempdir().unwrap();
-        let mut all = vec![
-            ("node.id", "1"),
-            ("listeners", "PLAINTEXT://127.0.0.1:0"),
-            ("log.dirs", dir.path().to_str().expect("a path of ASCII")),
-            ("offsets.topic.replication.factor", "1"),
-            ("offsets.topic.num.partitions", "2"),
-        ];
-        all.extend(properties);
-        let config = ServerConfig::from_properties(all).unwrap();
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-        let broker = runtime.block_on(Broker::start(config)).unwrap();
+        let mut files = support::lone_node("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=2");
+        files.set_all(properties);
+        let broker = InProcess::start(support::config(&files, 1), OsDisk, 2);
         let address = broker.addresses()[0];
         let panics_before = PANICS.load(Ordering::SeqCst);
-        let target = Target { runtime, broker: Some(broker), address, panics_before, _dir: dir, _alone: alone };
+        let target = Target { broker: Some(broker), address, panics_before, _files: files, _alone: alone };
         target.connect().create_topic(TOPIC, 1, &[]);
         target
     }
@@ -116,7 +111,7 @@ impl Target {
 impl Drop for Target {
     fn drop(&mut self) {
         if let Some(broker) = self.broker.take() {
-            self.runtime.block_on(broker.shutdown());
+            broker.stop();
         }
         if !std::thread::panicking() {
             assert_eq!(PANICS.load(Ordering::SeqCst), self.panics_before, "no task panics");

@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use milena::Broker;
 use milena::config::ServerConfig;
@@ -12,6 +10,9 @@ use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{APIS, Reply, dispatch};
 use milena_protocol::principal::Principal;
+use milena_test_nodes::Voters;
+
+use crate::support::{self, until_true};
 
 fn in_workspace(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -106,32 +107,21 @@ async fn admits(controller: &Broker, user: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_controller_admits_only_super_users_until_it_has_caught_up() {
-    let dir = tempfile::tempdir().unwrap();
-    let addresses = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap());
-    let start = async |id: usize| {
-        let config = ServerConfig::from_properties([
-            ("process.roles", "controller"),
-            ("node.id", &id.to_string()),
-            ("controller.quorum.voters", &format!("0@{},1@{}", addresses[0], addresses[1])),
-            ("controller.listener.names", "CONTROLLER"),
-            ("listeners", &format!("CONTROLLER://{}", addresses[id])),
-            ("log.dirs", &format!("{}/{id}", dir.path().display())),
-            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-            ("allow.everyone.if.no.acl.found", "true"),
-            ("super.users", "User:ANONYMOUS"),
-        ]);
-        Box::pin(Broker::start(config.unwrap())).await.unwrap()
-    };
-    let (first, second) = tokio::join!(start(0), start(1));
-    let caught_up = async {
-        while !admits(&first, "alice").await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_mins(2), caught_up).await.unwrap();
+    let properties = "process.roles=controller
+                      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+                      allow.everyone.if.no.acl.found=true
+                      super.users=User:ANONYMOUS";
+    let mut nodes = support::nodes(2, Voters::Fixed, properties);
+    for id in [1, 2] {
+        let address = nodes.controller_address(id);
+        nodes.set(id, &format!("listeners=CONTROLLER://{address}"));
+    }
+    let start = async |id| support::start(&nodes, id).await.unwrap();
+    let (first, second) = tokio::join!(start(1), start(2));
+    until_true("the controller has caught up", async || admits(&first, "alice").await).await;
     tokio::join!(first.shutdown(), second.shutdown());
 
-    let alone = start(0).await;
+    let alone = start(1).await;
     assert!(!admits(&alone, "alice").await);
     assert!(admits(&alone, "ANONYMOUS").await);
     alone.shutdown().await;

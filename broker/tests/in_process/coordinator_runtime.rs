@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
 use kafka_protocol::ResponseError;
@@ -12,7 +11,6 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
-use milena::config::ServerConfig;
 use milena::coordinators::{Answer, Memory, Runtime, Surroundings};
 use milena::node::Node;
 use milena_coordinator::{
@@ -30,7 +28,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::{mpsc, watch};
 
-const PATIENCE: Duration = Duration::from_mins(2);
+use crate::client::PATIENCE;
+use crate::support::lone_config;
+
 const TOPIC: &str = "sums";
 
 /// Something was added to a name's sum. `padding` makes it as large as a test wants.
@@ -203,9 +203,7 @@ struct Running {
 }
 
 async fn start(disk: &SimDisk) -> Running {
-    let properties = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")];
-    let config = ServerConfig::from_properties(properties).unwrap();
-    let broker = Broker::start_on(config, Arc::new(disk.clone())).await.unwrap();
+    let broker = Broker::start_on(lone_config("log.dirs=/data"), Arc::new(disk.clone())).await.unwrap();
     let node = broker.node();
     if node.image().topics.by_name(TOPIC).is_none() {
         create_topic(node).await;
@@ -454,8 +452,7 @@ async fn what_comes_after_the_end_of_its_transaction_is_refused() {
 /// the next request began a second one of the same leadership beside it.
 #[tokio::test(flavor = "multi_thread")]
 async fn older_metadata_ends_no_shard() {
-    let config = ServerConfig::from_properties([("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")]);
-    let broker = Broker::start_on(config.unwrap(), Arc::new(SimDisk::new(1))).await.unwrap();
+    let broker = Broker::start_on(lone_config("log.dirs=/data"), Arc::new(SimDisk::new(1))).await.unwrap();
     let before = broker.node().controller.changes();
     create_topic(broker.node()).await;
     let (stop, stopped) = watch::channel(false);

@@ -1,10 +1,8 @@
 //! Clients of a broker whose disks fail, fill up or rot, on simulated disks: what they are told, and what goes on.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -17,15 +15,13 @@ use kafka_protocol::messages::{
     FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
     ProduceResponse,
 };
-use milena::Broker;
-use milena::config::ServerConfig;
 use milena_metadata::UNASSIGNED_DIRECTORY;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::SimDisk;
 use milena_storage::disk::{Crash, DirEntry, Disk, DiskFile, DiskLock, Fault, Metadata, Open, Space};
-use tokio::runtime::Runtime;
 
-use crate::client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, topic_name};
+use crate::support::{InProcess, lone_config, until_equal};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
@@ -93,42 +89,24 @@ impl Disk for Disks {
     }
 }
 
-/// A broker in this process; the disks outlive it.
-struct Running {
-    runtime: Runtime,
-    broker: Broker,
-    address: SocketAddr,
+/// Starts a broker in this process; the disks outlive it.
+fn start(disks: &Disks, log_dirs: &str) -> InProcess {
+    let config = lone_config(&format!(
+        "log.dirs={log_dirs}
+         metadata.log.dir={METADATA_LOG_DIR}
+         # Nothing but requests touches the disk while a test waits for its fault.
+         replica.high.watermark.checkpoint.interval.ms=1000000
+         log.flush.offset.checkpoint.interval.ms=1000000
+         log.flush.start.offset.checkpoint.interval.ms=1000000"
+    ));
+    InProcess::start(config, disks.clone(), 4)
 }
 
-fn config(log_dirs: &str) -> ServerConfig {
-    let properties = [
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("log.dirs", log_dirs),
-        ("metadata.log.dir", METADATA_LOG_DIR),
-        // Nothing but requests touches the disk while a test waits for its fault.
-        ("replica.high.watermark.checkpoint.interval.ms", "1000000"),
-        ("log.flush.offset.checkpoint.interval.ms", "1000000"),
-        ("log.flush.start.offset.checkpoint.interval.ms", "1000000"),
-    ];
-    ServerConfig::from_properties(properties).unwrap()
-}
-
-fn start(disks: &Disks, log_dirs: &str) -> Running {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
-    let broker = runtime.block_on(Broker::start_on(config(log_dirs), Arc::new(disks.clone()))).unwrap();
-    let address = broker.addresses()[0];
-    Running { runtime, broker, address }
-}
-
-impl Running {
-    fn connect(&self) -> Client {
-        Client::connect(self.address)
-    }
-
+impl InProcess {
     /// Waits until the controller knows in which log dirs the partitions lie; it is told after the topic's answer.
     fn has_told_where_all_lies(&self) {
-        eventually(&false, || {
-            let image = self.broker.node().image();
+        until_equal(&false, || {
+            let image = self.node().image();
             image.topics.iter().any(|topic| {
                 topic.partitions.values().any(|partition| partition.directories.contains(&UNASSIGNED_DIRECTORY))
             })
@@ -139,16 +117,7 @@ impl Running {
     fn crash(self, disks: &Disks) {
         disks.logs.crash(Crash::Process);
         disks.metadata.crash(Crash::Process);
-        self.runtime.shutdown_background();
-    }
-
-    fn stop(self) {
-        self.runtime.block_on(self.broker.shutdown());
-    }
-
-    /// Waits for the broker's own end; says why.
-    fn failed(&self) -> String {
-        self.runtime.block_on(async { tokio::time::timeout(PATIENCE, self.broker.failed()).await }).unwrap()
+        drop(self);
     }
 }
 
@@ -232,19 +201,6 @@ impl Client {
     }
 }
 
-/// Asks until the answer is the one that must come.
-fn eventually<T: PartialEq + std::fmt::Debug>(expected: &T, mut ask: impl FnMut() -> T) {
-    let started = Instant::now();
-    loop {
-        let answer = ask();
-        if answer == *expected {
-            return;
-        }
-        assert!(started.elapsed() < PATIENCE, "still {answer:?}, not {expected:?}");
-        std::thread::yield_now();
-    }
-}
-
 /// Producers are refused on a full disk until the expired segments are gone, which nobody needs to wait for.
 #[test]
 fn a_full_disk_makes_retention_act_at_once() {
@@ -258,8 +214,8 @@ fn a_full_disk_makes_retention_act_at_once() {
     disks.logs.fail_after(0, Fault::FullOnce);
     assert_eq!(client.produce("old", 0, b"refused").0, KAFKA_STORAGE_ERROR);
     // OFFSET_OUT_OF_RANGE: the expired records are gone, and their files with them.
-    eventually(&(1, 0), || client.fetch("old", 0, 0));
-    eventually(&false, || disks.logs.files().keys().any(|path| path.to_string_lossy().ends_with(".deleted")));
+    until_equal(&(1, 0), || client.fetch("old", 0, 0));
+    until_equal(&false, || disks.logs.files().keys().any(|path| path.to_string_lossy().ends_with(".deleted")));
     assert_eq!(client.produce("old", 0, b"fourth"), (0, 3));
     broker.stop();
 }
@@ -291,7 +247,7 @@ fn a_failed_sync_takes_one_log_dir_offline_for_everybody() {
     let failed = dir_of(&disks, "t-0");
     let codes = ["/one", "/two"].map(|dir| if Path::new(dir) == failed { KAFKA_STORAGE_ERROR } else { 0 });
     assert_eq!(client.log_dirs(), codes);
-    eventually(&(LEADER_NOT_AVAILABLE, -1, vec![1]), || client.metadata("t", 0));
+    until_equal(&(LEADER_NOT_AVAILABLE, -1, vec![1]), || client.metadata("t", 0));
 
     assert_eq!(client.produce("t", 1, b"second"), (0, 1));
     assert_eq!(client.metadata("t", 1), (0, 1, vec![]));
@@ -303,7 +259,7 @@ fn a_failed_sync_takes_one_log_dir_offline_for_everybody() {
     // The disk was mended: everything acknowledged is there.
     let broker = start(&disks, "/one,/two");
     let mut client = broker.connect();
-    eventually(&0, || client.fetch("t", 0, 0).0);
+    until_equal(&0, || client.fetch("t", 0, 0).0);
     assert_eq!(client.fetch("t", 1, 1).0, 0);
     assert_eq!(client.metadata("t", 0).1, 1);
     broker.stop();
@@ -355,10 +311,10 @@ fn a_broker_ends_with_its_last_log_dir() {
     broker.has_told_where_all_lies();
     disks.logs.fail_after(0, Fault::Broken);
     assert_eq!(client.produce("t", 0, b"x").0, KAFKA_STORAGE_ERROR);
-    eventually(&-1, || client.metadata("t", 0).1);
+    until_equal(&-1, || client.metadata("t", 0).1);
     disks.logs.fail_after(0, Fault::Broken);
     client.send_produce(9, "t", 1, b"x");
-    assert_eq!(broker.failed(), "all log dirs have failed");
+    assert_eq!(broker.until_failed(), "all log dirs have failed");
     broker.stop();
 }
 

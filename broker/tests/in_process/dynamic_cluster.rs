@@ -1,7 +1,5 @@
 //! Brokers that find each other by `controller.quorum.bootstrap.servers`, formatted as a guide for Kafka says (KIP-853).
 
-use std::{net::TcpListener, path::PathBuf, process::Command, time::Duration};
-
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, ApiKey, DescribeClusterRequest, DescribeClusterResponse,
@@ -10,70 +8,28 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
-use milena::config::{Sources, load};
 use milena_protocol::kafka_uuid;
-use tempfile::TempDir;
+use milena_test_nodes::{Nodes, Voters, run};
 use tokio::task::block_in_place;
 use uuid::Uuid;
 
-use crate::client::{Client, PATIENCE};
+use crate::client::Client;
+use crate::support::{self, milena, start, until_true};
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// Files and log dirs of three combined nodes, and a fourth that is only a broker.
-struct Cluster {
-    dir: TempDir,
-    ports: Vec<u16>,
+/// Configures three combined nodes, and a fourth that is only a broker and knows only the third.
+fn four_nodes() -> Nodes {
+    let mut nodes = support::nodes(3, Voters::Changeable, "");
+    let (broker, third) = (nodes.add_broker(), nodes.controller_address(3));
+    nodes.set(broker, &format!("controller.quorum.bootstrap.servers={third}"));
+    nodes
 }
 
-impl Cluster {
-    fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
-        let servers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        for (id, server) in (1..).zip(&servers) {
-            let text = format!(
-                "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n\
-                 listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{server}\n\
-                 controller.quorum.bootstrap.servers={}\nlog.dirs={}/{id}\n",
-                servers.join(","),
-                dir.path().display()
-            );
-            std::fs::write(dir.path().join(format!("{id}.properties")), text).unwrap();
-        }
-        let broker = format!(
-            "process.roles=broker\nnode.id=4\ncontroller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://127.0.0.1:0\n\
-             controller.quorum.bootstrap.servers={}\nlog.dirs={}/4\n",
-            servers[2],
-            dir.path().display()
-        );
-        std::fs::write(dir.path().join("4.properties"), broker).unwrap();
-        Self { dir, ports }
-    }
-
-    fn file(&self, id: usize) -> PathBuf {
-        self.dir.path().join(format!("{id}.properties"))
-    }
-
-    fn format(&self, id: usize, how: &[&str]) {
-        let file = self.file(id);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-        command.args(["storage", "format", "-t", CLUSTER_ID, "-c"]).arg(file).args(how).env_clear();
-        assert!(command.output().unwrap().status.success(), "{how:?}");
-    }
-
-    async fn start(&self, id: usize) -> Result<Broker, String> {
-        let sources = Sources { file: Some(self.file(id)), ..Sources::default() };
-        Broker::start(load(&sources).unwrap().config).await.map_err(|error| error.to_string())
-    }
-
-    /// `directory.id` of a node's log dir.
-    fn directory_id(&self, id: usize) -> Uuid {
-        let text = std::fs::read_to_string(self.dir.path().join(id.to_string()).join("meta.properties")).unwrap();
-        kafka_uuid::decode(text.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap()).unwrap()
-    }
+/// `directory.id` of a node's log dir.
+fn directory_id(nodes: &Nodes, id: i32) -> Uuid {
+    let text = std::fs::read_to_string(nodes.log_dir(id).join("meta.properties")).unwrap();
+    kafka_uuid::decode(text.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap()).unwrap()
 }
 
 fn client(broker: &Broker) -> Client {
@@ -102,18 +58,18 @@ fn controllers(port: u16) -> Vec<(i32, u16)> {
 }
 
 /// Tells every controller that the third one has another host name. Only the leader takes it, and the others name the leader.
-fn rename_the_third(cluster: &Cluster, broker: &Broker) {
+fn rename_the_third(nodes: &Nodes, broker: &Broker) {
     let text = StrBytes::from_static_str;
     let epoch = broker.node().controller.quorum().leader_epoch;
     let listener = update_raft_voter_request::Listener::default()
         .with_name(text("CONTROLLER"))
         .with_host(text("localhost"))
-        .with_port(cluster.ports[2]);
+        .with_port(nodes.controller_port(3));
     let request = UpdateRaftVoterRequest::default()
         .with_cluster_id(Some(text(CLUSTER_ID)))
         .with_current_leader_epoch(epoch)
         .with_voter_id(3)
-        .with_voter_directory_id(cluster.directory_id(3))
+        .with_voter_directory_id(directory_id(nodes, 3))
         .with_listeners(vec![listener])
         .with_k_raft_version_feature(
             update_raft_voter_request::KRaftVersionFeature::default().with_max_supported_version(1),
@@ -123,35 +79,36 @@ fn rename_the_third(cluster: &Cluster, broker: &Broker) {
         client.send(ApiKey::UpdateRaftVoter, 0, request);
         client.receive(ApiKey::UpdateRaftVoter, 0)
     };
-    for (id, port) in (1..).zip(&cluster.ports) {
-        let answer = ask(*port, &request);
+    for id in 1..=3 {
+        let port = nodes.controller_port(id);
+        let answer = ask(port, &request);
         let leader = answer.current_leader;
         assert_eq!(answer.error_code, if leader.leader_id.0 == id { 0 } else { 6 }, "{id}: {leader:?}");
-        assert_eq!((leader.leader_epoch, leader.port as u16), (epoch, cluster.ports[leader.leader_id.0 as usize - 1]));
+        assert_eq!((leader.leader_epoch, leader.port as u16), (epoch, nodes.controller_port(leader.leader_id.0)));
         let outdated = request.clone().with_current_leader_epoch(epoch - 1);
-        assert_eq!(ask(*port, &outdated).error_code, 74);
+        assert_eq!(ask(port, &outdated).error_code, 74);
     }
     assert_eq!(&*describe_quorum(broker).nodes[2].listeners[0].host, "localhost");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
-    let cluster = Cluster::new();
-    let refused = cluster.start(1).await.expect_err("it is not formatted");
+    let nodes = four_nodes();
+    let refused = start(&nodes, 1).await.expect_err("it is not formatted").to_string();
     assert!(refused.contains("milena storage format") && !refused.contains('\n'), "{refused}");
 
     let directories = ["JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A"];
-    let entry = |(index, id): (usize, &&str)| format!("{}@127.0.0.1:{}:{id}", index + 1, cluster.ports[index]);
-    let initial = directories.iter().enumerate().map(entry).collect::<Vec<_>>().join(",");
-    cluster.format(1, &["--initial-controllers", &initial]);
-    cluster.format(2, &["--initial-controllers", &initial]);
-    cluster.format(3, &["--no-initial-controllers"]);
-    let (first, second) = tokio::join!(cluster.start(1), cluster.start(2));
-    let (first, second, third) = (first.unwrap(), second.unwrap(), cluster.start(3).await.unwrap());
-    let port = |id: usize| (id as i32, cluster.ports[id - 1]);
+    let entry = |(id, directory)| format!("{id}@{}:{directory}", nodes.controller_address(id));
+    let initial = (1..).zip(directories).map(entry).collect::<Vec<_>>().join(",");
+    nodes.format(1, CLUSTER_ID, &["--initial-controllers", &initial]);
+    nodes.format(2, CLUSTER_ID, &["--initial-controllers", &initial]);
+    nodes.format(3, CLUSTER_ID, &["--no-initial-controllers"]);
+    let (first, second) = tokio::join!(start(&nodes, 1), start(&nodes, 2));
+    let (first, second, third) = (first.unwrap(), second.unwrap(), start(&nodes, 3).await.unwrap());
+    let port = |id| (id, nodes.controller_port(id));
     block_in_place(|| {
         assert_eq!(quorum(&third), (vec![port(1), port(2)], vec![3]));
-        let leader = third.node().controller.quorum().leader.unwrap().id as usize;
+        let leader = third.node().controller.quorum().leader.unwrap().id;
         for asked in [leader, 3] {
             assert_eq!(controllers(port(asked).1), [port(1), port(2), port(3)], "an observer is a controller, too");
         }
@@ -163,20 +120,20 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
             .with_cluster_id(Some(text(CLUSTER_ID)))
             .with_timeout_ms(60_000)
             .with_voter_id(3)
-            .with_voter_directory_id(cluster.directory_id(3))
-            .with_listeners(vec![listener.with_port(cluster.ports[2])]);
+            .with_voter_directory_id(directory_id(&nodes, 3))
+            .with_listeners(vec![listener.with_port(nodes.controller_port(3))]);
         let mut client = client(&third);
         client.send(ApiKey::AddRaftVoter, 0, &add);
         let added: AddRaftVoterResponse = client.receive(ApiKey::AddRaftVoter, 0);
         assert_eq!((added.error_code, added.error_message), (0, None));
         assert_eq!(quorum(&first), (vec![port(1), port(2), port(3)], vec![]));
-        assert_eq!(controllers(cluster.ports[1]), [port(1), port(2), port(3)]);
-        rename_the_third(&cluster, &first);
+        assert_eq!(controllers(nodes.controller_port(2)), [port(1), port(2), port(3)]);
+        rename_the_third(&nodes, &first);
 
         let remove = RemoveRaftVoterRequest::default()
             .with_cluster_id(None)
             .with_voter_id(1)
-            .with_voter_directory_id(cluster.directory_id(1));
+            .with_voter_directory_id(directory_id(&nodes, 1));
         client.send(ApiKey::RemoveRaftVoter, 0, &remove);
         let removed: RemoveRaftVoterResponse = client.receive(ApiKey::RemoveRaftVoter, 0);
         assert_eq!((removed.error_code, removed.error_message), (0, None));
@@ -184,21 +141,22 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     });
     // It is a broker as before, also after a restart.
     first.shutdown().await;
-    let first = cluster.start(1).await.unwrap();
+    let first = start(&nodes, 1).await.unwrap();
     block_in_place(|| client(&first).create_topic("through-the-removed-one", 3, &[]));
     // A success waits for other nodes, but only a tenth of a second: on a busy machine they may take longer.
-    let shown = async {
-        while third.node().image().topics.by_name("through-the-removed-one").is_none() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, shown).await.expect("every broker knows the topic");
+    until_true("every broker knows the topic", async || {
+        third.node().image().topics.by_name("through-the-removed-one").is_some()
+    })
+    .await;
 
     // A broker that is told of one controller learns of the others.
-    let fourth = cluster.start(4).await.unwrap();
-    assert!(block_in_place(|| controllers(cluster.ports[1])).iter().all(|(id, _)| *id != 4), "it is no controller");
+    let fourth = start(&nodes, 4).await.unwrap();
+    assert!(
+        block_in_place(|| controllers(nodes.controller_port(2))).iter().all(|(id, _)| *id != 4),
+        "it is no controller"
+    );
     third.shutdown().await;
-    let third = cluster.start(3).await.unwrap();
+    let third = start(&nodes, 3).await.unwrap();
     block_in_place(|| client(&fourth).create_topic("through-a-broker", 4, &[]));
     for broker in [fourth, first, second, third] {
         broker.shutdown().await;
@@ -207,17 +165,14 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn log_dirs_are_cordoned_from_metadata_version_4_3_on() {
-    let cluster = Cluster::new();
-    let file = std::fs::read_to_string(cluster.file(1)).unwrap();
-    std::fs::write(cluster.file(1), file + "cordoned.log.dirs=*\n").unwrap();
-    cluster.format(1, &["--standalone", "--release-version", "4.2"]);
-    let broker = cluster.start(1).await.unwrap();
-    let address = broker.addresses()[0].to_string();
+    let mut nodes = four_nodes();
+    nodes.set(1, "cordoned.log.dirs=*");
+    nodes.format(1, CLUSTER_ID, &["--standalone", "--release-version", "4.2"]);
+    let broker = start(&nodes, 1).await.unwrap();
     let tool = |arguments: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
         let (tool, rest) = arguments.split_once(' ').unwrap();
-        let output = command.args([tool, "--bootstrap-server", &address]).args(rest.split(' ')).output().unwrap();
-        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        let ran = run(milena().args([tool, "--bootstrap-server", &nodes.address(1)]).args(rest.split(' ')));
+        (ran.code == Some(0), ran.stdout + &ran.stderr)
     };
     block_in_place(|| {
         client(&broker).create_topic("before", 1, &[]);
@@ -227,26 +182,24 @@ async fn log_dirs_are_cordoned_from_metadata_version_4_3_on() {
         assert!(succeeded, "{said}");
     });
 
-    let cordoned = async {
-        while broker.node().image().brokers.get(1).unwrap().cordoned_log_dirs.as_ref().is_none_or(Vec::is_empty) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, cordoned).await.expect("the controller hears of the log dir");
+    until_true("the controller hears of the log dir", async || {
+        broker.node().image().brokers.get(1).unwrap().cordoned_log_dirs.as_ref().is_some_and(|dirs| !dirs.is_empty())
+    })
+    .await;
     broker.shutdown().await;
 }
 
 /// Kafka's own tool leaves only `bootstrap.checkpoint` with `--no-initial-controllers`. Each such node began a cluster of its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_controller_that_kafka_formatted_without_voters_joins_the_others() {
-    let cluster = Cluster::new();
-    cluster.format(1, &["--standalone"]);
-    let dir = cluster.dir.path().join("2");
+    let nodes = four_nodes();
+    nodes.format(1, CLUSTER_ID, &["--standalone"]);
+    let dir = nodes.log_dir(2);
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("meta.properties"), format!("version=1\nnode.id=2\ncluster.id={CLUSTER_ID}\n")).unwrap();
     std::fs::write(dir.join("bootstrap.checkpoint"), "").unwrap();
 
-    let (second, first) = tokio::join!(Box::pin(cluster.start(2)), Box::pin(cluster.start(1)));
+    let (second, first) = tokio::join!(start(&nodes, 2), start(&nodes, 1));
     let (first, second) = (first.unwrap(), second.unwrap());
     assert!(second.node().controller.quorum().voters.iter().map(|voter| voter.node.id).eq([1]));
     Box::pin(second.shutdown()).await;

@@ -1,6 +1,6 @@
 //! Tests of brokers that run inside the test's process. They are one program, because each program links the whole broker.
 //!
-//! A test that measures or changes the whole process needs a program of its own, as `compaction` and `hostile` have.
+//! A test that measures or changes the whole process needs a program of its own, as `hostile` has.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
@@ -21,3 +21,5 @@ mod partition;
 mod sasl;
 mod separate_roles;
 mod share_groups;
+#[path = "../support/mod.rs"]
+mod support;

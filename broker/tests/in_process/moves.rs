@@ -1,52 +1,33 @@
 //! Partitions move between the log dirs of a broker, on a simulated disk: what clients are told, and what restarts, deletions and failing disks do to a move.
 
-use std::sync::Arc;
-use std::time::Instant;
-
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use milena::Broker;
-use milena::config::ServerConfig;
 use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
-use tokio::runtime::Runtime;
 
-use crate::client::{Client, PATIENCE, text, topic_name};
+use crate::client::{Client, text, topic_name};
+use crate::support::{InProcess, lone_config, until_equal};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
-/// A broker in this process; the disk outlives it.
-struct Running {
-    runtime: Runtime,
-    broker: Broker,
-}
-
-fn start(disk: &SimDisk) -> (Running, Client) {
-    let properties = [
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("log.dirs", "/one,/two,/three"),
-        // What has moved leaves nothing behind for long.
-        ("log.segment.delete.delay.ms", "0"),
-        // Nothing but requests and moves touches the disk.
-        ("replica.high.watermark.checkpoint.interval.ms", "1000000"),
-        ("log.flush.offset.checkpoint.interval.ms", "1000000"),
-        ("log.flush.start.offset.checkpoint.interval.ms", "1000000"),
-    ];
-    let config = ServerConfig::from_properties(properties).unwrap();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
-    let broker = runtime.block_on(Broker::start_on(config, Arc::new(disk.clone()))).unwrap();
-    let client = Client::connect(broker.addresses()[0]);
-    (Running { runtime, broker }, client)
-}
-
-impl Running {
-    fn stop(self) {
-        self.runtime.block_on(self.broker.shutdown());
-    }
+/// Starts a broker in this process; the disk outlives it.
+fn start(disk: &SimDisk) -> (InProcess, Client) {
+    let config = lone_config(
+        "log.dirs=/one,/two,/three
+         # What has moved leaves nothing behind for long.
+         log.segment.delete.delay.ms=0
+         # Nothing but requests and moves touches the disk.
+         replica.high.watermark.checkpoint.interval.ms=1000000
+         log.flush.offset.checkpoint.interval.ms=1000000
+         log.flush.start.offset.checkpoint.interval.ms=1000000",
+    );
+    let broker = InProcess::start(config, disk.clone(), 4);
+    let client = broker.connect();
+    (broker, client)
 }
 
 /// Log dir, whether it is the copy of a move, and offset lag.
@@ -94,19 +75,6 @@ impl Client {
     }
 }
 
-/// Asks until the answer is the one that must come.
-fn eventually<T: PartialEq + std::fmt::Debug>(expected: &T, mut ask: impl FnMut() -> T) {
-    let started = Instant::now();
-    loop {
-        let answer = ask();
-        if answer == *expected {
-            return;
-        }
-        assert!(started.elapsed() < PATIENCE, "still {answer:?}, not {expected:?}");
-        std::thread::yield_now();
-    }
-}
-
 fn replica(path: &str, is_future: bool, lag: i64) -> Replica {
     (path.to_owned(), is_future, lag)
 }
@@ -126,7 +94,7 @@ fn under_way(client: &mut Client) {
     assert_eq!(client.replicas(), [replica("/one", false, 0)]);
     client.limit_moves(Some(1));
     assert_eq!(client.alter_log_dir("t", "/two"), 0);
-    eventually(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
+    until_equal(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
 }
 
 #[test]
@@ -139,12 +107,12 @@ fn a_restart_goes_on_with_a_move() {
     broker.stop();
 
     let (broker, mut client) = start(&disk);
-    eventually(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
+    until_equal(&vec![replica("/one", false, 0), replica("/two", true, 0)], || client.replicas());
     client.limit_moves(None);
-    eventually(&vec![replica("/two", false, 0)], || client.replicas());
+    until_equal(&vec![replica("/two", false, 0)], || client.replicas());
     assert_eq!(client.append("t", b"value"), 4);
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
-    eventually(&0, || leftovers(&disk));
+    until_equal(&0, || leftovers(&disk));
     broker.stop();
 
     let (broker, mut client) = start(&disk);
@@ -162,14 +130,14 @@ fn a_move_can_be_cancelled_or_end_elsewhere() {
     assert_eq!(client.alter_log_dir("t", "/two"), 0, "it goes there already");
     assert_eq!(client.alter_log_dir("t", "/one"), 0);
     assert_eq!(client.replicas(), [replica("/one", false, 0)]);
-    eventually(&0, || leftovers(&disk));
+    until_equal(&0, || leftovers(&disk));
     assert_eq!(client.alter_log_dir("t", "/two"), 0);
     assert_eq!(client.alter_log_dir("t", "/three"), 0);
-    eventually(&vec![replica("/one", false, 0), replica("/three", true, 0)], || client.replicas());
+    until_equal(&vec![replica("/one", false, 0), replica("/three", true, 0)], || client.replicas());
     client.limit_moves(None);
-    eventually(&vec![replica("/three", false, 0)], || client.replicas());
+    until_equal(&vec![replica("/three", false, 0)], || client.replicas());
     assert_eq!(client.base_offsets("t"), [0, 1, 2]);
-    eventually(&0, || leftovers(&disk));
+    until_equal(&0, || leftovers(&disk));
     broker.stop();
 }
 
@@ -179,8 +147,8 @@ fn a_topic_that_is_deleted_while_it_moves_leaves_nothing() {
     let (broker, mut client) = start(&disk);
     under_way(&mut client);
     assert_eq!(client.delete_topic("t"), 0);
-    eventually(&Vec::new(), || client.replicas());
-    eventually(&0, || leftovers(&disk));
+    until_equal(&Vec::new(), || client.replicas());
+    until_equal(&0, || leftovers(&disk));
     client.create_topic("t", 1, &[]);
     assert_eq!(client.append("t", b"value"), 0);
     broker.stop();
@@ -198,12 +166,12 @@ fn a_log_dir_that_fails_ends_the_moves_to_it() {
     // The first operation after the change of the limit is the copier's.
     disk.fail_after(of_a_config, Fault::Broken);
     client.limit_moves(Some(i64::MAX));
-    eventually(&vec![replica("/one", false, 0)], || client.replicas());
+    until_equal(&vec![replica("/one", false, 0)], || client.replicas());
     assert_eq!(client.append("t", b"value"), 4);
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     assert_eq!(client.alter_log_dir("t", "/two"), KAFKA_STORAGE_ERROR);
     assert_eq!(client.alter_log_dir("t", "/three"), 0);
-    eventually(&vec![replica("/three", false, 0)], || client.replicas());
+    until_equal(&vec![replica("/three", false, 0)], || client.replicas());
     assert_eq!(client.base_offsets("t"), [0, 1, 2, 3, 4]);
     broker.stop();
 }

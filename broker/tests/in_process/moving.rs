@@ -5,15 +5,17 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena::Broker;
 use milena::config::ServerConfig;
 use milena_storage::SimDisk;
 use milena_storage::disk::{Crash, Disk, Fault};
+use milena_test_nodes::until;
 use tokio::runtime::Runtime;
 
-use crate::client::{Client, PATIENCE};
+use crate::client::Client;
+use crate::support;
 
 const TOPIC: &str = "kept";
 const HOME: &str = "/metadata";
@@ -22,13 +24,14 @@ const DIRS: [&str; 3] = [HOME, "/a", "/b"];
 /// Stopped nodes, each with a disk of its own.
 struct Cluster {
     disks: Vec<SimDisk>,
-    /// Each cluster has its own loopback network.
+    /// Each cluster has its own loopback network: these tests start more nodes than `free_port` has ports.
     network: String,
 }
 
 impl Cluster {
     fn on(disks: impl Iterator<Item = SimDisk>) -> Self {
         static CLUSTERS: AtomicU16 = AtomicU16::new(0);
+        support::capture_logs();
         let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
         let network = format!("127.{}.{}", std::process::id() % 50 * 4 + 1 + u32::from(number / 256), number % 256);
         Self { disks: disks.collect(), network }
@@ -73,7 +76,7 @@ impl Cluster {
         step: impl Fn(&Runtime, ServerConfig, Arc<dyn Disk>) -> Result<T, String> + Sync,
     ) -> Vec<(T, Runtime)> {
         let attempt = |index: usize| {
-            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+            let runtime = support::runtime(2);
             step(&runtime, self.config(index), Arc::new(self.disks[index].clone())).map(|done| (done, runtime))
         };
         let run = |index: usize| {
@@ -100,17 +103,12 @@ impl Cluster {
             let image = broker.node().image();
             image.topics.by_name(TOPIC).is_none_or(|topic| topic.partitions[&0].leader == broker.node().id)
         };
-        let deadline = Instant::now() + PATIENCE;
         // Every node has the others unfenced, and so the newest leader.
         let sees_all = |broker: &Broker| broker.node().image().brokers.alive().count() == nodes.len();
-        let leader = loop {
+        let leader = until("the partition has a leader", || {
             let is_settled = nodes.iter().all(|(broker, _)| sees_all(broker));
-            if let Some(leader) = nodes.iter().find(|(broker, _)| is_settled && leads(broker)) {
-                break leader;
-            }
-            assert!(Instant::now() < deadline, "the partition has no leader");
-            std::thread::sleep(Duration::from_millis(5));
-        };
+            nodes.iter().find(|(broker, _)| is_settled && leads(broker))
+        });
         act(&mut Client::connect(leader.0.addresses()[0]));
 
         std::thread::scope(|scope| {

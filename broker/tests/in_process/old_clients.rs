@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena::Broker;
-use milena::config::ServerConfig;
 use milena::handlers::APIS;
 use milena_coordinator::CoordinatorRecord;
 use milena_coordinator::group::record::GroupRecord;
@@ -18,6 +17,7 @@ use milena_protocol::schema::{self, sample};
 use milena_protocol::{Codec, Level, guard, legacy};
 
 use crate::client::{Client, PATIENCE};
+use crate::support::lone_config;
 
 const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
@@ -39,19 +39,10 @@ fn golden_set(name: &str) -> Bytes {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-async fn start(dir: &Path) -> Broker {
-    let config = ServerConfig::from_properties([
-        ("node.id", "1"),
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("log.dirs", dir.to_str().expect("a path of ASCII")),
-        ("offsets.topic.replication.factor", "1"),
-    ]);
-    Broker::start(config.unwrap()).await.unwrap()
-}
-
 /// Runs a test's client against a broker of its own.
 async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(OldClient) -> T + Send + 'static) -> T {
-    let broker = start(dir).await;
+    let config = lone_config(&format!("log.dirs={}\noffsets.topic.replication.factor=1", dir.display()));
+    let broker = Broker::start(config).await.unwrap();
     let address = broker.addresses()[0];
     let result = tokio::task::spawn_blocking(move || test(OldClient::new(address))).await.unwrap();
     broker.shutdown().await;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::BytesMut;
 use milena::fetch::read::checked;
@@ -24,7 +24,8 @@ use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
 use milena_storage::{AppendOrigin, Descriptors, LogConfig, LogDir, SimDisk};
 use uuid::Uuid;
 
-const PATIENCE: Duration = Duration::from_mins(2);
+use crate::client::PATIENCE;
+
 const NOW: i64 = 1_000;
 /// This broker, and another one.
 const LOCAL: i32 = 1;

@@ -3,11 +3,9 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::client::{Client, PATIENCE};
 use kafka_protocol::messages::{
     ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -15,7 +13,11 @@ use milena::Broker;
 use milena::config::{BrokerScope, ServerConfig, Sources, load, validate_broker_replace};
 use milena::sasl::Sasl;
 use milena_metadata::MetadataImage;
+use milena_test_nodes::free_port;
 use parking_lot::Mutex;
+
+use crate::client::Client;
+use crate::support::{self, milena, until_true};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
 const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
@@ -24,6 +26,7 @@ const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
 
 /// A node with one SASL listener, and a JAAS file that `KAFKA_OPTS` names.
 fn configure(dir: &Path, more: &str) -> ServerConfig {
+    support::capture_logs();
     let (file, shown) = (dir.join("server.properties"), dir.display());
     let text = format!(
         "listeners=SASL_PLAINTEXT://127.0.0.1:0\ninter.broker.listener.name=SASL_PLAINTEXT\nlog.dirs={shown}/data\n{more}"
@@ -57,8 +60,7 @@ async fn users_come_from_the_jaas_file_and_from_the_format_command() {
     let config = configure(dir.path(), "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256");
     let words = "storage format -c server.properties -t 5L6g3nShT-eMCtK--X86sw --standalone \
                  --add-scram SCRAM-SHA-256=[name=bob,password=pen,salt=c2FsdA==,iterations=5000]";
-    let formatted =
-        Command::new(env!("CARGO_BIN_EXE_milena")).current_dir(&dir).args(words.split(' ')).output().unwrap();
+    let formatted = milena().current_dir(&dir).args(words.split(' ')).output().unwrap();
     assert!(formatted.status.success(), "{formatted:?}");
     let broker = Broker::start(config).await.unwrap();
     assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
@@ -119,11 +121,7 @@ async fn keys_come_from_a_trusted_provider_and_follow_its_changes() {
     };
     assert!(accepts("RS256") && !accepts("ES256"));
     *document.lock() = JWKS.replace("\"rsa\"", "\"newer\"");
-    let began = Instant::now();
-    while !accepts("ES256") {
-        assert!(began.elapsed() < PATIENCE, "the new key is not fetched");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until_true("the new key is fetched", async || accepts("ES256")).await;
     assert!(!accepts("RS256"));
 }
 
@@ -164,7 +162,7 @@ async fn cve_2025_27817_and_cve_2025_27818_a_stored_address_or_login_module_is_n
     let keys = format!("{prefix}.plain.{jaas} user_eve=pen;\n{prefix}.sasl.oauthbearer.jwks.endpoint.url=file:missing");
     std::fs::write(&stored, keys).unwrap();
     let words = "configs --broker 1 --alter --command-config client --add-config-file stored --bootstrap-server";
-    let mut alter = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let mut alter = milena();
     let altered =
         alter.current_dir(&dir).args(words.split(' ')).arg(broker.addresses()[0].to_string()).output().unwrap();
     assert!(altered.status.success(), "{altered:?}");
@@ -200,7 +198,7 @@ fn jvm_options_name_the_truststore_and_the_proxy_of_a_provider() {
     let (dir, keys) = (tempfile::tempdir().unwrap(), provider(Arc::new(Mutex::new(JWKS.to_owned()))));
     let address = keys.split('/').nth(2).unwrap();
     // Only the proxy knows the provider's port.
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = format!("127.0.0.1:{}", free_port());
     let mut config = configure(dir.path(), &keys.replace(address, &closed));
     let mut load = |more: &str| {
         let options = format!(

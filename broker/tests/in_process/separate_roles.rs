@@ -1,8 +1,7 @@
 //! Three controllers and two brokers, each a node of its own, over real sockets.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, ToSocketAddrs};
-use std::time::Duration;
+use std::net::ToSocketAddrs;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -14,66 +13,37 @@ use kafka_protocol::messages::{
     MetadataRequest, UpdateFeaturesRequest, UpdateFeaturesResponse, update_features_request::FeatureUpdateKey,
 };
 use kafka_protocol::protocol::StrBytes;
-use milena::config::{Sources, load};
-use milena::{Broker, StartError};
-use tempfile::TempDir;
+use milena::Broker;
+use milena_test_nodes::{Nodes, Voters};
 use tokio::task::block_in_place;
 
-use crate::client::{Client, PATIENCE, topic_name};
+use crate::client::{Client, topic_name};
+use crate::support::{self, until_true};
 
-/// The addresses of a cluster and a place for its data.
-struct Cluster {
-    voters: String,
-    dir: TempDir,
+/// Configures five nodes, of which the first are only controllers and the others only brokers.
+///
+/// As a Kafka 4 guide writes it: a controller has no listener but its own, a broker only names the controllers'.
+fn five_nodes(controllers: i32) -> Nodes {
+    let mut nodes = support::nodes(controllers, Voters::Fixed, "initial.broker.registration.timeout.ms=5000");
+    for id in 1..=controllers {
+        let address = nodes.controller_address(id);
+        nodes.set(id, &format!("process.roles=controller\nlisteners=CONTROLLER://{address}"));
+    }
+    for _ in controllers..5 {
+        nodes.add_broker();
+    }
+    nodes
 }
 
-impl Cluster {
-    fn new() -> Self {
-        Self::of(3)
-    }
+async fn start(nodes: &Nodes, id: i32) -> Broker {
+    support::start(nodes, id).await.unwrap()
+}
 
-    /// With so many controllers.
-    fn of(controllers: usize) -> Self {
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..controllers).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let voters = (1..).zip(&sockets).map(|(id, socket)| format!("{id}@{}", socket.local_addr().unwrap()));
-        Self { voters: voters.collect::<Vec<_>>().join(","), dir: tempfile::tempdir().unwrap() }
-    }
-
-    /// As a Kafka 4 guide writes it: a controller has no listener but its own, a broker only names the controllers'.
-    async fn start(&self, id: usize, role: &str) -> Broker {
-        self.try_to_start(id, role, &id.to_string()).await.unwrap()
-    }
-
-    /// The same on a log dir of this name.
-    async fn try_to_start(&self, id: usize, role: &str, log_dir: &str) -> Result<Broker, StartError> {
-        let listeners = match role {
-            "controller" => format!("CONTROLLER://{}", self.controller(id)),
-            _ => "PLAINTEXT://127.0.0.1:0".to_owned(),
-        };
-        let overrides = [
-            ("process.roles", role.to_owned()),
-            ("node.id", id.to_string()),
-            ("controller.quorum.voters", self.voters.clone()),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("listeners", listeners),
-            ("log.dirs", self.dir.path().join(log_dir).display().to_string()),
-            ("initial.broker.registration.timeout.ms", "5000".to_owned()),
-        ];
-        let overrides = overrides.map(|(key, value)| (key.to_owned(), value)).to_vec();
-        Broker::start(load(&Sources { overrides, ..Sources::default() }).unwrap().config).await
-    }
-
-    /// Where controller `id` listens.
-    fn controller(&self, id: usize) -> &str {
-        self.voters.split(',').nth(id - 1).unwrap().split_once('@').unwrap().1
-    }
-
-    async fn start_all(&self) -> (Vec<Broker>, Vec<Broker>) {
-        let controllers = futures_util::future::join_all((1..=3).map(|id| self.start(id, "controller")));
-        let brokers = futures_util::future::join_all((4..=5).map(|id| self.start(id, "broker")));
-        futures_util::future::join(controllers, brokers).await
-    }
+/// Returns the three controllers and the two brokers.
+async fn start_all(nodes: &Nodes) -> (Vec<Broker>, Vec<Broker>) {
+    let mut controllers = futures_util::future::join_all((1..=5).map(|id| start(nodes, id))).await;
+    let brokers = controllers.split_off(3);
+    (controllers, brokers)
 }
 
 fn create_topic(broker: &Broker, name: &str) {
@@ -87,19 +57,14 @@ fn has_topic(broker: &Broker, name: &str) -> bool {
 /// A success waits for other nodes, but only a tenth of a second: on a busy machine they may take longer.
 async fn until_all_have(nodes: impl Iterator<Item = &Broker>, name: &str) {
     for node in nodes {
-        let shown = async {
-            while !has_topic(node, name) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, shown).await.expect("every node shows the topic");
+        until_true("every node shows the topic", async || has_topic(node, name)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn brokers_serve_and_controllers_decide() {
-    let cluster = Cluster::new();
-    let (mut controllers, mut brokers) = cluster.start_all().await;
+    let cluster = five_nodes(3);
+    let (mut controllers, mut brokers) = start_all(&cluster).await;
     create_topic(&brokers[0], "first");
     until_all_have(brokers.iter().chain(&controllers), "first").await;
     let image = brokers[0].node().image();
@@ -115,13 +80,8 @@ async fn brokers_serve_and_controllers_decide() {
 
     brokers.remove(1).shutdown().await;
     create_topic(&brokers[0], "third");
-    let back = cluster.start(5, "broker").await;
-    let caught_up = async {
-        while back.node().image() != brokers[0].node().image() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, caught_up).await.expect("it has what it missed");
+    let back = start(&cluster, 5).await;
+    until_true("it has what it missed", async || back.node().image() == brokers[0].node().image()).await;
     assert!(["first", "second", "third"].iter().all(|name| has_topic(&back, name)));
     for node in brokers.into_iter().chain([back]).chain(controllers) {
         node.shutdown().await;
@@ -131,11 +91,11 @@ async fn brokers_serve_and_controllers_decide() {
 /// What `--bootstrap-controller` of Kafka's tools asks for.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_controllers_listener_answers_kafkas_clients() {
-    let cluster = Cluster::new();
-    let (controllers, brokers) = cluster.start_all().await;
+    let cluster = five_nodes(3);
+    let (controllers, brokers) = start_all(&cluster).await;
     let leader = brokers[0].node().controller.quorum().leader.unwrap();
     block_in_place(|| {
-        let mut client = Client::connect(cluster.controller(2));
+        let mut client = Client::connect(cluster.controller_address(2));
         client.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default());
         let versions: ApiVersionsResponse = client.receive(ApiKey::ApiVersions, 0);
         let served = |key: ApiKey| versions.api_keys.iter().any(|served| served.api_key == key as i16);
@@ -147,7 +107,7 @@ async fn the_controllers_listener_answers_kafkas_clients() {
         let nodes: DescribeClusterResponse = client.receive(ApiKey::DescribeCluster, 1);
         assert_eq!((nodes.error_code, nodes.controller_id.0), (0, leader.id));
         let addresses = nodes.brokers.iter().map(|node| format!("{}@{}:{}", node.broker_id.0, &*node.host, node.port));
-        assert_eq!(addresses.collect::<Vec<_>>().join(","), cluster.voters);
+        assert_eq!(addresses.collect::<Vec<_>>().join(","), cluster.voters());
 
         client.create_topic("by-controller", 1, &[]);
         client.send(ApiKey::Metadata, 12, &MetadataRequest::default());
@@ -156,7 +116,7 @@ async fn the_controllers_listener_answers_kafkas_clients() {
     until_all_have(brokers.iter(), "by-controller").await;
     for foreign in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0, 0, 0, 4, 0x4D, 0x4C, 0, 9]] {
         block_in_place(|| {
-            let mut client = Client::connect(cluster.controller(1));
+            let mut client = Client::connect(cluster.controller_address(1));
             client.socket.write_all(foreign).unwrap();
             let mut answer = Vec::new();
             // A refusal, if the caller can read one, and the end.
@@ -185,17 +145,10 @@ fn set_config(address: impl ToSocketAddrs, node: &str, key: &str, value: &str) -
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_controller_changes_the_configs_of_any_node() {
     use ResponseError::{BrokerIdNotRegistered, InvalidConfig, InvalidRequest};
-    let cluster = Cluster::new();
-    let (controllers, brokers) = cluster.start_all().await;
-    let set = |node, key, value| set_config(cluster.controller(2), node, key, value);
-    let until = async |holds: &dyn Fn() -> bool| {
-        let held = async {
-            while !holds() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, held).await.expect("the config takes effect");
-    };
+    let cluster = five_nodes(3);
+    let (controllers, brokers) = start_all(&cluster).await;
+    let set = |node, key, value| set_config(cluster.controller_address(2), node, key, value);
+    let until = async |holds: &dyn Fn() -> bool| until_true("the config takes effect", async || holds()).await;
 
     for node in ["1", "2", "3", "4"] {
         assert_eq!(set(node, "max.connections", "1234"), None, "{node}");
@@ -213,7 +166,7 @@ async fn a_controller_changes_the_configs_of_any_node() {
     }
 
     // Only the broker cordons a log dir.
-    let log_dir = cluster.dir.path().join("4").display().to_string();
+    let log_dir = cluster.log_dir(4).display().to_string();
     assert_eq!(set("4", "cordoned.log.dirs", &log_dir), Some(InvalidConfig));
     assert_eq!(set_config(brokers[0].addresses()[0], "4", "cordoned.log.dirs", &log_dir), None);
     until(&|| controllers[1].node().image().configs.broker(4).contains_key("cordoned.log.dirs")).await;
@@ -228,9 +181,10 @@ async fn a_controller_changes_the_configs_of_any_node() {
 /// It waited for ever, and did not say for what.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_second_broker_with_the_same_id_ends_and_says_why() {
-    let cluster = Cluster::of(1);
-    let (_controller, broker) = tokio::join!(cluster.start(1, "controller"), cluster.start(4, "broker"));
-    let second = cluster.try_to_start(4, "broker", "elsewhere").await.map(drop);
+    let mut cluster = five_nodes(1);
+    let (_controller, broker) = tokio::join!(start(&cluster, 1), start(&cluster, 4));
+    cluster.set(5, "node.id=4");
+    let second = support::start(&cluster, 5).await.map(drop);
     let reason = second.expect_err("4 is running").to_string();
     assert!(reason.contains("another process runs as broker 4 at"), "{reason}");
     create_topic(&broker, "still-there");
@@ -247,8 +201,8 @@ fn describe_quorum(broker: &Broker) -> DescribeQuorumResponse {
 /// Kafka does not know the directories of voters that `controller.quorum.voters` names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn configured_voters_are_described_with_listeners_and_without_directories() {
-    let cluster = Cluster::of(1);
-    let (controller, broker) = (cluster.start(1, "controller").await, cluster.start(4, "broker").await);
+    let cluster = five_nodes(1);
+    let (controller, broker) = (start(&cluster, 1).await, start(&cluster, 4).await);
     let described = block_in_place(|| describe_quorum(&broker));
     let partition = &described.topics[0].partitions[0];
     let directories = |replicas: &[ReplicaState]| {
@@ -257,7 +211,7 @@ async fn configured_voters_are_described_with_listeners_and_without_directories(
     assert_eq!(directories(&partition.current_voters), [(1, true)]);
     assert_eq!(directories(&partition.observers), [(4, false)]);
     let listener = &described.nodes[0].listeners[0];
-    assert_eq!(format!("{}:{}", &*listener.host, listener.port), cluster.controller(1));
+    assert_eq!(format!("{}:{}", &*listener.host, listener.port), cluster.controller_address(1));
 
     // Until the metadata log names the voters.
     let update = FeatureUpdateKey::default()
@@ -265,18 +219,14 @@ async fn configured_voters_are_described_with_listeners_and_without_directories(
         .with_max_version_level(1)
         .with_upgrade_type(1);
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    let upgraded = async {
-        let upgrade = || -> UpdateFeaturesResponse {
-            let mut client = Client::connect(cluster.controller(1));
-            client.send(ApiKey::UpdateFeatures, 2, &request);
-            client.receive(ApiKey::UpdateFeatures, 2)
-        };
-        // A voter tells the leader of itself soon after the start.
-        while block_in_place(upgrade).error_code != 0 || broker.node().controller.kraft_version() == 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    let upgrade = || -> UpdateFeaturesResponse {
+        let mut client = Client::connect(cluster.controller_address(1));
+        client.send(ApiKey::UpdateFeatures, 2, &request);
+        client.receive(ApiKey::UpdateFeatures, 2)
     };
-    tokio::time::timeout(PATIENCE, upgraded).await.expect("the broker knows that the log names the voters");
+    // A voter tells the leader of itself soon after the start.
+    let is_upgraded = async || block_in_place(upgrade).error_code == 0 && broker.node().controller.kraft_version() != 0;
+    until_true("the broker knows that the log names the voters", is_upgraded).await;
     let described = block_in_place(|| describe_quorum(&broker));
     assert_eq!(directories(&described.topics[0].partitions[0].current_voters), [(1, false)]);
     for node in [broker, controller] {

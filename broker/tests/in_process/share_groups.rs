@@ -9,7 +9,6 @@ use kafka_protocol::messages::{
     InitializeShareGroupStateResponse, MetadataRequest, MetadataResponse,
 };
 use milena::Broker;
-use milena::config::ServerConfig;
 use milena_protocol::kafka_uuid;
 use milena_protocol::messages::share_fetch::{
     RequestedPartition, RequestedTopic, ShareFetchRequest, ShareFetchResponse,
@@ -17,20 +16,20 @@ use milena_protocol::messages::share_fetch::{
 use uuid::Uuid;
 
 use crate::client::{Client, text};
+use crate::support::lone_config;
 
 /// Runs a test's clients against a broker on this directory. Locks last longer than any test.
 async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(SocketAddr) -> T + Send + 'static) -> T {
-    let config = ServerConfig::from_properties([
-        ("node.id", "1"),
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("log.dirs", dir.to_str().unwrap()),
-        ("share.coordinator.state.topic.num.partitions", "1"),
-        ("share.coordinator.state.topic.replication.factor", "1"),
-        ("share.coordinator.state.topic.min.isr", "1"),
-        ("group.share.record.lock.duration.ms", "3600000"),
-        ("group.share.max.record.lock.duration.ms", "3600000"),
-    ]);
-    let broker = Broker::start(config.unwrap()).await.unwrap();
+    let config = lone_config(&format!(
+        "log.dirs={}
+         share.coordinator.state.topic.num.partitions=1
+         share.coordinator.state.topic.replication.factor=1
+         share.coordinator.state.topic.min.isr=1
+         group.share.record.lock.duration.ms=3600000
+         group.share.max.record.lock.duration.ms=3600000",
+        dir.display()
+    ));
+    let broker = Broker::start(config).await.unwrap();
     let address = broker.addresses()[0];
     let result = tokio::task::spawn_blocking(move || test(address)).await.unwrap();
     broker.shutdown().await;

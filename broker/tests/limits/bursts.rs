@@ -9,8 +9,8 @@ use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use milena_protocol::compression::{Codec, Level};
 use milena_protocol::records::BatchBuilder;
 
-use super::client::{encoded, frame, topic_name};
 use super::{Broker, Client};
+use crate::client::{encoded, frame, topic_name};
 
 const LIMIT: &str = "ulimit -v 524288";
 /// The records are old, and a slow machine is still busy with them when retention looks for the first time.

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::client::topic_name;
 use super::{A_WHILE, Broker, Client, large_question};
+use crate::client::topic_name;
 
 /// Writes a marker into partition 0 of `t`. The other partitions do not exist, and make the request large.
 fn write_marker(client: &mut Client, partitions: i32) {

@@ -118,16 +118,16 @@ fn lives_through_all_of_it_in_512_mb() {
     let mut paid = announced.clone();
     paid.resize(4 << 20, 0);
     let mut attacks = vec![
-        attack(&broker.address, &over, 200, announced, &[0; 1024]),
-        attack(&broker.address, &over, 40, paid, &[0; 100_000]),
+        attack(&broker.running.address, &over, 200, announced, &[0; 1024]),
+        attack(&broker.running.address, &over, 40, paid, &[0; 100_000]),
         // Megabytes of answers for a few bytes, on connections that never read.
-        attack(&broker.address, &over, 100, large_question(20).repeat(40), &[]),
+        attack(&broker.running.address, &over, 100, large_question(20).repeat(40), &[]),
         // Connections that say nothing, and bytes that are no request.
-        attack(&broker.address, &over, 300, Vec::new(), &[]),
-        attack(&broker.address, &over, 20, b"GET / HTTP/1.1\r\n\r\n".to_vec(), b"GET"),
+        attack(&broker.running.address, &over, 300, Vec::new(), &[]),
+        attack(&broker.running.address, &over, 20, b"GET / HTTP/1.1\r\n\r\n".to_vec(), b"GET"),
     ];
     for _ in 0..10 {
-        let address = broker.address.clone();
+        let address = broker.running.address.clone();
         attacks.push(thread::spawn(move || {
             let mut client = Client::connect(&address);
             for index in 0..15 {
@@ -248,7 +248,7 @@ fn join(client: &mut Client, group: &str, metadata_bytes: usize) -> LeaveGroupRe
 
 /// Each arena but the first ends in reserved addresses, at a multiple of 64 MiB.
 fn arenas(broker: &Broker) -> usize {
-    let maps = fs::read_to_string(format!("/proc/{}/maps", broker.child.id())).unwrap();
+    let maps = fs::read_to_string(format!("/proc/{}/maps", broker.running.process.pid())).unwrap();
     let reserved = maps.lines().filter_map(|line| line.split_once(" ---p ")?.0.split_once('-'));
     let address = |text| u64::from_str_radix(text, 16).unwrap();
     1 + reserved

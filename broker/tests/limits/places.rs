@@ -76,7 +76,7 @@ fn a_flood_of_connections_leaves_descriptors_to_the_logs() {
     let mut client = broker.connect();
     client.create_topic("before", 1, &[]);
     // Those that are not let in fill the backlog, and then connecting takes for ever.
-    let address = broker.address.parse().unwrap();
+    let address = broker.running.address.parse().unwrap();
     let flood: Vec<_> = (0..200).map_while(|_| TcpStream::connect_timeout(&address, A_WHILE * 10).ok()).collect();
     assert!(flood.len() > 100);
     client.create_topic("during", 60, &[]);

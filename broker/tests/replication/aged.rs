@@ -28,7 +28,7 @@ impl Cluster {
         batch.append(timestamp, Some(key.as_bytes()), value.map(str::as_bytes), []);
         let mut request = produce_request(BatchBuilder::new(), -1, "");
         request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
-        eventually("the record is acknowledged", || {
+        until("the record is acknowledged", || {
             let answer: ProduceResponse = self.ask(self.partition()?.leader_id.0, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some(row.base_offset)
@@ -39,7 +39,7 @@ impl Cluster {
     fn values_of(&self, id: i32, key: &str) -> Vec<Option<String>> {
         let (mut values, mut next) = (Vec::new(), 0);
         loop {
-            let row = eventually("the replica answers", || {
+            let row = until("the replica answers", || {
                 let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &fetch_request(next, "", 0))?;
                 Some(answer.responses[0].partitions[0].clone()).filter(|row| row.error_code == 0)
             });
@@ -58,10 +58,10 @@ impl Cluster {
 
     /// Writes until a broker has compacted the log so many times more.
     fn compact(&self, id: i32, rounds: usize) {
-        let checkpoint = self.dir.path().join(format!("{id}/cleaner-offset-checkpoint"));
+        let checkpoint = self.log_dir(id).join("cleaner-offset-checkpoint");
         for _ in 0..rounds {
             let offset = self.put("filler", Some("x"));
-            eventually("the log is compacted", || {
+            until("the log is compacted", || {
                 let text = std::fs::read_to_string(&checkpoint).ok()?;
                 (text.split_whitespace().last()?.parse::<i64>().ok()? >= offset).then_some(())
             });
@@ -76,7 +76,7 @@ impl Cluster {
             CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(-1).with_replication_factor(-1);
         let topic = topic.with_assignments((0..count).map(place).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        eventually("all brokers take part", || {
+        until("all brokers take part", || {
             let created: CreateTopicsResponse = self.ask_any(ApiKey::CreateTopics, 7, &request)?;
             (created.topics[0].error_code == 0).then_some(())
         });
@@ -95,9 +95,9 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_away() {
     cluster.compact(1, 4);
     assert_eq!(cluster.values_of(1, "key"), [None], "the old value goes, and the tombstone stays");
 
-    cluster.run(3);
+    cluster.launch(3);
     cluster.until_in_sync(&[1, 2, 3]);
-    eventually("no replica has the key or its tombstone", || {
+    until("no replica has the key or its tombstone", || {
         cluster.compact(3, 1);
         (1..=3).all(|id| cluster.values_of(id, "key").is_empty()).then_some(())
     });
@@ -113,13 +113,13 @@ fn a_deleted_key_does_not_return_with_a_replica_that_was_taken_and_given_back() 
     cluster.stop(3);
     cluster.reassign(&[1, 2]);
     cluster.put("key", None);
-    eventually("the tombstone is gone", || {
+    until("the tombstone is gone", || {
         cluster.compact(2, 1);
         cluster.values_of(1, "key").is_empty().then_some(())
     });
 
     cluster.reassign(&[1, 2, 3]);
-    cluster.run(3);
+    cluster.launch(3);
     cluster.until_in_sync(&[1, 2, 3]);
     assert_eq!(cluster.values_of(3, "key"), []);
 }
@@ -138,7 +138,7 @@ fn a_topic_that_was_once_compacted_moves_and_is_served() {
     cluster.reassign(&[3]);
     cluster.until_in_sync(&[3]);
     cluster.stop(3);
-    cluster.run(3);
+    cluster.launch(3);
     assert_eq!(cluster.values_of(3, "key"), [Some("2".to_owned())]);
 }
 
@@ -156,7 +156,7 @@ fn a_log_of_another_cluster_is_replicated_in_a_later_epoch() {
     std::fs::create_dir(cluster.log_of(1, 0)).unwrap();
     std::fs::write(cluster.log_of(1, 0).join("00000000000000000000.log"), batch).unwrap();
 
-    cluster.run(1);
+    cluster.launch(1);
     cluster.produce("new");
     cluster.reassign(&[2, 3]);
     assert!(cluster.until_in_sync(&[2, 3]).leader_epoch > 12);
@@ -168,14 +168,12 @@ fn a_log_of_another_cluster_is_replicated_in_a_later_epoch() {
 fn followers_of_an_idle_partition_hear_of_the_leaders_retention() {
     let mut cluster = Cluster::start_with("log.initial.task.delay.ms=86400000\n");
     cluster.stop(1);
-    let file = cluster.dir.path().join("1.properties");
-    let eager = "log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100\n";
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + eager).unwrap();
-    cluster.run(1);
+    cluster.set(1, "log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100");
+    cluster.launch(1);
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("from 2023");
-    eventually("the follower's log starts behind it", || {
+    until("the follower's log starts behind it", || {
         let answer: FetchResponse = cluster.ask(2, ApiKey::Fetch, 11, &fetch_request(1, "", 0))?;
         (answer.responses[0].partitions[0].log_start_offset == 1).then_some(())
     });
@@ -188,14 +186,14 @@ fn a_follower_closes_the_files_of_a_deleted_topic() {
     cluster.create_topic(&[1, 2]);
     cluster.produce("a");
     let has_open_file = || {
-        let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.processes[&2].id())).unwrap().flatten();
+        let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.pid(2))).unwrap().flatten();
         open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
             .any(|path| path.to_string_lossy().contains("/t-0"))
     };
     assert!(has_open_file());
     let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(60_000);
     cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request).unwrap();
-    eventually("the files are closed", || (!has_open_file()).then_some(()));
+    until("the files are closed", || (!has_open_file()).then_some(()));
 }
 
 /// The rate was checked only when a partition was named, and all were named at once.
@@ -213,13 +211,13 @@ fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
     for index in 0..PARTITIONS {
         let mut request = produce_request(BatchBuilder::new(), -1, &"x".repeat(900));
         request.topic_data[0].partition_data[0].index = index;
-        eventually("the record is acknowledged", || {
+        until("the record is acknowledged", || {
             let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
 
-    cluster.run(2);
+    cluster.launch(2);
     let has_record =
         |index: &i32| cluster.log_of(2, *index).join("00000000000000000000.log").metadata().unwrap().len() > 0;
     let copied = || (0..PARTITIONS).filter(has_record).count();
@@ -230,7 +228,7 @@ fn a_throttled_follower_gets_one_answer_and_not_one_for_each_partition() {
     cluster.produce("on both");
     assert_eq!(cluster.partition().unwrap().isr_nodes.len(), 2);
     cluster.alter_config(ConfigResourceType::Broker, "follower.replication.throttled.rate", None);
-    eventually("all are copied", || (copied() == PARTITIONS as usize).then_some(()));
+    until("all are copied", || (copied() == PARTITIONS as usize).then_some(()));
 }
 
 /// Only the marker's own bytes counted, so the fetch waited out its time.
@@ -245,7 +243,7 @@ fn a_commit_wakes_a_consumer_that_waits_for_more_bytes_than_the_marker_has() {
     let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 
-    let mut consumer = Client::connect(("127.0.0.1", cluster.ports[0]));
+    let mut consumer = Client::connect(cluster.address(1));
     consumer.send(ApiKey::Fetch, 11, &fetch_request(0, "", 600_000).with_min_bytes(4_000).with_isolation_level(1));
     // So that the fetch waits by then.
     cluster.until_in_sync(&[1, 2]);
@@ -266,7 +264,7 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
     cluster.create_topic(&[1, 2, 3]);
     cluster.until_in_sync(&[1, 2, 3]);
     let group = || GroupId(StrBytes::from("g"));
-    let coordinator = eventually("there is a coordinator", || {
+    let coordinator = until("there is a coordinator", || {
         let request = FindCoordinatorRequest::default().with_key(group().0);
         let answer: FindCoordinatorResponse = cluster.ask_any(ApiKey::FindCoordinator, 3, &request)?;
         (answer.error_code == 0).then_some(answer.node_id.0)
@@ -281,10 +279,10 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
             cluster.ask(coordinator, ApiKey::OffsetCommit, 8, &commit_of(offset)).unwrap();
         answer.topics[0].partitions[0].error_code
     };
-    eventually("an offset is committed", || (commit(5) == 0).then_some(()));
+    until("an offset is committed", || (commit(5) == 0).then_some(()));
     // A client that sends both at once reads its own commit.
     let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
-    let mut client = Client::connect(("127.0.0.1", cluster.ports[coordinator as usize - 1]));
+    let mut client = Client::connect(cluster.address(coordinator));
     for offset in 1..=5 {
         client.send(ApiKey::OffsetCommit, 8, &commit_of(offset));
         client.send(ApiKey::OffsetFetch, 7, &request);
@@ -293,7 +291,7 @@ fn groups_are_shown_while_a_commit_waits_for_a_replica() {
         assert_eq!(fetched.topics[0].partitions[0].committed_offset, offset);
     }
 
-    cluster.signal("STOP", &[coordinator % 3 + 1]);
+    cluster.signal_all("STOP", &[coordinator % 3 + 1]);
     assert_ne!(commit(6), 0);
     let fetched: OffsetFetchResponse = cluster.ask(coordinator, ApiKey::OffsetFetch, 7, &request).unwrap();
     assert_eq!((fetched.error_code, fetched.topics[0].partitions[0].committed_offset), (0, 5));
@@ -314,7 +312,7 @@ fn a_follower_keeps_what_is_committed_in_a_gap_of_its_leader() {
     cluster.until_in_sync(&[1, 3]);
     cluster.put("first", Some("1"));
     cluster.put("key", Some("1"));
-    eventually("the follower knows the high watermark", || cluster.values_of(3, "key").pop());
+    until("the follower knows the high watermark", || cluster.values_of(3, "key").pop());
     cluster.stop(3);
     cluster.reassign(&[2, 3]);
     cluster.until_in_sync(&[2]);
@@ -325,7 +323,7 @@ fn a_follower_keeps_what_is_committed_in_a_gap_of_its_leader() {
 
     cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
     cluster.alter_config(ConfigResourceType::Topic, "cleanup.policy", Some("delete"));
-    cluster.run(3);
+    cluster.launch(3);
     cluster.until_in_sync(&[1, 3]);
     assert_eq!(cluster.values_of(1, "key"), [Some("2".to_owned())]);
     assert_eq!(cluster.values_of(3, "key"), [Some("1".to_owned()), Some("2".to_owned())]);

@@ -31,16 +31,15 @@ impl Cluster {
 
     /// Begins a transaction on the topic's partition, and returns the request that commits it.
     fn begin_transaction(&self, number: i32) -> EndTxnRequest {
-        let producer = eventually("the coordinator is loaded", || {
-            Some(self.init_producer(number)).filter(|it| it.error_code == 0)
-        });
+        let producer =
+            until("the coordinator is loaded", || Some(self.init_producer(number)).filter(|it| it.error_code == 0));
         let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(transactional_id(number))
             .with_v3_and_below_producer_id(producer.producer_id)
             .with_v3_and_below_producer_epoch(producer.producer_epoch)
             .with_v3_and_below_topics(vec![topic]);
-        eventually("the partition is added", || {
+        until("the partition is added", || {
             let added: AddPartitionsToTxnResponse = self.ask(1, ApiKey::AddPartitionsToTxn, 3, &request)?;
             (added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0).then_some(())
         });
@@ -77,9 +76,9 @@ fn requests_about_many_groups_and_transactions_are_answered_while_a_replica_is_s
         let answer: OffsetCommitResponse = cluster.ask(1, ApiKey::OffsetCommit, 8, &request).unwrap();
         answer.topics[0].partitions[0].error_code
     };
-    eventually("both coordinators serve", || (commit() == 0 && cluster.init_producer(0).error_code == 0).then_some(()));
+    until("both coordinators serve", || (commit() == 0 && cluster.init_producer(0).error_code == 0).then_some(()));
 
-    cluster.signal("STOP", &[2]);
+    cluster.signal_all("STOP", &[2]);
     let not_available = ResponseError::CoordinatorNotAvailable.code();
     assert_eq!([commit(), cluster.init_producer(0).error_code], [not_available; 2]);
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id(0)]);
@@ -110,11 +109,11 @@ fn a_broker_writes_no_markers_once_it_is_not_the_coordinator() {
 
     let request =
         DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TRANSACTIONS)]).with_timeout_ms(60_000);
-    eventually("the coordinator ends", || {
+    until("the coordinator ends", || {
         cluster.ask::<_, DeleteTopicsResponse>(1, ApiKey::DeleteTopics, 5, &request)?;
         cluster.list_transactions().transaction_states.is_empty().then_some(())
     });
-    cluster.run(2);
+    cluster.launch(2);
     cluster.until_in_sync(&[1, 2]);
     // Longer than the pause between two attempts.
     std::thread::sleep(Duration::from_secs(2));
@@ -129,18 +128,18 @@ fn the_markers_of_many_transactions_share_a_few_connections() {
     cluster.create_topic(&[2, 3]);
     cluster.until_in_sync(&[2, 3]);
     let commits: Vec<_> = (0..60).map(|number| cluster.begin_transaction(number)).collect();
-    let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", cluster.processes[&1].id())).unwrap().count();
+    let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", cluster.pid(1))).unwrap().count();
     let before = descriptors();
 
-    cluster.signal("STOP", &[3]);
+    cluster.signal_all("STOP", &[3]);
     for commit in &commits {
         cluster.end_transaction(commit);
     }
-    cluster.signal("CONT", &[3]);
-    eventually("all are complete", || {
+    cluster.signal_all("CONT", &[3]);
+    until("all are complete", || {
         let listed = cluster.list_transactions().transaction_states;
         (listed.iter().filter(|it| it.transaction_state.as_str() == "CompleteCommit").count() == commits.len())
             .then_some(())
     });
-    eventually("few connections stay", || (descriptors() < before + 20).then_some(()));
+    until("few connections stay", || (descriptors() < before + 20).then_some(()));
 }

@@ -7,12 +7,8 @@ use super::*;
 impl Cluster {
     /// A single node.
     fn alone() -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let dir = tempfile::tempdir().unwrap();
-        let file = format!("node.id=1\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}/1\n", dir.path().display());
-        std::fs::write(dir.path().join("1.properties"), file).unwrap();
-        let mut cluster = Self { dir, ports: vec![port], processes: BTreeMap::new() };
-        cluster.run(1);
+        let mut cluster = Self(support::lone_node(""));
+        cluster.launch(1);
         cluster
     }
 
@@ -30,7 +26,7 @@ impl Cluster {
         let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_topics(vec![topic]);
-        eventually("the replica is offline", || {
+        until("the replica is offline", || {
             let answer: FetchResponse = self.ask(id, ApiKey::Fetch, 11, &request)?;
             let is_refused = answer.responses[0].partitions[0].error_code == ResponseError::KafkaStorageError.code();
             (is_refused && self.partition()?.offline_replicas.contains(&BrokerId(id))).then_some(())
@@ -38,7 +34,7 @@ impl Cluster {
     }
 
     fn repair(&self, id: i32, options: &[&str]) -> (bool, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        let mut command = support::milena();
         let Output { status, stdout, stderr } =
             command.arg("repair").arg(self.log_of(id, 0)).args(options).output().unwrap();
         (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
@@ -60,7 +56,7 @@ fn with_damage(mut cluster: Cluster, replicas: &[i32], before_the_damage: impl F
     cluster.produce("third");
     cluster.stop(1);
     cluster.damage(1, "second");
-    cluster.run(1);
+    cluster.launch(1);
     cluster.until_offline(1);
     cluster
 }
@@ -70,7 +66,7 @@ fn a_single_node_loses_only_the_damaged_batch() {
     let mut cluster = with_damage(Cluster::alone(), &[1], |_| ());
     cluster.stop(1);
     assert!(cluster.repair(1, &["--yes"]).0);
-    cluster.run(1);
+    cluster.launch(1);
     cluster.produce("fourth");
     assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
 }
@@ -80,8 +76,8 @@ fn a_damaged_replica_is_copied_from_one_that_is_in_sync() {
     let mut cluster = with_damage(Cluster::start(), &[1, 2], |_| ());
     cluster.until_in_sync(&[2]);
     cluster.stop(1);
-    std::fs::rename(cluster.log_of(1, 0), cluster.dir.path().join("aside")).unwrap();
-    cluster.run(1);
+    std::fs::rename(cluster.log_of(1, 0), cluster.dir().join("aside")).unwrap();
+    cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
 
     cluster.stop(2);
@@ -97,7 +93,7 @@ fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
     });
     let (succeeded, said) = cluster.repair(1, &["--yes"]);
     assert!(!succeeded && said.contains("stop it first"), "{said}");
-    cluster.run(2);
+    cluster.launch(2);
     cluster.stop(1);
 
     for options in [&[][..], &["--yes"]] {
@@ -105,7 +101,7 @@ fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
         assert!(succeeded && said.contains("are damaged; offset 1 is lost."), "{said}");
     }
     assert_eq!(cluster.repair(1, &[]), (true, "t-0 has no damaged batch.\n".to_owned()));
-    cluster.run(1);
+    cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("fourth");
     assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);

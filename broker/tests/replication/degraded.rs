@@ -23,19 +23,19 @@ fn a_replica_that_lags_leads_only_when_somebody_asks_for_it() {
     cluster.until_in_sync(&[1]);
     let lost = cluster.produce("on one");
     cluster.kill(1);
-    cluster.run(2);
-    eventually("the replica is back, and nobody leads", || {
+    cluster.launch(2);
+    until("the replica is back, and nobody leads", || {
         (partition_of(cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
     });
 
     let topics = vec![TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0])];
     let request = ElectLeadersRequest::default().with_election_type(UNCLEAN).with_topic_partitions(Some(topics));
-    eventually("it is elected", || {
+    until("it is elected", || {
         let _: ElectLeadersResponse = cluster.ask(2, ApiKey::ElectLeaders, 2, &request)?;
         (cluster.partition()?.leader_id == 2).then_some(())
     });
     assert_eq!(cluster.produce("instead"), lost);
-    cluster.run(1);
+    cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
     cluster.stop(2);
     assert_eq!(cluster.until_in_sync(&[1]).leader_id, 1);
@@ -50,10 +50,10 @@ fn another_broker_leads_what_lay_in_a_failed_log_dir() {
     let large = "x".repeat(600_000);
     let before = cluster.produce(&large);
     let leader = cluster.until_in_sync(&[1, 2, 3]).leader_id.0;
-    let dirs = [format!("{leader}"), format!("{leader}-second")].map(|name| cluster.dir.path().join(name));
+    let dirs = [format!("node-{leader}"), format!("node-{leader}-second")].map(|name| cluster.dir().join(name));
     let failing = dirs.iter().find(|dir| dir.join(format!("{TOPIC}-0")).exists()).unwrap();
     // The next segment cannot be created.
-    std::fs::rename(failing, cluster.dir.path().join("gone")).unwrap();
+    std::fs::rename(failing, cluster.dir().join("gone")).unwrap();
     std::fs::write(failing, "").unwrap();
 
     cluster.produce(&large);
@@ -72,7 +72,7 @@ fn the_batch_behind_a_refused_one_may_be_sent_again() {
     cluster.until_in_sync(&[1, 2]);
     cluster.stop(2);
     cluster.until_in_sync(&[1]);
-    let mut client = Client::connect(("127.0.0.1", cluster.ports[0]));
+    let mut client = Client::connect(cluster.address(1));
     // `acks=1` stands for a batch that comes just after the second replica is back.
     let mut send_as = |producer, sequence, acks| {
         client.send(
@@ -85,12 +85,12 @@ fn the_batch_behind_a_refused_one_may_be_sent_again() {
     let mut send = |sequence, acks| send_as(7, sequence, acks);
     assert_eq!([send(0, 1), send(2, 1)], [0, ResponseError::OutOfOrderSequenceNumber.code()]);
     let too_few = ResponseError::NotEnoughReplicas.code();
-    eventually("both get the same error", || ([send(1, -1), send(2, 1)] == [too_few; 2]).then_some(()));
+    until("both get the same error", || ([send(1, -1), send(2, 1)] == [too_few; 2]).then_some(()));
     assert_eq!([send(1, 1), send(2, 1)], [0, 0]);
 
     // Nor is the second batch of a new producer taken for its first.
     let mut producers = 8..;
-    eventually("both are refused", || {
+    until("both are refused", || {
         let producer = producers.next()?;
         ([send_as(producer, 0, -1), send_as(producer, 1, 1)] == [too_few; 2]).then_some(())
     });
@@ -133,7 +133,7 @@ fn metadata_of_version_0_leaves_out_a_replica_that_is_down() {
 
     cluster.stop(2);
     let without_it = (ResponseError::ReplicaNotAvailable.code(), 1, 1);
-    eventually("the replica is left out", || (described(&cluster, 0) == without_it).then_some(()));
+    until("the replica is left out", || (described(&cluster, 0) == without_it).then_some(()));
     assert_eq!(described(&cluster, 1), (0, 1, 2));
 }
 
@@ -150,12 +150,12 @@ fn every_marker_of_a_request_is_appended_while_the_first_waits_for_a_follower() 
         CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
     let topic = topic.with_assignments((0..PARTITIONS).map(on_two).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-    eventually("both brokers take part", || {
+    until("both brokers take part", || {
         let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
         (created.topics[0].error_code == 0).then_some(())
     });
     cluster.until_in_sync(&[1, 2]);
-    cluster.signal("STOP", &[2]);
+    cluster.signal_all("STOP", &[2]);
 
     let topic = WritableTxnMarkerTopic::default()
         .with_name(topic_name(TOPIC))
@@ -166,9 +166,9 @@ fn every_marker_of_a_request_is_appended_while_the_first_waits_for_a_follower() 
         let answer = scope.spawn(|| cluster.ask::<_, WriteTxnMarkersResponse>(1, ApiKey::WriteTxnMarkers, 1, &request));
         let has_marker =
             |index| cluster.log_of(1, index).join("00000000000000000000.log").metadata().is_ok_and(|log| log.len() > 0);
-        eventually("all markers are in the leader's logs", || (0..PARTITIONS).all(has_marker).then_some(()));
+        until("all markers are in the leader's logs", || (0..PARTITIONS).all(has_marker).then_some(()));
 
-        cluster.signal("CONT", &[2]);
+        cluster.signal_all("CONT", &[2]);
         let answer = answer.join().unwrap().unwrap();
         let codes: Vec<i16> = answer.markers[0].topics[0].partitions.iter().map(|row| row.error_code).collect();
         assert_eq!(codes, [0; PARTITIONS as usize]);

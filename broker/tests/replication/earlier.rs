@@ -19,7 +19,7 @@ impl Cluster {
     fn unpack() -> Self {
         let cluster = Self::configure("log.retention.ms=-1\n");
         for id in 1..=3 {
-            let log_dir = cluster.dir.path().join(id.to_string());
+            let log_dir = cluster.log_dir(id);
             std::fs::create_dir(&log_dir).unwrap();
             let tar =
                 Command::new("tar").args(["-xzf", &format!("{DATA}/node-{id}.tar.gz"), "-C"]).arg(log_dir).status();
@@ -57,7 +57,7 @@ impl Cluster {
     /// Waits until the replica serves the values 1, 2 and so on at these offsets.
     fn until_served(&self, id: i32, topic: &str, offsets: &[i64]) {
         let expected = Ok(offsets.iter().zip(1..).map(|(offset, value)| (*offset, format!("{value}"))).collect());
-        eventually(&format!("{topic} is whole on node {id}"), || (self.served(id, topic)? == expected).then_some(()));
+        until(&format!("{topic} is whole on node {id}"), || (self.served(id, topic)? == expected).then_some(()));
     }
 
     /// Appends the next value to a log that has these offsets, and returns all offsets.
@@ -68,7 +68,7 @@ impl Cluster {
         let mut request = produce_request(BatchBuilder::new(), -1, "").with_timeout_ms(60_000);
         request.topic_data[0].name = topic_name(topic);
         request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().freeze());
-        let offset = eventually("the record is acknowledged", || {
+        let offset = until("the record is acknowledged", || {
             let answer: ProduceResponse = self.ask(id, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some(row.base_offset)
@@ -81,7 +81,7 @@ impl Cluster {
 #[test]
 fn aged_logs_of_format_version_2_are_served_and_continued() {
     let mut cluster = Cluster::unpack();
-    (1..=3).for_each(|id| cluster.run(id));
+    (1..=3).for_each(|id| cluster.launch(id));
     // The replica on node 2 had not been able to copy anything.
     cluster.until_served(2, "copied", &[0, 1, 2]);
     let copied = cluster.continue_log(1, "copied", &[0, 1, 2]);
@@ -93,7 +93,7 @@ fn aged_logs_of_format_version_2_are_served_and_continued() {
     }
 
     (1..=3).for_each(|id| cluster.kill(id));
-    (1..=3).for_each(|id| cluster.run(id));
+    (1..=3).for_each(|id| cluster.launch(id));
     for (id, topic, offsets) in logs {
         cluster.until_served(id, &topic, &offsets);
     }
@@ -115,16 +115,16 @@ fn damage_in_aged_logs_of_format_version_2_is_found() {
     ];
     let mut cluster = Cluster::unpack();
     for (id, topic, base_offset, position, bits) in damages {
-        let segment = cluster.dir.path().join(format!("{id}/{topic}-0/{base_offset:020}.log"));
+        let segment = cluster.dir().join(format!("node-{id}/{topic}-0/{base_offset:020}.log"));
         let mut bytes = std::fs::read(&segment).unwrap();
         bytes[position] ^= bits;
         std::fs::write(&segment, bytes).unwrap();
     }
 
-    (1..=3).for_each(|id| cluster.run(id));
+    (1..=3).for_each(|id| cluster.launch(id));
     let refused = Err(ResponseError::KafkaStorageError.code());
     for (id, topic, ..) in damages {
-        eventually(&format!("{topic} is refused"), || (cluster.served(id, topic)? == refused).then_some(()));
+        until(&format!("{topic} is refused"), || (cluster.served(id, topic)? == refused).then_some(()));
     }
     cluster.until_served(3, "gaps-3", TOPICS[0].1);
 }

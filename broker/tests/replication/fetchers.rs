@@ -20,7 +20,7 @@ fn the_number_of_fetchers_changes_while_records_are_acknowledged() {
         .with_replication_factor(-1)
         .with_assignments((0..PARTITIONS).map(assignment).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-    eventually("both brokers take part", || {
+    until("both brokers take part", || {
         let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
         (created.topics[0].error_code == 0).then_some(())
     });
@@ -31,7 +31,7 @@ fn the_number_of_fetchers_changes_while_records_are_acknowledged() {
             scope.spawn(|| (0..5).for_each(|_| produce_to_all(&cluster)));
             cluster.alter_config(ConfigResourceType::Broker, "num.replica.fetchers", value);
         });
-        eventually("each fetcher has a connection", || (connections_to(cluster.ports[0]) == fetchers).then_some(()));
+        until("each fetcher has a connection", || (connections_to(cluster.port(1)) == fetchers).then_some(()));
         produce_to_all(&cluster);
     }
 
@@ -47,7 +47,7 @@ fn produce_to_all(cluster: &Cluster) {
     let mut request = produce_request(BatchBuilder::new(), -1, "a");
     let data = request.topic_data[0].partition_data.remove(0);
     request.topic_data[0].partition_data = (0..PARTITIONS).map(|index| data.clone().with_index(index)).collect();
-    eventually("the records are acknowledged", || {
+    until("the records are acknowledged", || {
         let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
         answer.responses[0].partition_responses.iter().all(|row| row.error_code == 0).then_some(())
     });

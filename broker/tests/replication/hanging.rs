@@ -2,28 +2,21 @@
 
 mod disk;
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
-use milena::Broker;
-use milena::config::{Sources, load};
-use tokio::runtime::Runtime;
 
 use super::*;
+use crate::support::InProcess;
 use disk::{Calls, HangingDisk};
 
 struct Hanging {
     disk: HangingDisk,
-    running: Option<(Runtime, Broker)>,
+    _node: InProcess,
     cluster: Cluster,
 }
 
 impl Drop for Hanging {
     fn drop(&mut self) {
         self.disk.resume();
-        if let Some((runtime, _broker)) = self.running.take() {
-            runtime.shutdown_background();
-        }
     }
 }
 
@@ -32,16 +25,13 @@ impl Hanging {
     fn start() -> Self {
         let keys = "log.dirs=DIR,DIR-second\nmetadata.log.dir=DIR-metadata\nbroker.session.timeout.ms=4000\n";
         let mut cluster = Cluster::start_with(keys);
-        eventually("the cluster has formed", || cluster.controller_of(1));
+        until("the cluster has formed", || cluster.controller_of(1));
         cluster.stop(1);
-        eventually("another node is the controller", || cluster.controller_of(2).filter(|id| *id != 1));
+        until("another node is the controller", || cluster.controller_of(2).filter(|id| *id != 1));
 
-        let file = Some(cluster.dir.path().join("1.properties"));
-        let config = load(&Sources { file, ..Sources::default() }).unwrap().config;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let disk = HangingDisk::default();
-        let broker = runtime.block_on(Box::pin(Broker::start_on(config, Arc::new(disk.clone())))).unwrap();
-        Self { disk, running: Some((runtime, broker)), cluster }
+        let node = InProcess::start(support::config(&cluster, 1), disk.clone(), 2);
+        Self { disk, _node: node, cluster }
     }
 
     fn create(&self, name: &str, partitions: i32, replicas: &[i32]) {
@@ -55,7 +45,7 @@ impl Hanging {
             .with_replication_factor(-1)
             .with_assignments((0..partitions).map(assignment).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        eventually("the topic is created", || {
+        until("the topic is created", || {
             let created: CreateTopicsResponse = self.cluster.ask(2, ApiKey::CreateTopics, 7, &request)?;
             (created.topics[0].error_code == 0).then_some(())
         });
@@ -63,9 +53,9 @@ impl Hanging {
 
     /// The log dir of node 1 that holds a partition.
     fn log_dir_of(&self, topic: &str, index: i32) -> PathBuf {
-        let log_dirs = ["1", "1-second"].map(|name| self.cluster.dir.path().join(name));
+        let log_dirs = ["node-1", "node-1-second"].map(|name| self.cluster.dir().join(name));
         let holds = |dir: &&PathBuf| dir.join(format!("{topic}-{index}")).exists();
-        eventually("the log is created", || log_dirs.iter().find(holds).cloned())
+        until("the log is created", || log_dirs.iter().find(holds).cloned())
     }
 
     /// Sends a record to a broker. [`error_of`] waits for the answer.
@@ -73,13 +63,13 @@ impl Hanging {
         let mut request = produce_request(BatchBuilder::new(), acks, "record").with_timeout_ms(600_000);
         request.topic_data[0].name = topic_name(topic);
         request.topic_data[0].partition_data[0].index = index;
-        let mut client = Client::connect(("127.0.0.1", self.cluster.ports[id as usize - 1]));
+        let mut client = Client::connect(self.cluster.address(id));
         client.send(ApiKey::Produce, 9, &request);
         client
     }
 
     fn until_served(&self, id: i32, topic: &str, index: i32) {
-        eventually("the broker serves", || (error_of(self.send(id, topic, index, -1)) == 0).then_some(()));
+        until("the broker serves", || (error_of(self.send(id, topic, index, -1)) == 0).then_some(()));
     }
 
     /// Creates the topic with three replicas, and has node 1 lead it.
@@ -110,7 +100,7 @@ fn a_broker_serves_its_other_log_dir_while_one_hangs_and_resumes_by_itself() {
     node.disk.hang(&stuck_dir, Calls::All);
     let waiting: Vec<Client> = stuck.iter().map(|index| node.send(1, "alone", *index, 1)).collect();
     let writing = node.send(1, TOPIC, 0, 1);
-    eventually("the write blocks", || node.disk.has_blocked(&stuck_dir.join(format!("{TOPIC}-0"))).then_some(()));
+    until("the write blocks", || node.disk.has_blocked(&stuck_dir.join(format!("{TOPIC}-0"))).then_some(()));
     let behind_it = node.send(1, TOPIC, 0, 1);
 
     node.cluster.until_in_sync(&[2, 3]);
@@ -121,7 +111,7 @@ fn a_broker_serves_its_other_log_dir_while_one_hangs_and_resumes_by_itself() {
     }
 
     // The metadata goes on, also for partitions in the log dir that hangs.
-    assert_eq!(Client::connect(("127.0.0.1", node.cluster.ports[0])).delete_topic("deleted"), 0);
+    assert_eq!(Client::connect(node.cluster.address(1)).delete_topic("deleted"), 0);
     node.cluster.alter_config(ConfigResourceType::Topic, "retention.ms", Some("-1"));
     node.create("deleted", 2, &[1]);
     node.create("new", 2, &[1]);
@@ -147,7 +137,7 @@ fn an_answer_does_not_wait_for_a_later_request_whose_disk_hangs() {
     };
 
     node.disk.hang(&node.log_dir_of(TOPIC, 1), Calls::All);
-    let mut client = Client::connect(("127.0.0.1", node.cluster.ports[0]));
+    let mut client = Client::connect(node.cluster.address(1));
     client.offer(&[produce(0), produce(1)].concat());
     assert_eq!(error_of(client), 0);
 }
@@ -175,7 +165,7 @@ fn another_broker_leads_while_the_syncs_of_a_leader_hang() {
     let log_dir = node.log_dir_of(TOPIC, 0);
 
     node.disk.hang(&log_dir, Calls::Syncs);
-    let refusal = eventually("it resigns", || Some(error_of(node.send(1, TOPIC, 0, 1))).filter(|error| *error != 0));
+    let refusal = until("it resigns", || Some(error_of(node.send(1, TOPIC, 0, 1))).filter(|error| *error != 0));
     assert_eq!(refusal, ResponseError::NotLeaderOrFollower.code());
     node.cluster.until_in_sync(&[2, 3]);
 
@@ -189,15 +179,15 @@ fn a_broker_that_cannot_act_on_metadata_stops_leading() {
     let node = Hanging::start();
     node.lead();
     let used = node.log_dir_of(TOPIC, 0);
-    let empty = used.with_file_name(if used.ends_with("1") { "1-second" } else { "1" });
+    let empty = used.with_file_name(if used.ends_with("node-1") { "node-1-second" } else { "node-1" });
 
     node.disk.hang(&empty, Calls::All);
     node.create("stuck", 1, &[2, 1]);
     node.cluster.until_in_sync(&[2, 3]);
-    eventually("it knows no leader", || {
+    until("it knows no leader", || {
         (partition_of(node.cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic())?)?.leader_id == -1).then_some(())
     });
-    eventually("it acknowledges nothing", || (error_of(node.send(1, TOPIC, 0, 1)) != 0).then_some(()));
+    until("it acknowledges nothing", || (error_of(node.send(1, TOPIC, 0, 1)) != 0).then_some(()));
 
     node.disk.resume();
     node.cluster.until_in_sync(&[1, 2, 3]);

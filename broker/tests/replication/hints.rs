@@ -16,13 +16,13 @@ fn produce_names_the_leader_at_its_dynamic_address() {
         .with_resource_name("1".into())
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    eventually("the address is changed", || {
+    until("the address is changed", || {
         let answer: IncrementalAlterConfigsResponse = cluster.ask(1, ApiKey::IncrementalAlterConfigs, 1, &request)?;
         (answer.responses[0].error_code == 0).then_some(())
     });
 
     let request = produce_request(BatchBuilder::new(), 1, "a");
-    eventually("broker 2 names the new address", || {
+    until("broker 2 names the new address", || {
         let answer: ProduceResponse = cluster.ask(2, ApiKey::Produce, 11, &request)?;
         let leader = answer.node_endpoints.first()?;
         ((leader.node_id.0, &*leader.host, leader.port) == (1, "published.example", 1234)).then_some(())

@@ -14,7 +14,7 @@ fn cve_2018_1288_a_client_cannot_report_records_as_replicated() {
     let partition = cluster.until_in_sync(&[1, 2]);
     let (leader, follower) = (partition.leader_id.0, 3 - partition.leader_id.0);
     let metadata: MetadataResponse = cluster.ask(leader, ApiKey::Metadata, 12, &about_the_topic()).unwrap();
-    cluster.signal("STOP", &[follower]);
+    cluster.signal_all("STOP", &[follower]);
     let unreplicated = cluster.produce_with(1, "only at the leader");
 
     let reached = FetchPartition::default()

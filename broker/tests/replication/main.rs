@@ -1,11 +1,6 @@
 //! Partitions with three replicas on three processes, some of which are killed or stand still.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
-
 mod aged;
-#[expect(dead_code, reason = "each test program uses another part of the client")]
-#[path = "../client/mod.rs"]
-mod client;
 mod coordinators;
 mod damaged;
 mod degraded;
@@ -20,9 +15,9 @@ mod pauses;
 mod tiered;
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
@@ -45,30 +40,29 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_metadata::image::ConfigResourceType;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, records};
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
-use tempfile::TempDir;
+use milena_test_nodes::{Nodes, Voters, until};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
-use client::{Client, PATIENCE, topic_name};
+use crate::client::{self, Client, topic_name};
+use crate::support;
 
-/// Before another look.
-const PAUSE: Duration = Duration::from_millis(20);
 const TOPIC: &str = "t";
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
-struct Cluster {
-    dir: TempDir,
-    /// Of brokers 1 to 3.
-    ports: Vec<u16>,
-    processes: BTreeMap<i32, Child>,
+/// Nodes with the requests of these tests.
+struct Cluster(Nodes);
+
+impl Deref for Cluster {
+    type Target = Nodes;
+
+    fn deref(&self) -> &Nodes {
+        &self.0
+    }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for process in self.processes.values_mut() {
-            // One that has ended by itself cannot be killed.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut Nodes {
+        &mut self.0
     }
 }
 
@@ -80,73 +74,30 @@ impl Cluster {
     /// Each broker is in a rack of its own. `keys` are lines of all their files, in which `DIR` stands for the first log dir.
     fn start_with(keys: &str) -> Self {
         let mut cluster = Self::configure(keys);
-        (1..=3).for_each(|id| cluster.run(id));
+        (1..=3).for_each(|id| cluster.launch(id));
         cluster
     }
 
     fn configure(keys: &str) -> Self {
-        // All are bound before one is let go, so that they differ.
-        let sockets: Vec<_> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
-        drop(sockets);
-        let (ports, of_controllers) = ports.split_at(3);
-        let dir = tempfile::tempdir().unwrap();
-        let voters: Vec<_> = (1..).zip(of_controllers).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-        for (id, (port, of_controller)) in (1..).zip(ports.iter().zip(of_controllers)) {
-            let keys = keys.replace("DIR", dir.path().join(id.to_string()).to_str().unwrap());
-            let file = format!(
-                "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
-                 controller.listener.names=CONTROLLER\n\
-                 listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{of_controller}\n\
-                 broker.rack=rack-{id}\n\
-                 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n\
-                 log.dirs={}\n{keys}",
-                voters.join(","),
-                dir.path().join(id.to_string()).display()
-            );
-            std::fs::write(dir.path().join(format!("{id}.properties")), file).unwrap();
+        let selector = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
+        let mut nodes = support::nodes(3, Voters::Fixed, selector);
+        for id in 1..=3 {
+            let keys = keys.replace("DIR", nodes.log_dir(id).to_str().unwrap());
+            nodes.set(id, &format!("broker.rack=rack-{id}\n{keys}"));
         }
-        Self { dir, ports: ports.to_vec(), processes: BTreeMap::new() }
+        Self(nodes)
     }
 
-    fn run(&mut self, id: i32) {
-        let file = self.dir.path().join(format!("{id}.properties"));
-        let command = &mut Command::new(env!("CARGO_BIN_EXE_milena"));
-        let process = command.arg(file).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        self.processes.insert(id, process);
-    }
-
-    /// As `kill -9` does.
-    fn kill(&mut self, id: i32) {
-        let mut process = self.processes.remove(&id).unwrap();
-        process.kill().unwrap();
-        process.wait().unwrap();
-    }
-
-    /// As `kill` does: the node leaves in order.
-    fn stop(&mut self, id: i32) {
-        let mut process = self.processes.remove(&id).unwrap();
-        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
-        process.wait().unwrap();
-    }
-
-    /// Sends `STOP` or `CONT` to the processes of these nodes.
-    fn signal(&self, signal: &str, ids: &[i32]) {
-        let pids = ids.iter().map(|id| self.processes[id].id().to_string());
-        assert!(Command::new("kill").arg(format!("-{signal}")).args(pids).status().unwrap().success());
-        // On a busy machine some threads run on for a while.
-        for id in ids.iter().filter(|_| signal == "STOP") {
-            eventually("all threads stand still", || {
-                let mut threads = std::fs::read_dir(format!("/proc/{}/task", self.processes[id].id())).ok()?.flatten();
-                let is_stopped = |status: String| status.contains("State:\tT");
-                threads.all(|it| std::fs::read_to_string(it.path().join("status")).is_ok_and(is_stopped)).then_some(())
-            });
+    /// Sends `STOP` or `CONT` to these nodes.
+    fn signal_all(&self, signal: &str, ids: &[i32]) {
+        for id in ids {
+            self.signal(*id, signal);
         }
     }
 
     /// No file of this node may become longer, which is to it as a full disk. `None` for as long as it likes.
     fn limit_files(&self, id: i32, bytes: Option<u64>) {
-        let pid = Pid::from_child(&self.processes[&id]);
+        let pid = Pid::from_raw(self.pid(id).cast_signed()).unwrap();
         let limits = getrlimit(Resource::Fsize);
         prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes, maximum: limits.maximum }).unwrap();
     }
@@ -161,20 +112,21 @@ impl Cluster {
     }
 
     fn log_of(&self, id: i32, partition: i32) -> PathBuf {
-        self.dir.path().join(id.to_string()).join(format!("{TOPIC}-{partition}"))
+        self.log_dir(id).join(format!("{TOPIC}-{partition}"))
     }
 
     /// Asks a broker; `None` if it is not there, or goes before it answers.
     fn ask<T: Encodable, R: Decodable>(&self, id: i32, key: ApiKey, version: i16, request: &T) -> Option<R> {
-        let port = self.ports[usize::try_from(id).ok()?.checked_sub(1)?];
-        let mut client = Client::try_to_connect(("127.0.0.1", port)).ok()?;
+        // A partition without a leader names broker -1.
+        let address = self.ids().contains(&id).then(|| self.address(id))?;
+        let mut client = Client::try_to_connect(address).ok()?;
         client.try_to_send(key, version, request).ok()?;
         client.try_to_receive(key, version).ok()
     }
 
     /// Asks whoever answers.
     fn ask_any<T: Encodable, R: Decodable>(&self, key: ApiKey, version: i16, request: &T) -> Option<R> {
-        self.processes.keys().find_map(|id| self.ask(*id, key, version, request))
+        self.running().into_iter().find_map(|id| self.ask(id, key, version, request))
     }
 
     fn create_topic(&self, replicas: &[i32]) {
@@ -190,7 +142,7 @@ impl Cluster {
             .with_assignments(vec![assignment])
             .with_configs(vec![config]);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        eventually("all brokers take part", || {
+        until("all brokers take part", || {
             let created: CreateTopicsResponse = self.ask_any(ApiKey::CreateTopics, 7, &request)?;
             (created.topics[0].error_code == 0).then_some(())
         });
@@ -201,7 +153,7 @@ impl Cluster {
         let partition = ReassignablePartition::default().with_partition_index(0).with_replicas(Some(replicas));
         let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
-        eventually("the brokers take part", || {
+        until("the brokers take part", || {
             let answer: AlterPartitionReassignmentsResponse =
                 self.ask_any(ApiKey::AlterPartitionReassignments, 0, &request)?;
             (answer.responses[0].partitions[0].error_code == 0).then_some(())
@@ -220,7 +172,7 @@ impl Cluster {
             .with_resource_name(StrBytes::from_static_str(name))
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        eventually("the config is altered", || {
+        until("the config is altered", || {
             let answer: IncrementalAlterConfigsResponse = self.ask_any(ApiKey::IncrementalAlterConfigs, 1, &request)?;
             (answer.responses[0].error_code == 0).then_some(())
         });
@@ -232,7 +184,7 @@ impl Cluster {
 
     /// Waits until these replicas, and no others, are in sync, and all of them say so: one may not have heard of the last change.
     fn until_in_sync(&self, expected: &[i32]) -> MetadataResponsePartition {
-        eventually("the replicas are in sync", || {
+        until("the replicas are in sync", || {
             let told =
                 expected.iter().map(|id| partition_of(self.ask(*id, ApiKey::Metadata, 12, &about_the_topic())?));
             let told: Vec<MetadataResponsePartition> = told.collect::<Option<_>>()?;
@@ -252,7 +204,7 @@ impl Cluster {
 
     fn produce_with(&self, acks: i16, value: &str) -> i64 {
         let request = produce_request(BatchBuilder::new(), acks, value);
-        eventually("the record is acknowledged", || {
+        until("the record is acknowledged", || {
             let leader = self.partition()?.leader_id.0;
             let answer: ProduceResponse = self.ask(leader, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
@@ -265,7 +217,7 @@ impl Cluster {
         let partition = FetchPartition::default().with_partition(0).with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_wait_ms(100).with_topics(vec![topic]);
-        let bytes = eventually("the leader answers", || {
+        let bytes = until("the leader answers", || {
             let leader = self.partition()?.leader_id.0;
             let answer: FetchResponse = self.ask(leader, ApiKey::Fetch, 11, &request)?;
             let row = answer.responses[0].partitions[0].clone();
@@ -282,17 +234,6 @@ impl Cluster {
             }
         }
         values
-    }
-}
-
-fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let give_up = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < give_up, "not yet: {what}");
-        std::thread::sleep(PAUSE);
     }
 }
 
@@ -329,7 +270,7 @@ fn what_is_acknowledged_survives_the_death_of_its_leaders() {
         }
         let others: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
         assert_ne!(cluster.until_in_sync(&others).leader_id.0, leader);
-        cluster.run(leader);
+        cluster.launch(leader);
     }
     cluster.until_in_sync(&[1, 2, 3]);
     let found = cluster.read_all();
@@ -346,10 +287,9 @@ fn a_broker_that_stood_still_is_in_sync_again_though_nobody_writes() {
     let cluster = Cluster::start();
     cluster.create_topic(&[1, 2, 3]);
     cluster.until_in_sync(&[1, 2, 3]);
-    let third = Pid::from_child(&cluster.processes[&3]);
-    kill_process(third, Signal::STOP).unwrap();
+    cluster.signal(3, "STOP");
     cluster.until_in_sync(&[1, 2]);
-    kill_process(third, Signal::CONT).unwrap();
+    cluster.signal(3, "CONT");
     cluster.until_in_sync(&[1, 2, 3]);
 }
 
@@ -379,10 +319,10 @@ fn a_broker_with_an_empty_disk_copies_its_partitions() {
     for id in 1..=3 {
         cluster.until_in_sync(&[1, 2, 3]);
         cluster.kill(id);
-        std::fs::remove_dir_all(cluster.dir.path().join(id.to_string())).unwrap();
-        cluster.run(id);
+        std::fs::remove_dir_all(cluster.log_dir(id)).unwrap();
+        cluster.launch(id);
         // Its old self may count as in sync until the controller has noticed its end.
-        eventually("the log is copied", || cluster.log_of(id, 0).exists().then_some(()));
+        until("the log is copied", || cluster.log_of(id, 0).exists().then_some(()));
     }
     cluster.until_in_sync(&[1, 2, 3]);
     assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("kept"));
@@ -413,7 +353,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
         Some(answer.responses[0].partitions[0].clone())
     };
     let preferred = |cluster: &Cluster, expected: i32| {
-        eventually("the leader says where to read", || {
+        until("the leader says where to read", || {
             let row = ask(cluster, leader, &fetch_request(0, rack, 0))?;
             (row.preferred_read_replica.0 == expected).then_some(row)
         })
@@ -422,7 +362,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
     let elsewhere = ask(&cluster, leader, &fetch_request(0, "elsewhere", 0)).unwrap();
     assert_eq!(elsewhere.preferred_read_replica.0, -1);
 
-    let mut consumer = Client::connect(("127.0.0.1", cluster.ports[near as usize - 1]));
+    let mut consumer = Client::connect(cluster.address(near));
     for round in 0..3 {
         consumer.send(ApiKey::Fetch, 11, &fetch_request(round, rack, 600_000));
         assert_eq!(cluster.produce("a"), round);
@@ -436,7 +376,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
 
     cluster.kill(near);
     assert!(preferred(&cluster, -1).records.is_some_and(|records| !records.is_empty()), "the leader serves it");
-    cluster.run(near);
+    cluster.launch(near);
     preferred(&cluster, near);
 }
 
@@ -456,12 +396,12 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
         let position = bytes.len() / offsets.len() - 2;
         bytes[position] ^= 1;
         std::fs::write(&segment, bytes).unwrap();
-        cluster.run(1);
+        cluster.launch(1);
         let leader = cluster.until_in_sync(&[1, 2, 3]).leader_id.0;
         if leads {
             cluster.kill(leader);
-            eventually("broker 1 leads", || (cluster.partition()?.leader_id == 1).then_some(()));
-            cluster.run(leader);
+            until("broker 1 leads", || (cluster.partition()?.leader_id == 1).then_some(()));
+            cluster.launch(leader);
             cluster.until_in_sync(&[1, 2, 3]);
         }
 
@@ -469,11 +409,11 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
             let answer: FetchResponse = cluster.ask(id, ApiKey::Fetch, 11, &fetch_request(0, "rack-1", 0))?;
             Some(answer.responses[0].partitions[0].clone())
         };
-        eventually("a reader finds the damage", || {
+        until("a reader finds the damage", || {
             (ask(&cluster, 1)?.error_code == ResponseError::KafkaStorageError.code()).then_some(())
         });
         let leader = cluster.until_in_sync(&[2, 3]).leader_id.0;
-        eventually("the leader serves its consumers itself", || {
+        until("the leader serves its consumers itself", || {
             let row = ask(&cluster, leader)?;
             (row.preferred_read_replica == -1 && row.records.is_some_and(|records| !records.is_empty())).then_some(())
         });
@@ -481,7 +421,7 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
 
         cluster.stop(1);
         std::fs::remove_dir_all(cluster.log_of(1, 0)).unwrap();
-        cluster.run(1);
+        cluster.launch(1);
         cluster.until_in_sync(&[1, 2, 3]);
     }
 }
@@ -493,30 +433,30 @@ fn a_client_is_not_told_that_its_broker_was_deposed_as_controller() {
     const NEW_TOPIC: &str = "under-way";
     let cluster = Cluster::start();
     cluster.create_topic(&[1, 2, 3]);
-    let deposed = eventually("there is a controller", || cluster.controller_of(1));
+    let deposed = until("there is a controller", || cluster.controller_of(1));
     let others: Vec<i32> = (1..=3).filter(|id| *id != deposed).collect();
-    let address = ("127.0.0.1", cluster.ports[deposed as usize - 1]);
+    let address = cluster.address(deposed);
     let mut client = Client::try_to_connect(address).unwrap();
     let topic =
         CreatableTopic::default().with_name(topic_name(NEW_TOPIC)).with_num_partitions(1).with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
 
-    cluster.signal("STOP", &others);
+    cluster.signal_all("STOP", &others);
     client.try_to_send(ApiKey::CreateTopics, 7, &request).unwrap();
     // On a busy machine it may have noticed before that nobody hears it: then it proposes nothing, and asks the next one.
     let proposes = || {
-        let files = std::fs::read_dir(cluster.dir.path().join(deposed.to_string()).join("milena-metadata")).unwrap();
+        let files = std::fs::read_dir(cluster.log_dir(deposed).join("milena-metadata")).unwrap();
         let has_topic = |bytes: Vec<u8>| bytes.windows(NEW_TOPIC.len()).any(|part| part == NEW_TOPIC.as_bytes());
         files.flatten().any(|file| std::fs::read(file.path()).is_ok_and(has_topic))
     };
     let give_up = Instant::now() + Duration::from_secs(1);
     while !proposes() && Instant::now() < give_up {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(Duration::from_millis(20));
     }
-    cluster.signal("STOP", &[deposed]);
-    cluster.signal("CONT", &others);
-    eventually("the others elect", || cluster.controller_of(others[0]).filter(|leader| *leader != deposed));
-    cluster.signal("CONT", &[deposed]);
+    cluster.signal_all("STOP", &[deposed]);
+    cluster.signal_all("CONT", &others);
+    until("the others elect", || cluster.controller_of(others[0]).filter(|leader| *leader != deposed));
+    cluster.signal_all("CONT", &[deposed]);
 
     let answer: CreateTopicsResponse = client.try_to_receive(ApiKey::CreateTopics, 7).unwrap();
     // The next controller may find the topic that the deposed one has made.
@@ -531,10 +471,10 @@ fn an_unregistered_broker_registers_again_and_gets_its_leadership_back() {
     cluster.stop(1);
     assert_ne!(cluster.until_in_sync(&[2, 3]).leader_id.0, 1);
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(1));
-    eventually("the registration is gone", || {
+    until("the registration is gone", || {
         let answer: UnregisterBrokerResponse = cluster.ask_any(ApiKey::UnregisterBroker, 0, &request)?;
         (answer.error_code == ResponseError::BrokerIdNotRegistered.code()).then_some(())
     });
-    cluster.run(1);
-    eventually("the preferred replica leads", || cluster.partition().filter(|partition| partition.leader_id.0 == 1));
+    cluster.launch(1);
+    until("the preferred replica leads", || cluster.partition().filter(|partition| partition.leader_id.0 == 1));
 }

@@ -11,7 +11,7 @@ fn a_partition_moves_to_another_broker_with_its_records() {
 
     let moved = cluster.until_in_sync(&[2, 3]);
     assert_eq!(moved.replica_nodes, [3, 2].map(BrokerId));
-    eventually("broker 1 removes its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
+    until("broker 1 removes its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
     assert!(cluster.log_of(3, 0).exists());
     let found = cluster.read_all();
     let values: Vec<_> = offsets.iter().filter_map(|offset| found.get(offset)).collect();
@@ -20,7 +20,7 @@ fn a_partition_moves_to_another_broker_with_its_records() {
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(offsets[1]);
     let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
     let request = DeleteRecordsRequest::default().with_timeout_ms(60_000).with_topics(vec![topic]);
-    let low_watermark = eventually("the new leader knows that it leads", || {
+    let low_watermark = until("the new leader knows that it leads", || {
         let answer: DeleteRecordsResponse = cluster.ask(moved.leader_id.0, ApiKey::DeleteRecords, 2, &request)?;
         let row = &answer.topics[0].partitions[0];
         (row.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(row.low_watermark)
@@ -37,10 +37,10 @@ fn a_partition_that_moved_away_and_back_while_its_broker_was_down_is_replicated_
     let offset = cluster.produce("a");
     cluster.reassign(&[3, 2]);
     cluster.until_in_sync(&[2, 3]);
-    eventually("broker 1 gives up its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
+    until("broker 1 gives up its log", || (!cluster.log_of(1, 0).exists()).then_some(()));
     cluster.kill(1);
     cluster.reassign(&[1, 2]);
-    cluster.run(1);
+    cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
     assert_eq!(cluster.read_all().get(&offset).map(String::as_str), Some("a"));
 }
@@ -61,7 +61,7 @@ fn a_throttled_replica_waits_and_those_in_sync_do_not() {
         }
         cluster.reassign(&[3, 2]);
         let first_segment = cluster.log_of(3, 0).join("00000000000000000000.log");
-        eventually("broker 3 begins", || first_segment.exists().then_some(()));
+        until("broker 3 begins", || first_segment.exists().then_some(()));
         let offset = cluster.produce("d");
         let isr = cluster.partition().unwrap().isr_nodes;
         assert!(!isr.contains(&BrokerId(3)), "{rate}");

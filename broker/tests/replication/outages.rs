@@ -17,7 +17,7 @@ fn empty_except(dir: &Path, kept: &str) {
 
 impl Cluster {
     fn until_leaderless(&self) {
-        eventually("the partition has no leader", || (self.partition()?.leader_id == -1).then_some(()));
+        until("the partition has no leader", || (self.partition()?.leader_id == -1).then_some(()));
     }
 
     /// Waits until the replicas are in sync, and checks that the partition has exactly these records.
@@ -42,13 +42,13 @@ fn check_last_leader_returns_after(keys: &str, lose: fn(&Path)) {
         cluster.produce(value);
     }
     cluster.until_in_sync(&[1, 2, 3]);
-    cluster.signal("STOP", &[1, 2, 3]);
+    cluster.signal_all("STOP", &[1, 2, 3]);
     (1..=3).for_each(|id| cluster.kill(id));
-    (1..=2).for_each(|id| cluster.run(id));
+    (1..=2).for_each(|id| cluster.launch(id));
     cluster.until_leaderless();
 
     lose(&cluster.log_of(3, 0));
-    cluster.run(3);
+    cluster.launch(3);
     cluster.check_whole(&[1, 2, 3], &VALUES);
 }
 
@@ -101,13 +101,13 @@ fn a_clean_stop_does_not_vouch_for_a_log_that_is_gone() {
         lose(&cluster.log_of(1, 0));
         // The second start must still know of the loss.
         for _ in 0..2 {
-            cluster.run(1);
-            let told = eventually("broker 1 serves", || cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic()));
+            cluster.launch(1);
+            let told = until("broker 1 serves", || cluster.ask(1, ApiKey::Metadata, 12, &about_the_topic()));
             assert_eq!(partition_of(told).unwrap().leader_id, -1);
             cluster.kill(1);
         }
 
-        (1..=2).for_each(|id| cluster.run(id));
+        (1..=2).for_each(|id| cluster.launch(id));
         cluster.check_whole(&[1, 2], &VALUES);
     }
 }
@@ -117,8 +117,8 @@ fn a_clean_stop_does_not_vouch_for_a_log_that_is_gone() {
 fn unclean_elections_that_are_switched_on_later_elect_a_leader() {
     let mut cluster = Cluster::start_with("unclean.leader.election.interval.ms=100\n");
     stop_with_broker_1_eligible(&mut cluster);
-    cluster.run(2);
-    let told = eventually("broker 2 serves", || cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic()));
+    cluster.launch(2);
+    let told = until("broker 2 serves", || cluster.ask(2, ApiKey::Metadata, 12, &about_the_topic()));
     assert_eq!(partition_of(told).unwrap().leader_id, -1);
 
     cluster.alter_config(ConfigResourceType::Topic, "unclean.leader.election.enable", Some("true"));
@@ -137,14 +137,14 @@ fn a_log_that_the_metadata_does_not_assign_is_kept_and_blocks_no_new_replica() {
     cluster.stop(1);
     cluster.reassign(&[3, 2]);
     cluster.until_in_sync(&[2, 3]);
-    cluster.run(1);
-    eventually("broker 1 serves", || cluster.controller_of(1));
+    cluster.launch(1);
+    until("broker 1 serves", || cluster.controller_of(1));
 
     cluster.stop(1);
     cluster.reassign(&[1, 2]);
-    cluster.run(1);
+    cluster.launch(1);
     cluster.check_whole(&[1, 2], &["a"]);
-    let entries = fs::read_dir(cluster.dir.path().join("1")).unwrap().map(|entry| entry.unwrap().path());
+    let entries = fs::read_dir(cluster.log_dir(1)).unwrap().map(|entry| entry.unwrap().path());
     let strays: Vec<_> = entries.filter(|path| path.to_string_lossy().ends_with("-stray")).collect();
     assert_eq!(strays.iter().map(|stray| segment(stray)).collect::<Vec<_>>(), [before]);
 }

@@ -17,20 +17,20 @@ fn cluster_and_leader() -> (Cluster, i32) {
 fn a_leader_that_stood_still_acknowledges_nothing_that_it_will_truncate() {
     let (cluster, leader) = cluster_and_leader();
     let connect = |_| {
-        let mut client = Client::connect(("127.0.0.1", cluster.ports[leader as usize - 1]));
+        let mut client = Client::connect(cluster.address(leader));
         client.send(ApiKey::Metadata, 12, &about_the_topic());
         let _: MetadataResponse = client.receive(ApiKey::Metadata, 12);
         client
     };
     let mut clients: Vec<Client> = (0..20).map(connect).collect();
 
-    cluster.signal("STOP", &[leader]);
+    cluster.signal_all("STOP", &[leader]);
     std::thread::sleep(SESSION);
     cluster.until_in_sync(&(1..=3).filter(|id| *id != leader).collect::<Vec<_>>());
     for client in &mut clients {
         client.send(ApiKey::Produce, 9, &produce_request(BatchBuilder::new(), 1, "meanwhile"));
     }
-    cluster.signal("CONT", &[leader]);
+    cluster.signal_all("CONT", &[leader]);
 
     for client in &mut clients {
         let answer: ProduceResponse = client.receive(ApiKey::Produce, 9);
@@ -42,10 +42,10 @@ fn a_leader_that_stood_still_acknowledges_nothing_that_it_will_truncate() {
 #[test]
 fn a_leader_that_stood_still_goes_on_when_no_controller_answers() {
     let (mut cluster, leader) = cluster_and_leader();
-    cluster.signal("STOP", &[1, 2, 3]);
+    cluster.signal_all("STOP", &[1, 2, 3]);
     (1..=3).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
     std::thread::sleep(SESSION);
-    cluster.signal("CONT", &[leader]);
+    cluster.signal_all("CONT", &[leader]);
 
     let request = produce_request(BatchBuilder::new(), 1, "alone");
     let answer: ProduceResponse = cluster.ask(leader, ApiKey::Produce, 9, &request).unwrap();

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 
 use super::*;
 
-const KEYS: &str = "remote.log.storage.system.enable=true\nrsm.config.dir=DIR-store\nremote.log.manager.task.interval.ms=50\n\
+const KEYS: &str = "remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=50\n\
     log.retention.ms=-1\nlog.local.retention.ms=1\nlog.retention.check.interval.ms=50\nlog.initial.task.delay.ms=0\n\
     log.segment.delete.delay.ms=50\nrsm.config.fetch.chunk.cache.size=1\n";
 const EARLIEST: i64 = -2;
@@ -22,11 +22,9 @@ const PAUSED: &str = "remote.log.orphan.removal.paused";
 impl Cluster {
     fn with_store(keys: &str) -> Self {
         let mut cluster = Self::configure(&format!("{KEYS}{keys}"));
-        for id in 1..=3 {
-            let file = cluster.dir.path().join(format!("{id}.properties"));
-            fs::write(&file, fs::read_to_string(&file).unwrap().replace(&format!("{id}-store"), "store")).unwrap();
-            cluster.run(id);
-        }
+        let store = format!("rsm.config.dir={}/store", cluster.dir().display());
+        cluster.set_all(&store);
+        (1..=3).for_each(|id| cluster.launch(id));
         cluster
     }
 
@@ -38,16 +36,14 @@ impl Cluster {
     }
 
     fn leader(&self) -> i32 {
-        eventually("there is a leader", || {
-            Some(self.partition()?.leader_id.0).filter(|id| self.processes.contains_key(id))
-        })
+        until("there is a leader", || Some(self.partition()?.leader_id.0).filter(|id| self.running().contains(id)))
     }
 
     fn offset(&self, index: i32, timestamp: i64) -> i64 {
         let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        eventually("the leader names the offset", || {
+        until("the leader names the offset", || {
             let answer: ListOffsetsResponse = self.ask(self.leader(), ApiKey::ListOffsets, 9, &request)?;
             let row = &answer.topics[0].partitions[0];
             (row.error_code == 0).then_some(row.offset)
@@ -58,7 +54,7 @@ impl Cluster {
     fn tier(&self, values: &[&str]) {
         for value in values {
             let offset = self.produce_with(1, value);
-            eventually("the record is only in the store", || (self.offset(0, EARLIEST_LOCAL) > offset).then_some(()));
+            until("the record is only in the store", || (self.offset(0, EARLIEST_LOCAL) > offset).then_some(()));
         }
     }
 
@@ -70,7 +66,7 @@ impl Cluster {
     /// Reads these values at the offsets from `start` on.
     fn expect(&self, start: i64, values: &[&str]) {
         for (offset, value) in (start..).zip(values) {
-            let bytes = eventually("the record is served", || {
+            let bytes = until("the record is served", || {
                 let row = self.fetch_at(self.leader(), offset)?;
                 assert_ne!(row.error_code, ResponseError::OffsetOutOfRange.code(), "at offset {offset}");
                 row.records.filter(|records| !records.is_empty())
@@ -91,7 +87,7 @@ impl Cluster {
 
     /// The files of the store that hold batches, the oldest first.
     fn chunks(&self) -> Vec<PathBuf> {
-        let mut found = files_below(&self.dir.path().join("store"));
+        let mut found = files_below(&self.dir().join("store"));
         found.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
         found.sort();
         found
@@ -118,12 +114,13 @@ fn the_next_leader_keeps_the_start_serves_the_tier_and_removes_orphans() {
         fs::write(path, "").unwrap();
     }
     cluster.until_in_sync(&[1, 2, 3]);
-    cluster.stop(cluster.leader());
+    let leader = cluster.leader();
+    cluster.stop(leader);
 
     assert_eq!(cluster.offset(0, EARLIEST), 1);
     cluster.expect(1, &["b", "c"]);
     assert_eq!(cluster.fetch_at(cluster.leader(), 0).unwrap().error_code, ResponseError::OffsetOutOfRange.code());
-    eventually("only two segments are left", || (cluster.chunks().len() == 2).then_some(()));
+    until("only two segments are left", || (cluster.chunks().len() == 2).then_some(()));
     assert!(!orphan.exists() && foreign.exists());
 }
 
@@ -134,7 +131,7 @@ fn a_new_replica_knows_the_producers_of_the_tier() {
     cluster.alter_config(ConfigResourceType::Topic, "message.timestamp.type", Some("LogAppendTime"));
     let request = produce_request(BatchBuilder::new().producer(7, 0, 0), -1, "once");
     let send = |id| {
-        eventually("the batch is acknowledged", || {
+        until("the batch is acknowledged", || {
             let answer: ProduceResponse = cluster.ask(id, ApiKey::Produce, 9, &request)?;
             let row = &answer.responses[0].partition_responses[0];
             (row.error_code == 0).then_some((row.base_offset, row.log_start_offset))
@@ -157,13 +154,13 @@ fn a_partition_goes_on_tiering_in_another_log_dir() {
     cluster.alter_config(ConfigResourceType::Topic, "remote.storage.enable", Some("true"));
     cluster.tier(&["a"]);
 
-    let target = cluster.dir.path().join(if cluster.log_of(1, 0).exists() { "1-second" } else { "1" });
+    let target = cluster.dir().join(if cluster.log_of(1, 0).exists() { "node-1-second" } else { "node-1" });
     let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
     let dir = AlterReplicaLogDir::default().with_path(StrBytes::from_string(target.display().to_string()));
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir.with_topics(vec![topic])]);
     let answer: AlterReplicaLogDirsResponse = cluster.ask(1, ApiKey::AlterReplicaLogDirs, 2, &request).unwrap();
     assert_eq!(answer.results[0].partitions[0].error_code, 0);
-    eventually("the log has moved", || target.join(format!("{TOPIC}-0")).exists().then_some(()));
+    until("the log has moved", || target.join(format!("{TOPIC}-0")).exists().then_some(()));
 
     cluster.tier(&["b"]);
     cluster.expect(0, &["a", "b"]);
@@ -180,9 +177,9 @@ fn an_unclean_leader_continues_the_tier() {
     cluster.tier(&["b", "c"]);
 
     cluster.stop(1);
-    cluster.run(2);
+    cluster.launch(2);
     assert_eq!(cluster.produce("d"), 3);
-    cluster.run(1);
+    cluster.launch(1);
     cluster.until_in_sync(&[1, 2]);
     cluster.expect(0, &["a", "b", "c", "d"]);
 }
@@ -199,7 +196,7 @@ fn an_object_that_hangs_or_is_lost_holds_up_only_its_own_reader() {
 
     let row = cluster.fetch_at(1, 0).unwrap();
     assert_eq!((row.error_code, row.records.unwrap_or_default().len()), (0, 0));
-    eventually("the reader gets an error", || {
+    until("the reader gets an error", || {
         let row = cluster.fetch_at(1, 1)?;
         assert!([0, -1].contains(&row.error_code) && row.records.unwrap_or_default().is_empty());
         (row.error_code == -1).then_some(())
@@ -222,7 +219,7 @@ fn all_remote_partitions_of_a_fetch_make_progress_within_its_limit() {
     let topic =
         CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic.with_assignments(places.collect())]);
-    eventually("the topic is created", || {
+    until("the topic is created", || {
         let created: CreateTopicsResponse = cluster.ask_any(ApiKey::CreateTopics, 7, &request)?;
         (created.topics[0].error_code == 0).then_some(())
     });
@@ -230,19 +227,17 @@ fn all_remote_partitions_of_a_fetch_make_progress_within_its_limit() {
     for index in 0..PARTITIONS {
         let mut request = produce_request(BatchBuilder::new(), 1, &"x".repeat(VALUE_BYTES));
         request.topic_data[0].partition_data[0].index = index;
-        eventually("the record is acknowledged", || {
+        until("the record is acknowledged", || {
             let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
-    eventually("all are tiered", || {
-        (0..PARTITIONS).all(|index| cluster.offset(index, EARLIEST_LOCAL) == 1).then_some(())
-    });
+    until("all are tiered", || (0..PARTITIONS).all(|index| cluster.offset(index, EARLIEST_LOCAL) == 1).then_some(()));
 
     let mut request = fetch_request(0, "", 0).with_max_bytes(3 * VALUE_BYTES as i32);
     let first = request.topics[0].partitions[0].clone();
     request.topics[0].partitions = (0..PARTITIONS).map(|index| first.clone().with_partition(index)).collect();
-    eventually("all partitions are read", || {
+    until("all partitions are read", || {
         let answer: FetchResponse = cluster.ask(1, ApiKey::Fetch, 11, &request)?;
         let rows = &answer.responses[0].partitions;
         let bytes = |row: &PartitionData| row.records.as_ref().map_or(0, bytes::Bytes::len);
@@ -259,11 +254,11 @@ impl Cluster {
     fn copy_folders(&mut self, from: &str, to: &str) {
         (1..=3).for_each(|id| self.kill(id));
         for id in 1..=3 {
-            let [from, to] = [from, to].map(|name| self.dir.path().join(name.replace("ID", &id.to_string())));
+            let [from, to] = [from, to].map(|name| self.dir().join(name.replace("ID", &id.to_string())));
             _ = fs::remove_dir_all(&to);
             assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
         }
-        (1..=3).for_each(|id| self.run(id));
+        (1..=3).for_each(|id| self.launch(id));
     }
 }
 
@@ -272,16 +267,16 @@ impl Cluster {
 fn a_restored_cluster_has_the_tier_of_its_backup_and_removes_nothing_without_consent() {
     let mut cluster = Cluster::tiered(&[1, 2, 3]);
     cluster.tier(&["a"]);
-    cluster.copy_folders("ID", "backup-ID");
+    cluster.copy_folders("node-ID", "backup-ID");
     cluster.tier(&["b", "c", "d"]);
 
-    cluster.copy_folders("backup-ID", "ID");
+    cluster.copy_folders("backup-ID", "node-ID");
     cluster.tier(&["e", "f"]);
     cluster.expect(0, &["a", "e", "f"]);
     assert_eq!(cluster.chunks().len(), 6);
 
     cluster.alter_config(ConfigResourceType::Broker, PAUSED, None);
-    eventually("the orphans are removed", || (cluster.chunks().len() == 3).then_some(()));
+    until("the orphans are removed", || (cluster.chunks().len() == 3).then_some(()));
     cluster.expect(0, &["a", "e", "f"]);
 }
 
@@ -289,10 +284,10 @@ fn a_restored_cluster_has_the_tier_of_its_backup_and_removes_nothing_without_con
 fn a_leader_finds_the_segments_that_restored_metadata_lacks() {
     let mut cluster = Cluster::tiered(&[1, 2, 3]);
     cluster.tier(&["a"]);
-    cluster.copy_folders("ID/milena-metadata", "backup-ID");
+    cluster.copy_folders("node-ID/milena-metadata", "backup-ID");
     cluster.tier(&["b", "c", "d"]);
 
-    cluster.copy_folders("backup-ID", "ID/milena-metadata");
+    cluster.copy_folders("backup-ID", "node-ID/milena-metadata");
     cluster.expect(0, &["a", "b", "c", "d"]);
     cluster.tier(&["e"]);
 }
@@ -302,11 +297,11 @@ fn a_leader_finds_the_segments_that_restored_metadata_lacks() {
 fn an_empty_log_continues_a_tier_that_is_newer_than_the_metadata() {
     let mut cluster = Cluster::tiered(&[1, 2, 3]);
     cluster.tier(&["a"]);
-    cluster.copy_folders("ID", "backup-ID");
+    cluster.copy_folders("node-ID", "backup-ID");
     cluster.tier(&["b", "c", "d"]);
 
-    (1..=3).for_each(|id| fs::remove_dir_all(cluster.dir.path().join(format!("backup-{id}/{TOPIC}-0"))).unwrap());
-    cluster.copy_folders("backup-ID", "ID");
+    (1..=3).for_each(|id| fs::remove_dir_all(cluster.dir().join(format!("backup-{id}/{TOPIC}-0"))).unwrap());
+    cluster.copy_folders("backup-ID", "node-ID");
     assert_eq!(cluster.produce("e"), 4);
     cluster.expect(0, &["a", "b", "c", "d", "e"]);
 }
@@ -316,15 +311,11 @@ fn an_empty_log_continues_a_tier_that_is_newer_than_the_metadata() {
 fn nothing_is_committed_into_an_empty_directory_in_the_place_of_the_store() {
     let mut cluster = Cluster::tiered(&[1, 2]);
     cluster.tier(&["a"]);
-    let [store, away] = ["store", "away"].map(|name| cluster.dir.path().join(name));
+    let [store, away] = ["store", "away"].map(|name| cluster.dir().join(name));
     fs::rename(&store, &away).unwrap();
     fs::create_dir(&store).unwrap();
     cluster.produce("b");
-    eventually("the doctor finds it", || {
-        let mut doctor = Command::new(env!("CARGO_BIN_EXE_milena"));
-        let output = doctor.args(["doctor", "--bootstrap-server", &format!("127.0.0.1:{}", cluster.ports[0])]).output();
-        String::from_utf8_lossy(&output.unwrap().stdout).contains("is not mounted").then_some(())
-    });
+    until("the doctor finds it", || cluster.try_run("doctor").stdout.contains("is not mounted").then_some(()));
     assert_eq!((files_below(&store), cluster.offset(0, EARLIEST_LOCAL)), (Vec::new(), 1));
 
     fs::rename(&away, &store).unwrap();
@@ -345,7 +336,7 @@ fn a_store_that_takes_no_manifest_loses_its_deleted_segments() {
     std::os::unix::fs::symlink("nowhere/at/all", &manifests).unwrap();
 
     cluster.delete_records(1);
-    eventually("the first segment goes", || (cluster.chunks() == chunks[1..]).then_some(()));
+    until("the first segment goes", || (cluster.chunks() == chunks[1..]).then_some(()));
 }
 
 #[test]
@@ -357,13 +348,13 @@ fn the_largest_timestamp_is_not_that_of_a_deleted_record() {
         let mut batch = BatchBuilder::new();
         batch.append(1_700_000_000_000 + later_ms, None, None, []);
         let request = produce_request(batch, 1, "second");
-        eventually("the batch is acknowledged", || {
+        until("the batch is acknowledged", || {
             let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &request)?;
             (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
         });
     }
     cluster.alter_config(ConfigResourceType::Topic, "local.retention.ms", None);
-    eventually("all are tiered", || (cluster.offset(0, EARLIEST_LOCAL) == 8).then_some(()));
+    until("all are tiered", || (cluster.offset(0, EARLIEST_LOCAL) == 8).then_some(()));
 
     assert_eq!(cluster.offset(0, MAX_TIMESTAMP), 0);
     cluster.delete_records(2);

@@ -1,7 +1,7 @@
 //! `milena check` refuses what a start refuses.
 
-use crate::cluster::SASL;
-use crate::node::{MUTUAL, fails, nodes};
+use super::cluster::SASL;
+use super::node::{MUTUAL, fails, nodes};
 
 #[test]
 fn check_and_start_refuse_the_same_files() {

@@ -5,7 +5,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 use std::{io, thread};
 
-use crate::node::{ADMIN, AUTHORIZER, MUTUAL, Node, fails, nodes, tool, until};
+use super::node::{ADMIN, AUTHORIZER, MUTUAL, Node, fails, nodes, tool, until};
 
 /// Sessions are short, so that replication has to renew them.
 pub(crate) const SASL: &str = "listener.security.protocol.map=BROKER:SASL_SSL,CONTROLLER:SASL_SSL | \

@@ -8,7 +8,7 @@ use milena::config::{Sources, load};
 use milena::sasl::Sasl;
 use milena_tls::{Configs, Settings};
 
-use crate::node::STORES;
+use super::node::STORES;
 
 const JWKS: &str = include_str!("../../../compat-tests/oauth/jwks.json");
 const OK: &str = "200 OK";

@@ -1,17 +1,18 @@
 //! MIT's KDC for the realm SHOP, on loopback and with files of its own. It makes no DNS lookups.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
+use milena_test_nodes::{Process, free_port};
 use tempfile::TempDir;
 
-use crate::node::{printed, until};
+use super::node::{printed, until};
 
 pub(crate) struct Kdc {
+    process: Option<Process>,
     dir: TempDir,
-    process: Option<Child>,
 }
 
 /// The directory that `cargo xtask tools` fills.
@@ -23,8 +24,7 @@ impl Kdc {
     /// Starts with the principal `kafka/127.0.0.1` in the keytab `kafka`, and each user in a keytab of the same name.
     pub(crate) fn start(users: &[&str]) -> Self {
         let mut kdc = Self { dir: tempfile::tempdir().unwrap(), process: None };
-        let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = reserved.local_addr().unwrap();
+        let address = format!("127.0.0.1:{}", free_port());
         let (dir, libraries) = (kdc.dir.path().display(), libraries("usr/lib"));
         let config = format!(
             "[libdefaults]\ndefault_realm = SHOP\nudp_preference_limit = 1\ndns_lookup_kdc = false\n\
@@ -41,9 +41,8 @@ impl Kdc {
         for user in users {
             kdc.add(user, user);
         }
-        drop(reserved);
-        kdc.process = Some(kdc.command("sbin/krb5kdc").arg("-n").stderr(Stdio::null()).spawn().unwrap());
-        until("the KDC listens", || TcpStream::connect(address).is_ok());
+        kdc.process = Some(Process::spawn("the KDC", kdc.command("sbin/krb5kdc").arg("-n")));
+        until("the KDC listens", || TcpStream::connect(&address).is_ok());
         kdc
     }
 
@@ -92,13 +91,4 @@ impl Kdc {
 
 fn libraries(folder: &str) -> String {
     format!("{}/krb5/{folder}/{}-linux-gnu", tools().display(), std::env::consts::ARCH)
-}
-
-impl Drop for Kdc {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            _ = process.kill();
-            _ = process.wait();
-        }
-    }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::cluster::{SASL, login};
-use crate::kdc::{Kdc, tools};
-use crate::node::{AUTHORIZER, Node, PATIENCE, fails, milena, nodes, printed, until};
+use super::cluster::{SASL, login};
+use super::kdc::{Kdc, tools};
+use super::node::{AUTHORIZER, Node, PATIENCE, fails, milena, nodes, printed, until};
 
 const REFUSED: &str = "invalid credentials with SASL mechanism GSSAPI";
 const FROM_CACHE: &str = "sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true;";

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::node::{ADMIN, AUTHORIZER, MUTUAL, PATIENCE, STORES, fails, nodes};
+use super::node::{ADMIN, AUTHORIZER, MUTUAL, PATIENCE, STORES, fails, nodes};
 
 const LIST: &str = "topics --list";
 
@@ -26,7 +26,7 @@ fn the_certificate_decides_who_a_client_is() {
         node.logs(reason);
         fails(node.leader(client), "SSL handshake failed");
     }
-    crate::node::until("a subject that no rule maps", || {
+    super::node::until("a subject that no rule maps", || {
         node.tool("ssl.keystore.location=v1.pem | default.api.timeout.ms=500", LIST).unwrap_err();
         node.log().contains("No rules apply to CN=localhost")
     });
@@ -38,8 +38,8 @@ fn each_listener_of_a_controller_has_its_own_security() {
     let listeners = format!("listeners=OPEN://{},CONTROLLER://{}", node.broker, node.controller);
     let settings = "process.roles=controller | controller.listener.names=OPEN,CONTROLLER | \
                     listener.security.protocol.map=OPEN:PLAINTEXT,CONTROLLER:SASL_SSL,BROKER:SSL";
-    node.start(&[crate::cluster::SASL, settings, &listeners]).serves();
-    fails(node.leader(&crate::cluster::login("wrong")), "Invalid username or password");
+    node.start(&[super::cluster::SASL, settings, &listeners]).serves();
+    fails(node.leader(&super::cluster::login("wrong")), "Invalid username or password");
 }
 
 #[test]

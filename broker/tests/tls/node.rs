@@ -1,17 +1,16 @@
 //! A node with the listeners BROKER and CONTROLLER, and the tools as its clients.
 
-use std::fs::{self, File};
-use std::net::TcpListener;
+use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use milena_controller::METADATA_DIRECTORY;
+pub(crate) use milena_test_nodes::PATIENCE;
+use milena_test_nodes::{Process, free_port};
 use tempfile::{NamedTempFile, TempDir};
 
 /// The working directory of nodes and tools.
 pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata");
-pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
 const TRUST: &str = "ssl.truststore.location=ca.jks | ssl.keystore.type=PEM";
 pub(crate) const MUTUAL: &str = "listener.security.protocol.map=BROKER:SSL,CONTROLLER:SSL | ssl.client.auth=required";
@@ -26,18 +25,17 @@ pub(crate) struct Node {
     pub(crate) settings: String,
     /// The environment of the next start.
     pub(crate) variables: Vec<(&'static str, String)>,
+    process: Option<Process>,
     dir: TempDir,
-    process: Option<Child>,
 }
 
 /// The voters of one cluster, not started yet.
 pub(crate) fn nodes<const COUNT: usize>() -> [Node; COUNT] {
-    // All are bound before one is let go, so that they differ.
-    let sockets: Vec<_> = (0..2 * COUNT).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let address = |index: usize| sockets[index].local_addr().unwrap().to_string();
-    let voters = (0..COUNT).map(|id| format!("{id}@{}", address(id))).collect::<Vec<_>>().join(",");
+    let address = || format!("127.0.0.1:{}", free_port());
+    let controllers = [(); COUNT].map(|()| address());
+    let voters = (0..COUNT).map(|id| format!("{id}@{}", controllers[id])).collect::<Vec<_>>().join(",");
     std::array::from_fn(|id| {
-        let (controller, broker, dir) = (address(id), address(COUNT + id), tempfile::tempdir().unwrap());
+        let (controller, broker, dir) = (controllers[id].clone(), address(), tempfile::tempdir().unwrap());
         let settings = format!(
             "process.roles=broker,controller | node.id={id} | controller.quorum.voters={voters} | log.dirs={}/data | \
              listeners=BROKER://{broker},CONTROLLER://{controller} | controller.listener.names=CONTROLLER | \
@@ -52,11 +50,9 @@ impl Node {
     /// Later settings replace earlier ones. A `|` separates two of them.
     pub(crate) fn start(&mut self, settings: &[&str]) -> &Self {
         self.kill();
-        let file = self.file(settings);
-        let log = File::create(self.dir.path().join("log")).unwrap();
-        let variables = self.variables.clone();
-        self.process =
-            Some(milena().arg(file).envs(variables).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        let mut command = milena();
+        command.arg(self.file(settings)).envs(self.variables.clone());
+        self.process = Some(Process::spawn(&self.broker, &mut command));
         self
     }
 
@@ -78,9 +74,8 @@ impl Node {
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
+        if let Some(process) = &mut self.process {
+            process.end("KILL");
         }
     }
 
@@ -90,7 +85,7 @@ impl Node {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
+        self.process.as_ref().map(Process::log).unwrap_or_default()
     }
 
     pub(crate) fn logs(&self, text: &str) {
@@ -104,7 +99,7 @@ impl Node {
     /// The start fails for this reason.
     pub(crate) fn refuses(&mut self, settings: &[&str], reason: &str) {
         self.start(settings).logs(reason);
-        until("the end", || self.process.as_mut().unwrap().try_wait().unwrap().is_some_and(|end| !end.success()));
+        assert_ne!(self.process.as_mut().unwrap().until_ended(), Some(0));
     }
 
     /// Runs a tool against the broker's listener.
@@ -117,16 +112,6 @@ impl Node {
         let at = format!("--bootstrap-controller={}", self.controller);
         let status = tool(&at, client, "metadata-quorum describe --status", "")?;
         Ok(status.split_whitespace().skip_while(|word| *word != "LeaderId:").nth(1).unwrap().parse().unwrap())
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-        #[expect(clippy::print_stderr, reason = "the log tells why the test failed")]
-        if std::thread::panicking() {
-            eprintln!("--- {}\n{}", self.broker, self.log());
-        }
     }
 }
 
@@ -154,16 +139,13 @@ pub(crate) fn fails<T: std::fmt::Debug>(outcome: Result<T, String>, reason: &str
     assert!(printed.contains(reason), "{printed}");
 }
 
-pub(crate) fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
-    let give_up = Instant::now() + PATIENCE;
-    while !has_happened() {
-        assert!(Instant::now() < give_up, "waited in vain for: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+#[track_caller]
+pub(crate) fn until(event: &str, mut has_happened: impl FnMut() -> bool) {
+    milena_test_nodes::until(event, || has_happened().then_some(()));
 }
 
 pub(crate) fn milena() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    command.current_dir(STORES).env_clear();
+    let mut command = crate::support::milena();
+    command.current_dir(STORES);
     command
 }

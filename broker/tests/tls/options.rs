@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpStream;
 
-use crate::node::{MUTUAL, Node, fails, milena, nodes, printed};
+use super::node::{MUTUAL, Node, fails, milena, nodes, printed};
 
 /// Lists the topics with a client certificate and without a key for the truststore.
 fn list(node: &Node, certificate: &str, options: &str) -> Result<String, String> {

@@ -3,8 +3,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::cluster::{SASL, login};
-use crate::node::{ADMIN, MUTUAL, Node, STORES, fails, nodes, until};
+use super::cluster::{SASL, login};
+use super::node::{ADMIN, MUTUAL, Node, STORES, fails, nodes, until};
 
 /// The nodes joined the quorum with the certificate of their file, so none started once that had expired.
 #[test]
