@@ -376,6 +376,15 @@ impl Nodes {
     }
 }
 
+impl Drop for Nodes {
+    /// Shows all logs before any node is killed. Otherwise they would tell of that death.
+    fn drop(&mut self) {
+        for node in self.by_id.values_mut() {
+            node.ended.iter_mut().chain(&mut node.process).for_each(Process::show_after_failure);
+        }
+    }
+}
+
 /// Returns [`command_of`] the binary in `MILENA_BIN`.
 pub fn milena() -> Command {
     command_of(std::env::var_os("MILENA_BIN").expect("MILENA_BIN names the binary"))

@@ -22,6 +22,7 @@ pub struct Process {
     child: Child,
     stdout: NamedTempFile,
     stderr: NamedTempFile,
+    is_shown: bool,
 }
 
 impl Process {
@@ -30,7 +31,7 @@ impl Process {
         let [stdout, stderr] = [(); 2].map(|()| NamedTempFile::new().expect("a temporary file"));
         let writer = |file: &NamedTempFile| file.as_file().try_clone().expect("a second descriptor");
         let child = command.stdout(writer(&stdout)).stderr(writer(&stderr)).spawn().expect("the command starts");
-        Self { name: name.to_owned(), child, stdout, stderr }
+        Self { name: name.to_owned(), child, stdout, stderr, is_shown: false }
     }
 
     /// Returns the process id.
@@ -98,18 +99,24 @@ impl Process {
     pub fn until_ended(&mut self) -> Option<i32> {
         until(&format!("{} ends", self.name), || self.child.try_wait().expect("the process is a child")).code()
     }
-}
 
-impl Drop for Process {
+    /// Prints the end of the log if the test has failed, at most once.
     #[expect(clippy::print_stderr, reason = "the test harness shows this with the failure")]
-    fn drop(&mut self) {
-        if thread::panicking() {
+    pub(crate) fn show_after_failure(&mut self) {
+        if thread::panicking() && !self.is_shown {
+            self.is_shown = true;
             let state = self.child.try_wait().ok().flatten().map_or("running".to_owned(), |end| end.to_string());
             let log = self.log();
             let lines: Vec<&str> = log.lines().collect();
             let end = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
             eprintln!("---- {} ({state})\n{end}", self.name);
         }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.show_after_failure();
         // The process may have ended by itself.
         let _ = self.child.kill();
         let _ = self.child.wait();
