@@ -169,7 +169,7 @@ fn followers_of_an_idle_partition_hear_of_the_leaders_retention() {
     let mut cluster = Cluster::start_with("log.initial.task.delay.ms=86400000\n");
     cluster.stop(1);
     cluster.set(1, "log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100");
-    cluster.launch(1);
+    cluster.start(1);
     cluster.create_topic(&[1, 2]);
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("from 2023");

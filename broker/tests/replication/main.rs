@@ -74,7 +74,8 @@ impl Cluster {
     /// Each broker is in a rack of its own. `keys` are lines of all their files, in which `DIR` stands for the first log dir.
     fn start_with(keys: &str) -> Self {
         let mut cluster = Self::configure(keys);
-        (1..=3).for_each(|id| cluster.launch(id));
+        // A topic that is created while its first replica is still fenced gets another leader.
+        cluster.start_all();
         cluster
     }
 

@@ -24,7 +24,7 @@ impl Cluster {
         let mut cluster = Self::configure(&format!("{KEYS}{keys}"));
         let store = format!("rsm.config.dir={}/store", cluster.dir().display());
         cluster.set_all(&store);
-        (1..=3).for_each(|id| cluster.launch(id));
+        cluster.start_all();
         cluster
     }
 
