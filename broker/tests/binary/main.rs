@@ -20,5 +20,6 @@ mod secured_upgrade;
 #[expect(dead_code, reason = "each test program uses another part of it")]
 #[path = "../support/mod.rs"]
 mod support;
+mod tiered_upgrade;
 #[path = "../tls/main.rs"]
 mod tls;
