@@ -388,13 +388,15 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
     for leads in [false, true] {
         let mut cluster = Cluster::start();
         cluster.create_topic(&[1, 2, 3]);
-        let offsets = ["a", "b", "c"].map(|value| cluster.produce(value));
+        // On a busy machine a Produce may time out and be sent again, so the log may have more than three records.
+        _ = ["a", "b", "c"].map(|value| cluster.produce(value));
         cluster.until_in_sync(&[1, 2, 3]);
+        let written = cluster.read_all();
         cluster.stop(1);
         let segment = cluster.log_of(1, 0).join("00000000000000000000.log");
         let mut bytes = std::fs::read(&segment).unwrap();
         // The value of the first record.
-        let position = bytes.len() / offsets.len() - 2;
+        let position = milena_protocol::record_batch::size_at_start(&bytes).unwrap() - 2;
         bytes[position] ^= 1;
         std::fs::write(&segment, bytes).unwrap();
         cluster.launch(1);
@@ -418,7 +420,7 @@ fn a_replica_with_a_damaged_log_neither_stays_in_sync_nor_leads() {
             let row = ask(&cluster, leader)?;
             (row.preferred_read_replica == -1 && row.records.is_some_and(|records| !records.is_empty())).then_some(())
         });
-        assert_eq!(cluster.read_all().into_keys().collect::<Vec<_>>(), offsets);
+        assert_eq!(cluster.read_all(), written);
 
         cluster.stop(1);
         std::fs::remove_dir_all(cluster.log_of(1, 0)).unwrap();
