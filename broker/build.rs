@@ -1,4 +1,4 @@
-//! Tells the broker whether it is optimised, and gives a release build the name of its commit, for `--version`.
+//! Tells the broker the `opt-level` of its profile, and gives a release build the name of its commit, for `--version`.
 //!
 //! Other builds have no such name: every commit would compile the broker and its tests again.
 

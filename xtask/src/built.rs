@@ -21,8 +21,10 @@ pub(crate) const PLANTED_BUGS: &str = "--features=milena/planted-bugs,milena-sim
 /// The compatibility runner only.
 pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin", "compat"];
 
-/// Makes clippy the compiler of the workspace's crates. One pass then lints and builds them.
-pub(crate) const LINTING: (&str, &str) = ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+/// The variable that makes cargo compile the workspace's crates with `.ci/compiler`.
+pub(crate) fn compiler() -> (&'static str, PathBuf) {
+    ("RUSTC_WORKSPACE_WRAPPER", workspace().join(".ci/compiler"))
+}
 
 /// Makes cargo print messages that [`Built::read`] understands, and errors for people.
 const MESSAGES: &str = "--message-format=json-render-diagnostics";
@@ -48,7 +50,7 @@ impl Built {
     /// The command of a build; its standard output is for [`Built::read`].
     pub(crate) fn command(arguments: &[&str]) -> Command {
         let mut command = cargo(arguments.iter().copied().chain([MESSAGES, "--color=never"]));
-        command.envs([LINTING]);
+        command.envs([compiler()]);
         command
     }
 

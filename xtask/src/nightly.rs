@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    built::{Built, LINTING, PLANTED_BUGS},
+    built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
     parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker, simulator},
     shell::{Outcome, cargo, say},
@@ -50,7 +50,7 @@ pub(crate) fn run() -> Outcome<bool> {
 fn other_builds(gate: &mut Gate) -> Outcome {
     gate.section("documentation and fuzz targets");
     lints_and_documentation(gate);
-    gate.tests(cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]).envs([LINTING]))?;
+    gate.tests(cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]).envs([compiler()]))?;
     let mut lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
     gate.check("lints of the tests with Testcontainers", &mut lints);
     let fuzz = ["build", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"];

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    built::{Built, LINTING, PROGRAMS, TESTS},
+    built::{Built, PROGRAMS, TESTS, compiler},
     gate::{Entry, Gate},
     shell::{Outcome, cargo, output_of, say, workspace},
     side_by_side::{Background, Job},
@@ -57,7 +57,8 @@ const BUILD_OF_PROGRAMS: &str = "build of the programs";
 const BUILD_OF_TESTS: &str = "build of the tests";
 
 /// The test programs that take longest. They begin first, so that none of them runs alone at the end.
-const LONG_TESTS: [&str; 3] = ["broker/console: console", "broker: hostile", "xtask: bench"];
+const LONG_TESTS: [&str; 5] =
+    ["broker: binary", "broker: hostile", "broker/console: console", "broker/storage: storage", "xtask: bench"];
 
 /// Format, lints, the documentation of the code, and the rules of the house.
 pub(crate) fn check() -> Outcome<bool> {
@@ -172,7 +173,7 @@ fn unit_tests(gate: &mut Gate, built: &Built, broker: Option<&PathBuf>) {
     programs.sort_by_key(|program| !LONG_TESTS.contains(&program.name.as_str()));
     let jobs = programs.into_iter().map(|program| {
         let mut command = Command::new(program.path);
-        command.current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir).envs([LINTING]);
+        command.current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir).envs([compiler()]);
         command.env("PROPTEST_RNG_SEED", "1");
         if let Some(broker) = broker {
             command.arg("--include-ignored").env("MILENA_BIN", broker).env("MILENA_TOOLS", Tools::at_default().dir());

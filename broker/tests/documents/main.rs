@@ -37,7 +37,7 @@ fn check_generated(name: &str, page: &str) {
     let difference = written.lines().zip(page.lines()).find(|(written, generated)| written != generated);
     assert!(
         written == page,
-        "{name} is outdated: run UPDATE_DOCS=1 cargo test -p milena --test documents\n{difference:#?}"
+        "{name} is outdated: run UPDATE_DOCS=1 cargo test -p milena --test house documents\n{difference:#?}"
     );
 }
 

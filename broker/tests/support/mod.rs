@@ -12,6 +12,8 @@ use milena::{Broker, StartError};
 use milena_storage::disk::Disk;
 use milena_test_nodes::{Nodes, PATIENCE, Voters, command_of, until};
 use tokio::runtime::Runtime;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::client::Client;
@@ -40,7 +42,8 @@ pub(crate) fn lone_node(properties: &str) -> Nodes {
 
 /// Sends the logs of nodes inside this process to the output of their tests, which a failure shows.
 pub(crate) fn capture_logs() {
-    let log = tracing_subscriber::fmt().with_env_filter("info,openraft=off").with_test_writer().finish();
+    let log =
+        tracing_subscriber::fmt().with_test_writer().finish().with("info,openraft=off".parse::<Targets>().unwrap());
     // Only the first call in a process succeeds.
     let _ = log.try_init();
 }

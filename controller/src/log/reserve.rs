@@ -107,12 +107,12 @@ impl Reserve {
 
 /// Bytes that no file system makes smaller.
 fn incompressible() -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
+    let (mut state, mut bytes) = (0x9e37_79b9_7f4a_7c15_u64, Vec::with_capacity(RESERVE_BYTES as usize));
+    for _ in 0..RESERVE_BYTES / 8 {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        state.to_le_bytes()
-    };
-    (0..RESERVE_BYTES / 8).flat_map(|_| next()).collect()
+        bytes.extend_from_slice(&state.to_le_bytes());
+    }
+    bytes
 }
