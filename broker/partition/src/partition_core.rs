@@ -107,7 +107,7 @@ impl PartitionCore {
     /// What must hold after every event.
     ///
     /// # Errors
-    /// The caller must fail the partition before it publishes.
+    /// The caller must call [`PartitionCore::on_broken`] before it publishes.
     pub fn check_order(&self) -> Result<(), BrokenInvariant> {
         let LogPosition { log_start_offset: start, log_end_offset: end, flushed, .. } = self.log;
         let (high_watermark, cleaned) = (self.high_watermark, self.cleaned_everywhere);
@@ -218,6 +218,12 @@ impl PartitionCore {
         if !matches!(self.role, Role::Stopped | Role::Deleted) {
             self.role = Role::Failed;
         }
+    }
+
+    /// [`PartitionCore::check_order`] has failed. The high watermark returns to the last one that was published.
+    pub fn on_broken(&mut self, high_watermark: Offset) {
+        self.high_watermark = high_watermark.min(self.log.log_end_offset);
+        self.on_failed();
     }
 
     /// This broker stops: it leads no more, and waiting requests are told so.

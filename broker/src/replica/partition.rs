@@ -404,7 +404,7 @@ impl Partition {
             _ => {}
         }
         self.on_log_changed(log);
-        result
+        result.and_then(|info| if self.has_failed_alone() { Err(AppendError::Offline) } else { Ok(info) })
     }
 
     fn note_full(&self, error: &DiskError) {
@@ -523,7 +523,7 @@ impl Partition {
         let decided = self.host.with_context(|context| {
             let mut core = self.core.lock();
             let effects = event(&mut core, context);
-            core.check_order().inspect_err(|_| core.on_failed())?;
+            core.check_order().inspect_err(|_| core.on_broken(self.high_watermark()))?;
             if let Some(high_watermark) = effects.high_watermark {
                 log.on_high_watermark(high_watermark);
             }

@@ -337,7 +337,8 @@ impl Shard for GroupShard {
                 && let Some(before) = self.groups.get(name).filter(|before| before.type_name() == after.type_name())
             {
                 let (from, to) = (before.epoch(), after.epoch());
-                invariant!(to >= from, "the epoch of group {name:?} falls from {from} to {to}");
+                // A generation wraps around.
+                invariant!(to.wrapping_sub(from) >= 0, "the epoch of group {name:?} falls from {from} to {to}");
             }
         }
         Ok(())

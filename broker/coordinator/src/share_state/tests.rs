@@ -119,7 +119,7 @@ fn older_epochs_are_fenced_and_so_is_minus_one() {
 
 #[test]
 fn a_decision_that_undoes_something_breaks_an_invariant() {
-    milena_protocol::invariant::return_errors_on_this_thread();
+    invariant::return_errors_on_this_thread();
     let mut states = states();
     ask(&mut states, 0, initialize(5, 10)).unwrap();
     let (key, state) = states.shard.states.first_key_value().unwrap();

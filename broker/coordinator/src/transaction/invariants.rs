@@ -28,11 +28,12 @@ fn check_change(
 ) -> Result<(), BrokenInvariant> {
     let state = |value: &TransactionLogValue| TransactionState::from_id(value.transaction_status);
     let (from, to) = (state(before), after.and_then(state));
+    let has_partitions = before.transaction_partitions.as_ref().is_some_and(|partitions| !partitions.is_empty());
     let is_allowed = match (from, to) {
-        // A decided transaction keeps its result, and none completes without a decision.
+        // A decided transaction keeps its result. One that needs markers does not complete without a decision.
         (Some(PrepareCommit), _) => matches!(to, Some(PrepareCommit | CompleteCommit)),
         (Some(PrepareAbort), _) => matches!(to, Some(PrepareAbort | CompleteAbort)),
-        (Some(from), Some(to)) if !from.is_idle() => !to.is_idle(),
+        (Some(from), Some(to)) if !from.is_idle() && has_partitions => !to.is_idle(),
         (Some(from), None) => from.is_idle(),
         _ => true,
     };
@@ -52,9 +53,10 @@ mod tests {
     use TransactionState::{Empty, Ongoing};
 
     fn holds(history: &[Option<(TransactionState, i16)>]) -> bool {
-        milena_protocol::invariant::return_errors_on_this_thread();
+        invariant::return_errors_on_this_thread();
         let value = |(state, producer_epoch): (TransactionState, i16)| TransactionLogValue {
             transaction_status: state.id(),
+            transaction_partitions: Some([("t".into(), [0].into())].into()),
             ..TransactionLogValue::initial(ProducerIdAndEpoch { producer_id: 1, producer_epoch }, 1, 2, 0)
         };
         let records = history.iter().map(|it| TransactionRecord { transactional_id: "t".into(), value: it.map(value) });

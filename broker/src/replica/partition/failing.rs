@@ -28,7 +28,7 @@ impl Partition {
         self.fail_alone(damage)
     }
 
-    /// A bug has shown in the log, its replication, its tier or its coordinator. Nothing more is written, so the bug cannot spread.
+    /// A bug has shown in the log, its replication, its tier or its coordinator. No record is added or removed any more.
     pub fn on_broken_invariant(&self, broken: &BrokenInvariant) -> PartitionError {
         self.fail_alone(broken)
     }
@@ -55,6 +55,7 @@ mod tests {
     use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
     use milena_metadata::decide::Operation;
     use milena_protocol::records::BatchBuilder;
+    use milena_storage::disk::Crash;
     use milena_storage::{AppendOrigin, Disk, SimDisk};
 
     use super::*;
@@ -102,6 +103,7 @@ mod tests {
         broker.shutdown().await;
         assert_eq!(files_of(&disk, dir), files);
 
+        disk.crash(Crash::Process);
         let (broker, [repaired, _]) = start(&disk).await;
         assert_eq!((repaired.log_start_offset(), repaired.reader().log_end_offset()), (0, 1));
         assert!(!repaired.is_offline());

@@ -467,3 +467,20 @@ fn the_clock_of_sessions_and_the_wall_clock_are_not_mixed_up() {
     let driver = Driver::new(2);
     assert_eq!(driver.shard.deadline(), Some(10_000));
 }
+
+/// It needs no marker, so it completes at once. The check of decisions must not take that for a bug.
+#[test]
+fn a_transaction_without_partitions_ends() {
+    let mut driver = Driver::new(0);
+    let producer = driver.init(None).unwrap();
+    let (transactional_id, partitions) = (ID.into(), Default::default());
+    driver.ask(TransactionRequest::AddPartitions {
+        transactional_id,
+        producer,
+        partitions,
+        client_transaction_version: 0,
+    });
+    assert_eq!(driver.state(), "Ongoing");
+    driver.end(producer, Commit, 0).unwrap();
+    assert_eq!(driver.state(), "CompleteCommit");
+}
