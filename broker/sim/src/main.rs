@@ -80,20 +80,26 @@ fn run_all(seeds: std::ops::Range<u64>, last: usize) -> bool {
     true
 }
 
-/// Whether one of the seeds finds the bug.
-fn find(planted: Planted, mut seeds: std::ops::Range<u64>, last: usize) -> bool {
-    let found = seeds.find_map(|seed| run(seed, Some(planted)).err().map(|failure| (seed, failure)));
-    match found {
-        Some((seed, failure)) if last == 0 => {
-            println!("{planted:?}: found by seed {seed}, invariant {}: {}", failure.invariant, failure.violation);
+/// Whether one of the seeds finds the bug: by an invariant of the simulator, or by one that the broker itself checks.
+fn find(planted: Planted, seeds: std::ops::Range<u64>, last: usize) -> bool {
+    for seed in seeds {
+        match panic::catch_unwind(|| run(seed, Some(planted))) {
+            Ok(Ok(_)) => continue,
+            Ok(Err(failure)) if last == 0 => {
+                println!("{planted:?}: found by seed {seed}, invariant {}: {}", failure.invariant, failure.violation);
+            }
+            Ok(Err(failure)) => show(seed, Some(planted), &failure, last),
+            Err(panic) => {
+                match panic.downcast_ref::<String>().filter(|text| text.starts_with("an invariant is broken")) {
+                    Some(text) => println!("{planted:?}: found by seed {seed}, {text}"),
+                    None => panic::resume_unwind(panic),
+                }
+            }
         }
-        Some((seed, failure)) => show(seed, Some(planted), &failure, last),
-        None => {
-            println!("{planted:?}: not found");
-            return false;
-        }
+        return true;
     }
-    true
+    println!("{planted:?}: not found");
+    false
 }
 
 fn show(seed: u64, planted: Option<Planted>, failure: &Failure, last: usize) {
