@@ -11,7 +11,7 @@ use crate::{Outcome, print_line};
 /// Each test runs a cluster.
 const JOBS: usize = 3;
 
-/// Runs the tests that have `only` in their names; true if all pass.
+/// Runs the tests that have a part of `only` in their names, with commas between the parts; true if all pass.
 pub(crate) fn run<T: Sync>(
     suite: &str,
     tests: &[(&str, T)],
@@ -29,7 +29,10 @@ pub(crate) fn run_with<T: Sync>(
     only: Option<&str>,
     test: impl Fn(&str, &T) -> Outcome + Sync,
 ) -> bool {
-    let chosen: Vec<_> = tests.iter().filter(|(name, _)| only.is_none_or(|part| name.contains(part))).collect();
+    let chosen: Vec<_> = tests
+        .iter()
+        .filter(|(name, _)| only.is_none_or(|parts| parts.split(',').any(|part| name.contains(part))))
+        .collect();
     print_line(&format!("\nrunning {} tests", chosen.len()));
     let passes = |(name, input): &(&str, T)| {
         let outcome = test(name, input);

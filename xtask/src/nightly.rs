@@ -11,13 +11,17 @@ use crate::{
     gate::{Entry, Gate},
     parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker, simulator},
     shell::{Outcome, cargo, say},
-    test::{compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate},
+    test::{compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs},
     tools::Tools,
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`.
-const CLUSTERS: [&str; 11] = [
+const CLUSTERS: [&str; 15] = [
+    "run",
+    "run --own-tools",
+    "guides",
     "run --three-nodes",
+    "zookeeper",
     "moving --all",
     "moving --planted",
     "cluster-faults --rounds 24",
@@ -30,7 +34,8 @@ const CLUSTERS: [&str; 11] = [
     "distant --seconds 120",
 ];
 /// Not beside [`CLUSTERS`], as in the gate.
-const DISKS: [&str; 4] = ["faults --rounds 10", "planted", "crash-groups --rounds 50", "crash --rounds 100"];
+const DISKS: [&str; 5] =
+    ["faults --rounds 10", "planted", "full-cluster", "crash-groups --rounds 50", "crash --rounds 100"];
 /// The simulators, and how many new seeds each gets.
 const SIMULATIONS: [(&str, u64); 2] = [("simulate", 5_000), ("simulate-nodes", 100)];
 
@@ -80,6 +85,8 @@ fn long_runs(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
     let compat = built.program("compat")?;
     let jobs =
         |list: &[&str]| list.iter().map(|words| job(words, compat_command(&compat, dist, words.split(' ')))).collect();
+    gate.section("all unit and property tests, with new seeds");
+    gate.tests_side_by_side(test_jobs(built, Some(dist), &[], None), 3, Entry::Program);
     gate.section("long runs on clusters");
     gate.tests_side_by_side(jobs(&CLUSTERS), 2, Entry::Test);
     gate.section("long runs with crashes and disk trouble");

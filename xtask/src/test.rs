@@ -3,13 +3,10 @@
 //! The gate compiles the workspace twice, as programs and as tests, both times with assertions and with clippy as the compiler.
 //! The second build takes the CPU time that the tests of the programs leave.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{path::Path, process::Command};
 
 use crate::{
-    built::{Built, PROGRAMS, TESTS, compiler},
+    built::{Built, PROGRAMS, TESTS},
     gate::{Entry, Gate},
     shell::{Outcome, cargo, output_of, say, workspace},
     side_by_side::{Background, Job},
@@ -19,14 +16,14 @@ use crate::{
 /// The samples of the tests with real processes: names, and arguments of `compat`. The longest of a list come first.
 /// Their seeds are fixed; `--all` draws new ones.
 const CLUSTERS: [(&str, &str); 11] = [
-    ("three nodes that break", "cluster-faults --seed 1 --rounds 4"),
-    ("from Apache Kafka and back", "moving"),
+    ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
+    ("compacted tables on nodes that break", "cluster-faults --tables --seed 1 --faults 1"),
     ("guides", "guides"),
+    ("tiered storage with an S3 server", "tiering --seed 1"),
+    ("from Apache Kafka and back", "moving"),
+    ("meetings in ZooKeeper", "zookeeper --only id-twice,file-with-replicas,killed-while-forming,secured,local-roster"),
+    ("copiers while the internal topics move", "copiers --seed 1 --reassignments 4"),
     ("two waves of the soak", "soak"),
-    ("compacted tables on nodes that break", "cluster-faults --tables --seed 1"),
-    ("meetings in ZooKeeper", "zookeeper"),
-    ("tiered storage with an S3 server", "tiering"),
-    ("copiers while the internal topics move", "copiers"),
     ("Streams in a streams group on a node that is killed", "streams-failover"),
     ("share consumers on nodes that are killed", "share-failover"),
     ("three distant nodes", "distant --seconds 10"),
@@ -35,17 +32,22 @@ const CLUSTERS: [(&str, &str); 11] = [
 const DISKS: [(&str, &str); 5] = [
     ("disk trouble", "faults --seed 1 --rounds 3"),
     ("planted bugs", "planted"),
+    ("cures for three full disks", "full-cluster --only retention.bytes,enlarge"),
     ("kill -9 of groups and transactions", "crash-groups --seed 1 --rounds 10"),
-    ("cures for three full disks", "full-cluster"),
-    ("kill -9 under load", "crash --seed 1 --rounds 20"),
+    ("kill -9 under load", "crash --seed 1 --rounds 30"),
 ];
 
-/// What the gate leaves out on three nodes, because it takes long: clients of other releases than today's.
-const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash/3,logstash/4.3.1-,telegraf-to,4.4.0";
+/// What the gate leaves out on three nodes: clients of other releases than today's, and programs that take long to start.
+/// Milena's tools stand in for Kafka's there.
+const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash,telegraf,4.4.0,\
+    kafkajs,cli/,streams/word-count,connect/standalone";
+
+/// The gate leaves out the tests whose names contain this.
+const NIGHTLY: &str = "nightly_";
 
 /// The samples of the simulators: names, programs and arguments. A search for a planted bug ends at the seed that finds it.
 const SIMULATIONS: [(&str, &str, &str); 4] = [
-    ("simulated replication", "simulate", "--seeds 100"),
+    ("simulated replication", "simulate", "--seeds 200"),
     ("simulated replication with planted bugs", "simulate", "--seeds 1000 --planted all"),
     ("simulated nodes", "simulate-nodes", "--seeds 10"),
     ("simulated nodes with planted bugs", "simulate-nodes", "--seeds 60 --planted"),
@@ -58,7 +60,7 @@ const BUILD_OF_TESTS: &str = "build of the tests";
 
 /// The test programs that take longest. They begin first, so that none of them runs alone at the end.
 const LONG_TESTS: [&str; 5] =
-    ["broker: binary", "broker: hostile", "broker/console: console", "broker/storage: storage", "xtask: bench"];
+    ["broker: binary", "broker: hostile", "broker/console: console", "broker/storage: storage", "broker: in_process"];
 
 /// Format, lints, the documentation of the code, and the rules of the house.
 pub(crate) fn check() -> Outcome<bool> {
@@ -114,6 +116,7 @@ pub(crate) fn run_gate(gate: &mut Gate) -> Outcome<Option<Built>> {
     gate.section("compatibility tests: Milena's command line tools print what Kafka's do");
     gate.tests(&mut compat("run --own-tools"))?;
     gate.section("compatibility tests on three nodes");
+    gate.tests(&mut compat("run --three-nodes --own-tools"))?;
     gate.tests(&mut compat(&format!("run --three-nodes --skip {NOT_ON_THREE_NODES}")))?;
     gate.section("three nodes that break, ZooKeeper and the guides");
     gate.tests_side_by_side(jobs(&CLUSTERS), 3, Entry::Test);
@@ -167,20 +170,25 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
 }
 
 /// With a broker, also the tests that need more than a Rust toolchain.
-fn unit_tests(gate: &mut Gate, built: &Built, broker: Option<&PathBuf>) {
+fn unit_tests(gate: &mut Gate, built: &Built, broker: Option<&Path>) {
     gate.section("unit, property and recovery tests");
+    gate.tests_side_by_side(test_jobs(built, broker, &["--skip", NIGHTLY], Some("1")), 3, Entry::Program);
+}
+
+/// A job for each test program. Without a seed, property tests draw their own.
+pub(crate) fn test_jobs(built: &Built, broker: Option<&Path>, arguments: &[&str], seed: Option<&str>) -> Vec<Job> {
     let mut programs = built.test_programs();
     programs.sort_by_key(|program| !LONG_TESTS.contains(&program.name.as_str()));
     let jobs = programs.into_iter().map(|program| {
         let mut command = Command::new(program.path);
-        command.current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir).envs([compiler()]);
-        command.env("PROPTEST_RNG_SEED", "1");
+        command.args(arguments).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
+        command.envs(seed.map(|seed| ("PROPTEST_RNG_SEED", seed)));
         if let Some(broker) = broker {
             command.arg("--include-ignored").env("MILENA_BIN", broker).env("MILENA_TOOLS", Tools::at_default().dir());
         }
         job(&program.name, command)
     });
-    gate.tests_side_by_side(jobs.collect(), 3, Entry::Program);
+    jobs.collect()
 }
 
 /// The command that runs `compat` on this broker.

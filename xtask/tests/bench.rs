@@ -1,5 +1,7 @@
 //! `cargo xtask bench` works: a smoke run reads the workloads. No figure is judged.
 
+#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
+
 use std::{fs, path::Path, process::Command};
 
 use serde_json::Value;
@@ -29,18 +31,33 @@ const WORKLOADS: [&str; 20] = [
 /// These start brokers of their own, and a smoke run leaves Kafka out.
 const ON_MILENA_ONLY: &str = "W20 W-TLS W-TLS/fetch W40 W40/java W41 W42 W42/10000 W45/lz4 W45/zstd W46";
 
-#[test]
-#[ignore = "needs `MILENA_BIN`, a JVM and Apache Kafka: part of the full run"]
-fn a_smoke_run_reads_every_workload_on_both_brokers() {
-    let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(["bench", "--quick"]).output().unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
+/// Runs the benchmark. Returns its output, and the rows of its JSON file.
+fn smoke_run(options: &[&str]) -> (String, Vec<Value>) {
+    let output = Command::new(env!("CARGO_BIN_EXE_xtask")).args(["bench", "--quick"]).args(options).output().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
 
     let file =
         stdout.lines().rev().find_map(|line| line.split("; ").find(|part| part.starts_with("target/bench/"))).unwrap();
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let report: Value = serde_json::from_slice(&fs::read(workspace.join(file)).unwrap()).unwrap();
-    let rows = report["results"].as_array().unwrap();
+    (stdout, report["results"].as_array().unwrap().clone())
+}
+
+#[test]
+#[ignore = "needs `MILENA_BIN` and a C compiler"]
+fn a_sample_of_the_workloads_is_read_on_milena() {
+    let sample = ["W1", "W6", "W14", "W22/848/1", "W41"];
+    let (_, rows) = smoke_run(&["--milena-only", "--only", &sample.join(",")]);
+    for workload in sample {
+        assert!(rows.iter().any(|row| row["workload"] == workload && row["milena"]["median"].is_f64()), "{workload}");
+    }
+}
+
+#[test]
+#[ignore = "needs `MILENA_BIN`, a JVM and Apache Kafka"]
+fn nightly_a_smoke_run_reads_every_workload_on_both_brokers() {
+    let (stdout, rows) = smoke_run(&[]);
     for workload in WORKLOADS {
         let has =
             |contender: &str| rows.iter().any(|row| row["workload"] == workload && row[contender]["median"].is_f64());

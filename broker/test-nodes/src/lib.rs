@@ -7,7 +7,7 @@
 //! logs if the test has failed.
 //!
 //! The binary is the one in `MILENA_BIN`, unless the test calls [`Nodes::with_binary`]. Mark a test that needs
-//! `MILENA_BIN` `#[ignore]`: the gate runs it with the release binary.
+//! `MILENA_BIN` `#[ignore]`: the gate names the binary.
 
 mod ports;
 mod process;

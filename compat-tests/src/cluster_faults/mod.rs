@@ -92,6 +92,9 @@ pub(crate) struct Options {
     /// Also with transactions on topics with compaction and retention, whose replicas must equal a model.
     #[arg(long)]
     tables: bool,
+    /// At most so many faults in a round, instead of two or three.
+    #[arg(long, default_value_t = FAULTS.end)]
+    faults: usize,
     /// Run the round with this seed in this very process. Some clients of a round never end.
     #[arg(long, hide = true)]
     round: Option<u64>,
@@ -130,7 +133,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         round.args(["--pdeathsig", "KILL", "--"]).args(may_be_apart.then_some(APART).into_iter().flatten());
         round.arg(std::env::current_exe()?).args(["cluster-faults", "--round", &progress.next_seed.to_string()]);
         round.args(may_be_apart.then_some("--apart")).args(options.groups.then_some("--groups"));
-        round.args(options.tables.then_some("--tables"));
+        round.args(options.tables.then_some("--tables")).args(["--faults", &options.faults.to_string()]);
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
     }
@@ -177,7 +180,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     };
     let outcome = clients.and_then(|clients| {
         let tables = options.tables.then(|| Tables::start(&nodes, tools, &mut random)).transpose()?;
-        live(&mut nodes, &network, clients, tables, first, &mut random, story)
+        live(&mut nodes, &network, clients, tables, (first, options.faults), &mut random, story)
     });
     keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}"))
 }
@@ -198,13 +201,13 @@ fn live(
     network: &Network,
     mut clients: Clients,
     mut tables: Option<Tables>,
-    first: Fault,
+    (first, faults_max): (Fault, usize),
     random: &mut SmallRng,
     story: &mut Vec<String>,
 ) -> Outcome {
     let mut first = first.is_possible(nodes, network).then_some(first);
     let mut errors = LoggedErrors::default();
-    for _ in 0..random.random_range(FAULTS) {
+    for _ in 0..random.random_range(FAULTS).min(faults_max) {
         thread::sleep(Duration::from_millis(random.random_range(0..1_000)));
         let fault = first.take().unwrap_or_else(|| Fault::choose(random, nodes, network));
         story.extend(changes::make(nodes, clients.topics(), random)?.map(str::to_owned));

@@ -71,6 +71,7 @@ const TRIMMED: &str = "metadata.log.segment.ms=2000\n\
 
 /// The gate runs the first one.
 const CASES: &[(&str, Case)] = &[
+    ("one-node-4.3", (Start::New(Layout { roles: ONE, ..USUAL }), trips::round_trip)),
     ("round-trip-4.3", (Start::New(USUAL), trips::round_trip)),
     ("round-trip-3.9-with-streams", (Start::New(Layout { release: V3_9_1, ..USUAL }), trips::with_streams)),
     ("round-trip-3.3", (Start::New(Layout { release: V3_3_2, roles: ONE, ..USUAL }), trips::round_trip)),
