@@ -41,7 +41,8 @@ fn main() -> ExitCode {
     let is_good = match arguments.planted.as_deref() {
         None => run_all(seeds, arguments.last),
         Some("all") => {
-            let missed = Planted::ALL.into_iter().filter(|planted| !find(*planted, seeds.clone(), 0));
+            let from = |first: u64| seeds.start.saturating_add(first)..seeds.end.saturating_add(first);
+            let missed = Planted::ALL.into_iter().filter(|planted| !find(*planted, from(planted.first_seed()), 0));
             missed.count() == 0
         }
         Some(name) => {

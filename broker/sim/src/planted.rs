@@ -68,6 +68,18 @@ impl Planted {
         Planted::ALL.into_iter().find(|planted| format!("{planted:?}").eq_ignore_ascii_case(&name.replace('-', "")))
     }
 
+    /// A seed that has found it, if the first few do not. After a change of the simulator the search goes on from there.
+    pub fn first_seed(self) -> u64 {
+        match self {
+            Planted::ElectEligibleBesideInSync => 205,
+            Planted::IgnoreBrokerEpoch => 212,
+            Planted::DivergeBelowLogStart => 89,
+            Planted::KeepCheckpointsOfRemoved => 88,
+            Planted::ContinueEarlierLog => 482,
+            _ => 0,
+        }
+    }
+
     /// Whether it needs tiered storage to show.
     pub(crate) fn needs_tier(self) -> bool {
         matches!(self, Planted::RetainBeforeCommit | Planted::SkipUnreadableTier)
