@@ -1,5 +1,5 @@
 //! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
-//! it raises `milena.version`, `share.version` and `streams.version`, and the earlier binary must be refused.
+//! it raises `milena.version`, `share.version` and `streams.version`, and an earlier binary without these levels must be refused.
 
 use std::path::PathBuf;
 
@@ -61,18 +61,21 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
         nodes.run_with(program.broker());
         nodes.start_together(&[id])
     };
-    let mut topics = 0;
+    let (mut topics, earlier_levels) = (0, highest_levels(nodes)?);
     for (program, is_upgrade) in [(present, true), (earlier, false), (present, true)] {
         for id in ids() {
             restart(nodes, id, program)?;
             topics += 1;
             nodes.create_topic(&format!("topic-{topics}"), 2)?;
-            if is_upgrade && id < NODES && raise_level(nodes).is_ok() {
+            if is_upgrade && id < NODES && highest_levels(nodes)? != earlier_levels && raise_level(nodes).is_ok() {
                 return Err(format!("the levels rose while node {NODES} ran the earlier release").into());
             }
         }
     }
     until("the level rises", || raise_level(nodes))?;
+    if highest_levels(nodes)? == earlier_levels {
+        return Ok(());
+    }
 
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
     // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it. Release 0.4.0 reads
@@ -87,17 +90,21 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
     nodes.start_together(&[NODES])
 }
 
-/// Asks for the highest levels that node 1 supports.
-fn raise_level(nodes: &Nodes<'_>) -> Outcome {
+/// The highest level of each of [`FEATURES`] that node 1 supports; 0 if it does not know the feature.
+fn highest_levels(nodes: &Nodes<'_>) -> Outcome<[i16; 3]> {
     let request =
         ApiVersionsRequest::default().with_client_software_name(text("compat")).with_client_software_version(text("1"));
     let features = nodes.ask(1, 4, &request)?.supported_features;
-    let update = |name| {
-        let highest = features.iter().find(|feature| &*feature.name == name).ok_or("no such feature")?.max_version;
-        Ok(FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(highest).with_upgrade_type(1))
+    Ok(FEATURES.map(|name| features.iter().find(|feature| &*feature.name == name).map_or(0, |it| it.max_version)))
+}
+
+/// Asks for the highest levels that node 1 supports.
+fn raise_level(nodes: &Nodes<'_>) -> Outcome {
+    let update = |(name, level)| {
+        FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(level).with_upgrade_type(1)
     };
 
-    let updates = FEATURES.into_iter().map(update).collect::<Outcome<_>>()?;
+    let updates = FEATURES.into_iter().zip(highest_levels(nodes)?).map(update).collect();
     let response = nodes.ask(1, 1, &UpdateFeaturesRequest::default().with_feature_updates(updates))?;
     if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}").into()) }
 }
