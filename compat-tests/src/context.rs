@@ -447,7 +447,17 @@ pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Outcome<(i32
     // A program may end before it has read everything.
     let _ = writer.join();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Ok((output.status.code().unwrap_or(-1), text(&output.stdout), text(&output.stderr)))
+    let stderr = text(&output.stderr);
+    Ok((exit_code(output.status.code(), &stderr), text(&output.stdout), stderr))
+}
+
+/// The exit code of a program, or -1 if a signal ended it.
+///
+/// After a fatal error kcat calls `exit(1)` while its threads still use OpenSSL. OpenSSL's exit handler frees what they use, so
+/// now and then kcat crashes on its way out, against any server. Its last words say what it had decided.
+fn exit_code(code: Option<i32>, stderr: &str) -> i32 {
+    let kcat_gave_up = stderr.lines().any(|line| line.starts_with("% ERROR: ") && line.ends_with(": terminating"));
+    code.unwrap_or(if kcat_gave_up { 1 } else { -1 })
 }
 
 /// An id as Kafka prints it.
