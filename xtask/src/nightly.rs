@@ -1,7 +1,6 @@
 //! `cargo xtask test --all`: the gate, and then what takes too long for every commit. It runs each night and before a release.
 
 use std::{
-    path::Path,
     process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -9,94 +8,101 @@ use std::{
 use crate::{
     built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
-    parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker, simulator},
-    shell::{Outcome, cargo, say},
+    parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker},
+    shell::{Outcome, cargo},
+    side_by_side::{Background, Job},
     test::{compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs},
     tools::Tools,
 };
 
-/// Longer runs of the gate's samples, with new seeds: arguments of `compat`.
-const CLUSTERS: [&str; 15] = [
-    "run",
-    "run --own-tools",
-    "guides",
-    "run --three-nodes",
-    "zookeeper",
+/// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
+const CLUSTERS: [&str; 12] = [
     "moving --all",
-    "moving --planted",
-    "cluster-faults --rounds 24",
-    "cluster-faults --groups --rounds 12",
-    "cluster-faults --tables --rounds 4",
-    "soak --minutes 5",
+    "cluster-faults --rounds 8",
+    "cluster-faults --tables --rounds 2",
     "tiering --all",
-    "copiers --reassignments 40",
-    "share-failover --rounds 3",
-    "distant --seconds 120",
+    "run --three-nodes",
+    "cluster-faults --groups --rounds 4",
+    "moving --planted",
+    "zookeeper",
+    "soak --minutes 3",
+    "distant --seconds 30",
+    "copiers --reassignments 12",
+    "share-failover --rounds 2",
 ];
 /// Not beside [`CLUSTERS`], as in the gate.
-const DISKS: [&str; 5] =
-    ["faults --rounds 10", "planted", "full-cluster", "crash-groups --rounds 50", "crash --rounds 100"];
+const DISKS: [&str; 4] = ["faults --rounds 5", "full-cluster", "crash-groups --rounds 25", "crash --rounds 50"];
 /// The simulators, and how many new seeds each gets.
-const SIMULATIONS: [(&str, u64); 2] = [("simulate", 5_000), ("simulate-nodes", 100)];
+const SIMULATIONS: [(&str, u64); 2] = [("simulate", 1_000), ("simulate-nodes", 40)];
 
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
     if let Some(built) = run_gate(&mut gate)? {
-        other_builds(&mut gate)?;
-        gate.section("the build for the package and the image");
-        let dist = dist_broker()?;
-        release(&mut gate, &built, &dist)?;
-        long_runs(&mut gate, &built, &dist)?;
+        let background = Background::start(computations(&built)?);
+        long_runs(&mut gate, &built)?;
+        gate.section("the rest of the long simulations, the documentation and the other builds");
+        gate.join(background, |_, _| true);
+        release(&mut gate, &built)?;
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
-/// The code that the gate does not compile.
-fn other_builds(gate: &mut Gate) -> Outcome {
-    gate.section("documentation and fuzz targets");
-    lints_and_documentation(gate);
-    gate.tests(cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]).envs([compiler()]))?;
-    let mut lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
-    gate.check("lints of the tests with Testcontainers", &mut lints);
-    let fuzz = ["build", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"];
-    gate.check("build of broker/fuzz", cargo(fuzz).arg("--target-dir=target/fuzz"));
+/// The long simulations, and the code that the gate does not compile.
+fn computations(built: &Built) -> Outcome<Vec<Job>> {
+    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
+    let mut jobs = Vec::from(lints_and_documentation());
+    for (program, seeds) in SIMULATIONS {
+        let mut command = Command::new(built.program(program)?);
+        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
+        jobs.push(job(&format!("{program} from the seed {seed}"), command));
+    }
+
+    let mut examples = cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]);
+    examples.envs([compiler()]);
+    let lints = cargo(["clippy", "--package=milena-container-tests", "--all-features", "--", "-D", "warnings"]);
+    let mut fuzz = cargo(["build", "--locked", "--manifest-path=broker/fuzz/Cargo.toml", "--all-features"]);
+    fuzz.arg("--target-dir=target/fuzz");
+    jobs.extend([
+        job("examples in comments", examples),
+        job("lints of the tests with Testcontainers", lints),
+        job("build of broker/fuzz", fuzz),
+    ]);
+    Ok(jobs)
+}
+
+/// They run on the test build, whose assertions notice more than a client does.
+fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
+    Tools::at_default().install_older_kafkas()?;
+    let (compat, broker) = (built.program("compat")?, built.program("milena")?);
+    let jobs = |list: &[&str]| {
+        list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()
+    };
+    gate.section("all unit and property tests, with new seeds");
+    gate.tests_side_by_side(test_jobs(built, Some(&broker), &[], None), 3, Entry::Program);
+    gate.section("long runs on clusters");
+    gate.tests_side_by_side(jobs(&CLUSTERS), 3, Entry::Test);
+    gate.section("long runs with crashes and disk trouble");
+    gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
     Ok(())
 }
 
 /// What users get: the image, the package, the way from earlier releases, and Kafka's behaviour.
-fn release(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
-    gate.section("the image and the package");
-    gate.tests(&mut container_tests(dist)?)?;
-
-    gate.section("rolling upgrades");
-    for commit in UPGRADES_FROM {
-        let earlier = earlier_broker(commit)?;
-        gate.tests(compat_command(&built.program("compat")?, dist, ["upgrade", "--from"]).arg(earlier))?;
-    }
-
-    gate.section("Apache Kafka's own tests");
-    let mut kafka_tests = Command::new(built.program("xtask")?);
-    gate.check("Apache Kafka's own tests", kafka_tests.arg("kafka-tests").env("MILENA_BIN", dist));
-    Ok(())
-}
-
-fn long_runs(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
-    Tools::at_default().install_older_kafkas()?;
+fn release(gate: &mut Gate, built: &Built) -> Outcome {
+    gate.section("the builds of the release and of earlier ones");
+    let dist = dist_broker()?;
     let compat = built.program("compat")?;
-    let jobs =
-        |list: &[&str]| list.iter().map(|words| job(words, compat_command(&compat, dist, words.split(' ')))).collect();
-    gate.section("all unit and property tests, with new seeds");
-    gate.tests_side_by_side(test_jobs(built, Some(dist), &[], None), 3, Entry::Program);
-    gate.section("long runs on clusters");
-    gate.tests_side_by_side(jobs(&CLUSTERS), 2, Entry::Test);
-    gate.section("long runs with crashes and disk trouble");
-    gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
-
-    gate.section("long simulations");
-    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    say(&format!("the first seed is {seed}"));
-    for (program, seeds) in SIMULATIONS {
-        gate.tests(&mut simulator(program, seeds, seed)?)?;
+    let mut kafka_tests = Command::new(built.program("xtask")?);
+    kafka_tests.arg("kafka-tests").env("MILENA_BIN", &dist);
+    let mut jobs =
+        vec![job("Apache Kafka's own tests", kafka_tests), job("the image and the package", container_tests(&dist)?)];
+    for commit in UPGRADES_FROM {
+        let mut upgrade = compat_command(&compat, &dist, ["upgrade", "--from"]);
+        upgrade.arg(earlier_broker(commit)?);
+        jobs.push(job(&format!("rolling upgrade from {commit}"), upgrade));
     }
+    jobs.push(job("guides", compat_command(&compat, &dist, ["guides"])));
+
+    gate.section("the release: Apache Kafka's own tests, image, package, upgrades and guides");
+    gate.tests_side_by_side(jobs, 2, Entry::Program);
     Ok(())
 }

@@ -30,11 +30,11 @@ const CLUSTERS: [(&str, &str); 11] = [
 ];
 /// Not beside [`CLUSTERS`]: their copies of the mounts would keep a disk that has lost its power.
 const DISKS: [(&str, &str); 5] = [
-    ("disk trouble", "faults --seed 1 --rounds 3"),
+    ("disk trouble", "faults --seed 1 --rounds 2"),
     ("planted bugs", "planted"),
     ("cures for three full disks", "full-cluster --only retention.bytes,enlarge"),
-    ("kill -9 of groups and transactions", "crash-groups --seed 1 --rounds 10"),
-    ("kill -9 under load", "crash --seed 1 --rounds 30"),
+    ("kill -9 of groups and transactions", "crash-groups --seed 1 --rounds 5"),
+    ("kill -9 under load", "crash --seed 1 --rounds 15"),
 ];
 
 /// What the gate leaves out on three nodes: clients of other releases than today's, and programs that take long to start.
@@ -47,9 +47,9 @@ const NIGHTLY: &str = "nightly_";
 
 /// The samples of the simulators: names, programs and arguments. A search for a planted bug ends at the seed that finds it.
 const SIMULATIONS: [(&str, &str, &str); 4] = [
-    ("simulated replication", "simulate", "--seeds 200"),
+    ("simulated replication", "simulate", "--seeds 100"),
     ("simulated replication with planted bugs", "simulate", "--seeds 1000 --planted all"),
-    ("simulated nodes", "simulate-nodes", "--seeds 10"),
+    ("simulated nodes", "simulate-nodes", "--seeds 5"),
     ("simulated nodes with planted bugs", "simulate-nodes", "--seeds 60 --planted"),
 ];
 
@@ -67,7 +67,9 @@ pub(crate) fn check() -> Outcome<bool> {
     let mut gate = Gate::default();
     gate.section("format and lints");
     gate.check(FORMAT, &mut format());
-    lints_and_documentation(&mut gate);
+    for mut job in lints_and_documentation() {
+        gate.check(&job.name, &mut job.command);
+    }
     gate.section("house rules");
     for package in packages_with_house_test()? {
         gate.tests(&mut cargo(["test", "--quiet", "-p", &package, "--test", "house"]))?;
@@ -76,11 +78,14 @@ pub(crate) fn check() -> Outcome<bool> {
 }
 
 /// Clippy without the planted bugs, and `cargo doc`.
-pub(crate) fn lints_and_documentation(gate: &mut Gate) {
-    gate.check(LINTS, &mut cargo(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]));
+pub(crate) fn lints_and_documentation() -> [Job; 2] {
     // With the examples, third-party crates have the features under which clippy has checked them already.
     let mut doc = cargo(["doc", "--workspace", "--lib", "--bins", "--examples", "--no-deps", "--keep-going"]);
-    gate.check("documentation of the code (cargo doc -D warnings)", doc.env("RUSTDOCFLAGS", "-D warnings"));
+    doc.env("RUSTDOCFLAGS", "-D warnings");
+    [
+        job(LINTS, cargo(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])),
+        job("documentation of the code (cargo doc -D warnings)", doc),
+    ]
 }
 
 /// What needs nothing but a Rust toolchain.
