@@ -38,6 +38,9 @@ const SIMULATIONS: [(&str, u64); 2] = [("simulate", 1_000), ("simulate-nodes", 4
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
     if let Some(built) = run_gate(&mut gate)? {
+        // Before the builds: the benchmark's test calls cargo, and would wait for their lock.
+        gate.section("all unit and property tests, with new seeds");
+        gate.tests_side_by_side(test_jobs(&built, Some(&built.program("milena")?), &[], None), 3, Entry::Program);
         let background = Background::start(computations(&built)?);
         long_runs(&mut gate, &built)?;
         gate.section("the rest of the long simulations, the documentation and the other builds");
@@ -77,8 +80,6 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     let jobs = |list: &[&str]| {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()
     };
-    gate.section("all unit and property tests, with new seeds");
-    gate.tests_side_by_side(test_jobs(built, Some(&broker), &[], None), 3, Entry::Program);
     gate.section("long runs on clusters");
     gate.tests_side_by_side(jobs(&CLUSTERS), 3, Entry::Test);
     gate.section("long runs with crashes and disk trouble");
