@@ -40,7 +40,7 @@ static LEVELS: LazyLock<ArcSwap<Levels>> = LazyLock::new(|| ArcSwap::from_pointe
 static RAFT_ERRORS: LazyLock<Mutex<RaftErrors>> = LazyLock::new(Mutex::default);
 
 /// Loggers that speak of a library's inner life below this level.
-const LIBRARIES: [(&str, LevelFilter); 1] = [(raft::LOGGER, LevelFilter::ERROR)];
+const LIBRARIES: [(&str, LevelFilter); 2] = [(raft::LOGGER, LevelFilter::ERROR), ("object_store", LevelFilter::WARN)];
 
 /// What is let through: a level for the root, and for loggers by name.
 #[derive(Debug, Clone, PartialEq, Eq)]

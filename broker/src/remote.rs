@@ -6,19 +6,27 @@ mod cache;
 mod chunk;
 mod health;
 mod limits;
+mod marker;
 mod read;
+mod rebuild;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use milena_client::activity::StoreState;
+use milena_metadata::record::Tier;
 use milena_metrics::Meter;
 use milena_net::store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store, StoreError};
-use milena_protocol::kafka_uuid;
+use milena_protocol::{Offset, kafka_uuid};
+use milena_storage::Reason;
 use milena_storage::disk::Disk;
 use milena_storage::env::Clock;
 use milena_tier::{CHUNK_BYTES, Catalog, Damaged, Kind, Manifest, Object, ObjectId, SegmentIndex};
@@ -29,7 +37,7 @@ use crate::config::{LiveConfig, RemoteConfig};
 use cache::Cache;
 pub use chunk::CachedChunk;
 use chunk::ChunkFiles;
-use health::Health;
+use health::{Health, Request};
 use limits::Pace;
 pub(crate) use limits::{Gate, Inside};
 pub(crate) use read::Wake;
@@ -39,8 +47,6 @@ const LISTS_BYTES_MAX: u64 = 16 << 20;
 const LISTS_MAX: usize = 4_096;
 /// A longer manifest or page is damaged. This is enough for 100 million segments.
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
-/// An empty directory or another bucket lacks this object. Its content does not matter.
-const MARKER: &str = "store";
 /// The cache may hold at least this many small chunks.
 const CHUNKS_MIN: usize = 16;
 /// Pages of a manifest that are read at once.
@@ -49,6 +55,8 @@ const PAGES_AT_ONCE: usize = 8;
 const NAMES_AT_ONCE: usize = 1_000;
 /// A listing takes many requests.
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
+/// The pauses before a write that the store has refused is repeated. They outlast a short burst of 503 SlowDown.
+const WRITE_PAUSES_MS: [u64; 5] = [250, 500, 1_000, 2_000, 4_000];
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Why something cannot be read from the tier, or written to it.
@@ -96,9 +104,15 @@ pub(crate) struct Remote {
     store: Arc<dyn Store>,
     /// `key.prefix` and the cluster's id, with a slash.
     root: String,
+    /// The id that this broker gives a store that has none yet.
+    offered_id: Uuid,
     live: Arc<LiveConfig>,
     clock: Arc<dyn Clock>,
     catalogs: Cache<(Place, ObjectId), Catalog>,
+    /// The newest manifest of each partition that was found lost.
+    lost: Mutex<BTreeMap<Place, ObjectId>>,
+    /// Where a follower restarts that has asked for an offset, and with which producers. By the tier's `first_version`.
+    restarts: Cache<(Place, i64, Offset), (Offset, Bytes)>,
     indexes: Cache<(Place, ObjectId), SegmentIndex>,
     chunks: Cache<(Place, Object), CachedChunk>,
     files: Arc<ChunkFiles>,
@@ -128,7 +142,10 @@ impl Remote {
         Arc::new(Self {
             store,
             root: format!("{}{cluster_id}/", config.key_prefix),
+            offered_id: Uuid::from_u128(rand::random()),
             live,
+            lost: Mutex::default(),
+            restarts: Cache::new(LISTS_BYTES_MAX, LISTS_MAX, |(_, producers)| producers.len() as u64),
             health: Mutex::new(Health::new(clock.now())),
             clock,
             catalogs: Cache::new(LISTS_BYTES_MAX, LISTS_MAX, |catalog| size_of_val(&catalog.segments[..]) as u64),
@@ -177,17 +194,21 @@ impl Remote {
         self.copy_pace.admit(bytes, || self.live.settings().remote_log_manager_copy_max_bytes_per_second).await;
     }
 
+    /// Writes an object. One without an answer is not written again: the first request may still change it.
     pub(crate) async fn put(&self, place: Place, object: Object, bytes: Bytes) -> Result<(), StoreError> {
-        let (size, request) = (bytes.len(), self.store.put(self.name(place, object), bytes));
-        self.ask(Some(&self.copies), REQUEST_TIMEOUT, request).await?;
-        self.copies.bytes.add(size as u64);
+        let mut pauses = WRITE_PAUSES_MS.into_iter();
+        while let Err(error) = self.ask(Request::Write, self.store.put(self.name(place, object), bytes.clone())).await {
+            let pause = pauses.next().filter(|_| error.kind == Failure::Other).ok_or(error)?;
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+        }
+        self.copies.bytes.add(bytes.len() as u64);
         Ok(())
     }
 
     async fn get(&self, place: Place, object: Object, bytes_max: u64) -> Result<Bytes, StoreError> {
         // With one byte more, the end of the answer is read, and its connection is used again.
         let request = self.store.get(self.name(place, object), bytes_max.saturating_add(1));
-        let bytes = self.ask(Some(&self.fetches), REQUEST_TIMEOUT, request).await?;
+        let bytes = self.ask(Request::Read, request).await?;
         self.fetches.bytes.add(bytes.len() as u64);
         Ok(bytes)
     }
@@ -197,42 +218,41 @@ impl Remote {
         if self.health.lock().state != StoreState::Ok {
             self.probe().await?;
         }
-        self.ask(None, LIST_TIMEOUT, self.store.list(prefix, wanted, most)).await
+        self.ask(Request::List, self.store.list(prefix, wanted, most)).await
     }
 
-    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
-        for names in names.chunks(NAMES_AT_ONCE) {
-            self.ask(Some(&self.deletions), REQUEST_TIMEOUT, self.store.delete(names.to_vec())).await?;
+    /// Removes objects, and calls `on_removed` with the positions of some that are gone. A refused one does not keep the others.
+    pub(crate) async fn delete(
+        &self,
+        names: &[String],
+        _: Reason,
+        mut on_removed: impl FnMut(Range<usize>),
+    ) -> Result<(), StoreError> {
+        let mut outcome = Ok(());
+        for (names, first) in names.chunks(NAMES_AT_ONCE).zip((0..).step_by(NAMES_AT_ONCE)) {
+            match self.ask(Request::Delete, self.store.delete(names.to_vec())).await {
+                Ok(()) => on_removed(first..first + names.len()),
+                Err(error) if matches!(error.kind, Failure::NoAnswer | Failure::NoBucket) => return Err(error),
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
         }
-        Ok(())
+        outcome
     }
 
     /// Finds out whether the store works, by a listing without objects.
     pub(crate) async fn probe(&self) -> Result<(), StoreError> {
         let request = self.store.list(format!("{}probe/", self.root), Box::new(|_| true), 1);
-        self.ask(None, REQUEST_TIMEOUT, request).await.map(drop)
+        self.ask(Request::Probe, request).await.map(drop)
     }
 
-    /// Checks that this is the store of the cluster's tiers. While there are none, the store is marked as that.
-    pub(crate) async fn check_marker(&self, has_manifests: bool) -> Result<(), StoreError> {
-        let name = format!("{}{MARKER}", self.root);
-        let outcome = match self.ask(None, REQUEST_TIMEOUT, self.store.get(name.clone(), 1 << 10)).await {
-            Err(error) if error.kind != Failure::NotFound => return Err(error),
-            Err(_) if has_manifests => Err(Failure::NoBucket.because(format_args!(
-                "{name} is missing: the store is not mounted, or is not the one that has this cluster's records"
-            ))),
-            Err(_) => {
-                let text = Bytes::from_static(b"Milena writes segments only to a store that has this object.\n");
-                self.ask(None, REQUEST_TIMEOUT, self.store.put(name, text)).await
-            }
-            Ok(_) if self.health.lock().state != StoreState::NoBucket => return Ok(()),
-            Ok(_) => Ok(()),
+    async fn ask<T>(&self, kind: Request, request: Answer<T>) -> Result<T, StoreError> {
+        let (counts, timeout) = match kind {
+            Request::Write => (Some(&self.copies), REQUEST_TIMEOUT),
+            Request::Read => (Some(&self.fetches), REQUEST_TIMEOUT),
+            Request::Delete => (Some(&self.deletions), REQUEST_TIMEOUT),
+            Request::List => (None, LIST_TIMEOUT),
+            Request::Probe => (None, REQUEST_TIMEOUT),
         };
-        self.health.lock().note(outcome.as_ref().err(), true, self.clock.now());
-        outcome
-    }
-
-    async fn ask<T>(&self, counts: Option<&Counts>, timeout: Duration, request: Answer<T>) -> Result<T, StoreError> {
         let late = |_| Err(Failure::NoAnswer.because(format_args!("no answer within {} s", timeout.as_secs())));
         let outcome = tokio::time::timeout(timeout, request).await.unwrap_or_else(late);
         if let Some(counts) = counts {
@@ -240,8 +260,7 @@ impl Remote {
             counts.errors.add(outcome.is_err().into());
         }
 
-        let is_write = counts.is_some_and(|counts| std::ptr::eq(counts, &raw const self.copies));
-        self.health.lock().note(outcome.as_ref().err(), is_write, self.clock.now());
+        self.health.lock().note(outcome.as_ref().err(), kind, self.clock.now());
         outcome
     }
 
@@ -275,20 +294,44 @@ impl Remote {
 
     /// The catalog of a committed manifest.
     pub(crate) async fn catalog(&self, place: Place, id: ObjectId) -> Result<Arc<Catalog>, TierError> {
-        self.catalogs.get((place, id), self.load_catalog(place, id)).await
+        let catalog = self.catalogs.get((place, id), self.load_catalog(place, id)).await;
+        match (&catalog, self.lost.lock().entry(place)) {
+            (Err(error), entry) if error.is_lost() => _ = entry.and_modify(|lost| *lost = id.max(*lost)).or_insert(id),
+            (Ok(_), Entry::Occupied(lost)) if *lost.get() <= id => _ = lost.remove(),
+            _ => {}
+        }
+        catalog
     }
 
-    /// Keeps a catalog that this broker has just committed, in the place of the older ones.
+    /// Whether the manifest of a tier that has records, or one of its pages, was found lost.
+    pub(crate) fn has_lost(&self, place: Place, tier: &Tier) -> bool {
+        tier.start < tier.end()
+            && self.lost.lock().get(&place).is_some_and(|id| Some(*id) == ObjectId::of_manifest(tier))
+    }
+
+    /// Whether the store is known not to serve a tier. The disks may then have the last copies.
+    pub(crate) fn lacks(&self, place: Place, tier: &Tier) -> bool {
+        self.health.lock().state == StoreState::NoBucket || self.has_lost(place, tier)
+    }
+
+    /// Keeps a catalog that this broker has just committed or read, in the place of the older ones.
     pub(crate) fn keep_catalog(&self, place: Place, id: ObjectId, catalog: Catalog) {
         self.catalogs.remove((place, ObjectId::default())..(place, id));
         self.catalogs.insert((place, id), catalog);
+        self.lost.lock().remove(&place);
     }
 
-    /// Forgets what was not used for some minutes.
+    /// Forgets what was not used for some minutes. Catalogs stay: a search by time needs one, also for a record on the disk.
     pub(crate) fn forget_idle(&self) {
-        self.catalogs.forget_idle();
+        self.catalogs.forget_failures();
+        self.restarts.forget_idle();
         self.indexes.forget_idle();
         self.chunks.forget_idle();
+    }
+
+    /// Where the cached chunks take room.
+    pub(crate) fn cache_dir(&self) -> &Path {
+        self.files.dir()
     }
 
     /// Gives the room of the cached chunks back to a full disk.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use milena_metadata::image::{ConfigMap, MetadataImage};
+use milena_metadata::image::{ConfigMap, MetadataImage, REMOTE_STORAGE_ENABLE};
 use milena_protocol::kafka_uuid;
 use milena_storage::LogConfig;
 use milena_storage::disk::Disk;
@@ -19,7 +19,7 @@ const REPLACED: &str = "milena-metadata.replaced";
 /// The settings that have changed with the metadata. A topic is paused while it has one of them.
 const PAUSED: &str = "milena-retention.paused";
 /// Parts of the names of all keys of topics and brokers that say which records are removed.
-const KEYS: [&str; 3] = ["retention", "cleanup.policy", "compaction.lag"];
+const KEYS: [&str; 4] = ["retention", "cleanup.policy", "compaction.lag", REMOTE_STORAGE_ENABLE];
 
 type Topics = BTreeMap<String, String>;
 
@@ -58,6 +58,13 @@ impl Paused {
             let Some(now) = settings(image, &topic) else { continue };
             if let Some(changed) = changes(&former, &now) {
                 tracing::warn!(target: "kafka.log.LogManager", "Topic {topic} was \"{former}\", and is \"{now}\" now");
+                if was_tiered(&former) && !image.is_tiered(&topic) {
+                    tracing::error!(
+                        target: "kafka.log.LogManager",
+                        "Topic {topic} was tiered, and the replaced metadata does not know that. Consumers skip its records in \
+                         remote storage until you set remote.storage.enable=true again"
+                    );
+                }
                 paused.insert(topic, changed);
                 is_more = true;
             }
@@ -103,6 +110,11 @@ fn changes(former: &str, now: &str) -> Option<String> {
     let pairs: Vec<String> = changed.map(|key| format!("{key}={}", now.get(key).unwrap_or(&""))).collect();
     // A topic with another id has none of the records.
     (id == former_id && !pairs.is_empty()).then(|| format!("{id} {}", pairs.join(" ")))
+}
+
+fn was_tiered(settings: &str) -> bool {
+    let value = parse(settings).1.get(&*format!("topic:{REMOTE_STORAGE_ENABLE}")).copied();
+    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// Whether the topic still has one of the `changed` settings.

@@ -5,6 +5,7 @@
 //! `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
 
 mod deleted;
+mod gap;
 mod garbage;
 mod led;
 mod manifests;
@@ -41,7 +42,7 @@ pub(crate) async fn run(node: Arc<Node>, remote: Arc<Remote>, is_replaced: bool,
     let work = async {
         if is_replaced && !duties.node.image().tiers.is_empty() {
             let nothing = TierRecord { topic_id: Uuid::nil(), partition_id: 0, tier: Tier::NONE };
-            led::submit(&duties.node, TierChange::Pause, -1, 0, nothing).await;
+            led::submit(&duties.node, led::request(&duties.node, TierChange::Pause, -1, nothing)).await;
         }
         tokio::join!(biased; supervise(&duties), watch_store(&duties), deleted::remove(&duties));
     };
@@ -76,7 +77,10 @@ async fn supervise(duties: &Arc<Duties>) {
                 None => tasks.spawn(restart(Arc::clone(duties), partition)),
             });
         }
-        if node.replicas.directories().iter().any(|directory| directory.health.is_full()) {
+        // A cache outside of the log dirs may share the disk of any.
+        let directories = || node.replicas.directories().iter();
+        let home = directories().find(|directory| directory.holds(duties.remote.cache_dir()));
+        if home.map_or_else(|| directories().any(|it| it.health.is_full()), |home| home.health.is_full()) {
             duties.remote.make_room();
         }
 
@@ -92,12 +96,13 @@ async fn lead(led: Led) {
 
 async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
     let (node, mut pauses) = (&duties.node, Pauses::new(&duties));
+    let mut rebuilds = manifests::Rebuilds::default();
     while partition.awaits_tier() {
         let (topic_id, index) = partition.place();
         let leader_epoch = duties.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
         let led = Led { duties: Arc::clone(&duties), partition: Arc::clone(&partition), leader_epoch };
         let restart = async {
-            manifests::find_newest(&led).await?;
+            manifests::find_newest(&led, &mut rebuilds).await?;
             partition.restart_to_lead(node.now(), || node.replicas.write_bounds(&partition)).await
         };
         let Err(error) = Box::pin(restart).await else { return };
@@ -111,8 +116,10 @@ async fn watch_store(duties: &Duties) {
     loop {
         if remote.health().state != StoreState::Ok || Instant::now() >= probe_at {
             probe_at = Instant::now() + PROBE_WORKING;
-            let has_manifests = duties.image().tiers.has_manifests();
-            if let Err(error) = if has_manifests { remote.check_marker(true).await } else { remote.probe().await } {
+            let image = duties.image();
+            if let Err(error) =
+                if image.tiers.has_manifests() { remote.check_marker(&image).await } else { remote.probe().await }
+            {
                 remote.warn(format_args!("the remote store does not work: {error}"));
             }
         }

@@ -2,6 +2,7 @@
 
 #[path = "documents/main.rs"]
 mod documents;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

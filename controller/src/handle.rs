@@ -336,10 +336,14 @@ impl Controller {
         tokio::select! {
             reason = self.inner.node.failed() => ControllerFailure { reason },
             () = self.contradicted() => ControllerFailure { reason: format!("this broker is refused: {CONTRADICTED}") },
-            () = self.inner.peers.starts.until_refused() => {
-                ControllerFailure { reason: StartError::OlderCopy.to_string() }
-            }
+            error = self.outdated() => ControllerFailure { reason: error.to_string() },
         }
+    }
+
+    /// Waits until this node's disk is known to be an older copy. Cancel-safe.
+    pub async fn outdated(&self) -> StartError {
+        self.inner.peers.starts.until_refused().await;
+        StartError::OlderCopy
     }
 
     /// Stops in order: requests under way end with [`SubmitError::Stopped`], the log is closed and synced, the thread has ended. May be called twice.

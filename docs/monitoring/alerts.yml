@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} is more than 90 % full."
-          action: "Lower retention.ms of the largest topics, enlarge the disk, or add a broker and run milena rebalance."
+          action: "Lower retention.ms of the largest topics (local.retention.ms of a tiered one), enlarge the disk, or add a broker and run milena rebalance."
       - alert: MilenaRemoteStoreFails
         expr: milena_remote_store_up == 0
         for: 5m

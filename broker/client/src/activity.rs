@@ -35,6 +35,20 @@ pub struct Activity {
     pub certificates: Vec<Certificate>,
     /// Tiered storage; `None` if the broker has no store.
     pub tiering: Option<Tiering>,
+    /// The log dirs in which records lie aside.
+    pub aside: Vec<Aside>,
+}
+
+/// What lies aside in a log dir.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Aside {
+    /// The log dir's path.
+    pub log_dir: String,
+    /// The number of directories and files.
+    pub count: usize,
+    /// Their size.
+    pub bytes: u64,
 }
 
 /// A broker's traffic in five seconds. Replication does not count.

@@ -254,6 +254,11 @@ kinds! {
         cure: "Lower the retention of the largest topics, delete topics, or enlarge the disk. Never delete \
             segment files.",
     }
+    RECORDS_ASIDE "records-aside" Note {
+        title: "Records lie aside in a log dir",
+        consequence: "They take room, and no consumer reads them. They may be the last copy.",
+        cure: "Run milena storage aside on that broker. It lists them, prints their records, and removes them.",
+    }
     THROTTLE_FORGOTTEN "throttle-forgotten" Warning {
         title: "Replication is throttled, and no reassignment runs",
         consequence: "A replica that falls behind catches up slowly, or never.",

@@ -105,6 +105,7 @@ impl Case {
             log_start_offset: self.log_start_offset,
             first_dirty_offset: None,
             clean_shutdown: self.flags & CLEAN != 0,
+            is_foreign: false,
             now: NOW,
             producer_id_expiration_ms: 86_400_000,
         };

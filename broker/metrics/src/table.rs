@@ -220,6 +220,8 @@ metrics! {
         "Free space on the disk of a log dir.";
     DISK_SIZE: Gauge "milena_log_dir_capacity_bytes" [path]
         "Size of that disk.";
+    ASIDE: Gauge "milena_log_dir_aside_bytes" [path]
+        "Bytes that lie aside in a log dir, until an operator removes them.";
     SYNC_DURATION: Histogram "milena_log_dir_sync_duration_seconds" [path]
         "Time of a sync of one log.";
     CLEANER_BUFFER: Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []

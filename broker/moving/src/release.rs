@@ -5,6 +5,7 @@ mod dirs;
 mod leaders;
 mod snapshot;
 
+use milena_metadata::acl::AclOperation;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
 use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
@@ -95,6 +96,11 @@ pub fn check(image: &MetadataImage) -> Findings {
     let newer = configs.filter(|(resource, key)| known_since(resource.resource_type, key) > oldest);
     let newer: Names = newer.map(|(resource, key)| format!("{key} of {}", resource.name)).collect();
     newer.warn(&mut findings, &format!("Kafka {} ignores these configs", release_of(oldest)));
+
+    let acls = image.acls.iter().filter(|acl| acl.operation == AclOperation::TwoPhaseCommit && oldest < KAFKA_4_1);
+    acls.map(|acl| format!("{} on {}", acl.principal, acl.resource_name))
+        .collect::<Names>()
+        .warn(&mut findings, "A Kafka before 4.1 cannot list any ACLs while these have the operation TwoPhaseCommit");
     findings
 }
 

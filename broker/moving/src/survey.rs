@@ -117,7 +117,8 @@ impl<'a> Survey<'a> {
         newer.refuse(
             findings,
             "The metadata is older than these logs, which have a higher leader epoch",
-            "Include the controller that stopped last, with its own metadata log",
+            "Include the controller that stopped last, with its own metadata log. If the logs were copied from another cluster, \
+             start Kafka once and stop it cleanly",
         );
 
         self.duplicates.iter().map(|found| found.path.display()).collect::<Names>().refuse(

@@ -38,7 +38,7 @@ pub trait Store: Send + Sync + Debug {
     fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes>;
     /// At most `most` of the `wanted` names below `prefix`, which ends with a slash. They come without the prefix.
     fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>>;
-    /// Removes objects. A missing one is no error.
+    /// Removes objects. A missing one is no error, and a refused one does not keep the others.
     fn delete(&self, names: Vec<String>) -> Answer<()>;
 }
 

@@ -16,7 +16,7 @@ use crate::context::{Context, Settings};
 use crate::follower::FollowerFetch;
 use crate::in_sync::InSync;
 use crate::planted::{Bug, Planted};
-use crate::remote_replica::RemoteReplica;
+use crate::remote_replica::{FollowerLog, RemoteReplica};
 
 pub use nearest::ClientMetadata;
 
@@ -74,6 +74,27 @@ impl Leader {
         if let Some(follower) = self.followers.get_mut(&fetch.replica_id) {
             follower.on_fetch(fetch, log_end_offset, context.now);
         }
+    }
+
+    /// Forgets what a follower has said, unless it may be in sync. Returns whether it did.
+    pub(crate) fn forget(&mut self, id: i32, context: &Context<'_>) -> bool {
+        let follower = self.followers.get_mut(&id).filter(|_| !self.in_sync.may_contain(id));
+        follower.map(|follower| *follower = RemoteReplica::new(false, context.now)).is_some()
+    }
+
+    /// A follower names the bounds of its log, whether it agrees with this one or not.
+    pub(crate) fn on_offsets(&mut self, fetch: &FollowerFetch) {
+        if let Some(follower) = self.followers.get_mut(&fetch.replica_id) {
+            follower.offsets = Some((fetch.log_start_offset, fetch.fetch_offset));
+        }
+    }
+
+    pub(crate) fn follower_logs(&self) -> impl Iterator<Item = FollowerLog> {
+        self.followers.iter().map(|(id, follower)| FollowerLog {
+            id: *id,
+            is_in_sync: self.in_sync.committed().contains(id),
+            offsets: follower.offsets.map(|(start, end)| start..end),
+        })
     }
 
     /// The log grows beyond `end_before`.

@@ -33,3 +33,4 @@ pub use partition_core::{Effects, PartitionCore};
 pub use planted::{Bug, Planted};
 pub use published::{AckWait, Published, Refusal, Standing};
 pub use reading::{ReadPosition, read_position};
+pub use remote_replica::FollowerLog;

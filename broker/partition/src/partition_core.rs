@@ -12,6 +12,7 @@ use crate::leader::{ClientMetadata, Leader};
 use crate::planted::{Bug, Planted};
 use crate::published::{AckWait, Published, Refusal, Standing};
 use crate::reading::{ReadPosition, read_position};
+use crate::remote_replica::FollowerLog;
 
 /// What the caller must do after an event, in this order, and then publish [`PartitionCore::published`].
 #[must_use]
@@ -347,6 +348,7 @@ impl PartitionCore {
         if !leader.accepts(fetch, context) {
             return Err(Refusal::NotLeader);
         }
+        leader.on_offsets(fetch);
         let log = self.log;
         let position = read_position(fetch.fetch_offset, fetch.last_fetched_epoch, log.log_start_offset, epoch_end)?;
         if fetch.fetch_offset > log.log_end_offset && position == ReadPosition::Agrees {
@@ -366,6 +368,22 @@ impl PartitionCore {
             self.advance(context, &mut effects);
         }
         Ok((position, effects))
+    }
+
+    /// The answer that makes a follower empty its log and copy this one from its start. `None` if the follower may be in sync:
+    /// an election counts on its records.
+    pub fn send_back(&mut self, fetch: &FollowerFetch, context: &Context<'_>) -> Option<ReadPosition> {
+        self.published().check_leader(fetch.leader_epoch).ok()?;
+        let Role::Led(leader) = &mut self.role else { return None };
+        let end =
+            EpochEndOffset { leader_epoch: fetch.last_fetched_epoch.max(0), end_offset: self.log.log_start_offset };
+        (leader.accepts(fetch, context) && leader.forget(fetch.replica_id, context))
+            .then_some(ReadPosition::Diverges(end))
+    }
+
+    /// What each follower has said of its log. Empty unless this broker leads.
+    pub fn follower_logs(&self) -> Vec<FollowerLog> {
+        if let Role::Led(leader) = &self.role { leader.follower_logs().collect() } else { Vec::new() }
     }
 
     /// Time has passed. Call it at least every half `replica.lag.time.max.ms`, and when a broker comes or goes: followers that

@@ -4,9 +4,29 @@
 //! least what was the log end at its fetch before. Without the second rule a follower that keeps pace under constant load,
 //! always one batch behind, would leave the in-sync set. Source: `kafka.cluster.Replica.updateFetchStateOrThrow`.
 
+use std::ops::Range;
+
 use milena_protocol::{Offset, Timestamp};
 
 use crate::follower::FollowerFetch;
+
+/// What a leader has heard of a follower's log in this leader epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowerLog {
+    /// The follower's broker id.
+    pub id: i32,
+    /// Whether it is in sync.
+    pub is_in_sync: bool,
+    /// From its log start to its log end; `None` before its first fetch.
+    pub offsets: Option<Range<Offset>>,
+}
+
+impl FollowerLog {
+    /// Whether it may have one of these offsets.
+    pub fn may_have(&self, wanted: &Range<Offset>) -> bool {
+        self.offsets.as_ref().is_none_or(|own| own.start.max(wanted.start) < own.end.min(wanted.end))
+    }
+}
 
 /// One follower, as of its last fetch in this leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +38,8 @@ pub(crate) struct RemoteReplica {
     pub(crate) log_end_offset: Offset,
     /// It has compacted everything below.
     pub(crate) cleaned: Offset,
+    /// Its log start and log end by its last fetch, also if that was refused.
+    pub(crate) offsets: Option<(Offset, Offset)>,
     pub(crate) last_caught_up_ms: Timestamp,
     last_fetch_ms: Timestamp,
     /// The leader's log end at that fetch.
@@ -32,6 +54,7 @@ impl RemoteReplica {
             log_start_offset: -1,
             log_end_offset: -1,
             cleaned: 0,
+            offsets: None,
             last_caught_up_ms: if is_in_sync { now } else { Timestamp::MIN },
             last_fetch_ms: Timestamp::MIN,
             leader_end_offset: -1,

@@ -1,9 +1,10 @@
-//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `adopt`, `release` and `recover`.
+//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `adopt`, `release`, `recover` and `aside`.
 //!
 //! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
 //! cluster makes the metadata log from them.
 
 mod add_scram;
+mod aside;
 mod beginning;
 mod levels;
 mod meta_properties;
@@ -61,6 +62,8 @@ pub(super) enum Command {
     Adopt(moving::Arguments),
     /// Hand the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
     Release(moving::Arguments),
+    /// List, print or remove the records that lie aside in the log dirs of this node.
+    Aside(aside::Arguments),
 }
 
 #[derive(Debug, Args)]
@@ -98,6 +101,7 @@ pub(super) struct FormatArguments {
 pub(super) fn run(command: &Command) -> ExitCode {
     let done = match command {
         Command::Info { config } => return info(config),
+        Command::Aside(arguments) => return aside::run(arguments),
         Command::Format(arguments) => format(arguments),
         Command::VersionMapping { release_version } => version_mapping(release_version.as_deref()),
         Command::FeatureDependencies { feature } => feature_dependencies(feature),

@@ -338,6 +338,10 @@ fn validate<'a>(
     let (default, own) = if node_id.is_some() { (&stored_default, resulting) } else { (resulting, &stored_own) };
     let before = overlay(&config.static_config, &stored_default, &stored_own);
     let mut after = overlay(&config.static_config, default, own);
+    // A cordon may have outlived its log dir.
+    if !names.contains(&CORDONED_LOG_DIRS) {
+        after.remove(CORDONED_LOG_DIRS);
+    }
     if !is_at_controller {
         return check_whole(config, &before, &after);
     }

@@ -62,6 +62,13 @@ fn check_voters(roles: ProcessRoles, values: &Values, set: &BTreeMap<String, Str
     if is_voter == roles.controller {
         return Ok(());
     }
+    if set.contains_key("zookeeper.connect") && !set.contains_key("process.roles") {
+        return Err(ConfigError::Invalid(
+            "This file has zookeeper.connect and controller.quorum.voters, and no process.roles, like that of a broker in the \
+             middle of Kafka's migration to KRaft. Finish or revert the migration with Kafka first"
+                .to_owned(),
+        ));
+    }
     let ids = voters.iter().filter_map(|voter| voter.split('@').next()).collect::<Vec<_>>().join(", ");
     let (role, must) = if roles.controller {
         ("contains the 'controller' role", "must")

@@ -21,7 +21,7 @@ use milena_protocol::types::NO_SEQUENCE;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
 use milena_storage::error::ProducerStateError;
 use milena_storage::planted::{self, Bug};
-use milena_storage::{AppendError, AppendOrigin};
+use milena_storage::{AppendError, AppendOrigin, Reason};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
@@ -138,7 +138,7 @@ impl<S: Shard> Led<S> {
 
         if cut > self.partition.reader().log_start_offset()
             && self.partition.until_committed(self.leader_epoch, end).is_none()
-            && let Err(error) = self.partition.delete_records(cut).await
+            && let Err(error) = self.partition.delete_records(cut, Reason::Compaction).await
         {
             let name = &self.partition.topic_partition;
             tracing::debug!(target: "kafka.coordinator", "{name} keeps its records below {cut} for now: {error}");

@@ -249,6 +249,7 @@ mod tests {
             log_start_offset: 0,
             first_dirty_offset: None,
             clean_shutdown: true,
+            is_foreign: false,
             now: 0,
             producer_id_expiration_ms: i64::MAX,
         };

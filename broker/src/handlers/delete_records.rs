@@ -20,6 +20,7 @@ use super::partitions::partition_by_name;
 use super::permission::OnTopic;
 use crate::replica::partition::{Partition, PartitionError, Refusal};
 use milena_metadata::decide::is_internal;
+use milena_storage::Reason;
 
 /// Even a request without a timeout waits this long for the controller.
 const COMMIT_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -100,7 +101,7 @@ async fn delete(
             timeout_at(deadline.max(Instant::now() + COMMIT_WAIT_MIN), delete_tiered(context, &partition, offset));
         deletion.await.map_err(|_| ResponseError::RequestTimedOut)?
     } else {
-        partition.delete_records(offset).await
+        partition.delete_records(offset, Reason::DeleteRecords).await
     };
     Ok((partition, start.map_err(|error| code_of(&error))?))
 }
@@ -113,6 +114,13 @@ async fn delete_tiered(context: &Context<'_>, partition: &Partition, offset: i64
         return Err(Refusal::OffsetOutOfRange.into());
     }
     let start = offset.max(partition.log_start_offset());
-    crate::tiering::raise_start(context.node, partition, leader_epoch, (start, partition.epoch_at(start))).await?;
+    crate::tiering::raise_start(
+        context.node,
+        partition,
+        leader_epoch,
+        (start, partition.epoch_at(start)),
+        Reason::DeleteRecords,
+    )
+    .await?;
     Ok(start)
 }

@@ -11,7 +11,7 @@ use std::convert::Infallible;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
-use milena_client::activity::{self, Activity, Connection, Tiering, TopicRates};
+use milena_client::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
 use milena_metadata::acl::AclOperation::{ClusterAction, Describe};
 use uuid::Uuid;
 
@@ -96,8 +96,17 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         refusals,
         certificates: node.certificates(),
         tiering: tiering(context),
+        aside: aside(context),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+fn aside(context: &Context<'_>) -> Vec<Aside> {
+    let all = context.node.replicas.directories().iter().map(|directory| {
+        let (count, bytes) = directory.aside();
+        Aside { log_dir: directory.path.display().to_string(), count, bytes }
+    });
+    all.filter(|aside| aside.count > 0).collect()
 }
 
 fn tiering(context: &Context<'_>) -> Option<Tiering> {

@@ -20,6 +20,8 @@ use crate::node::Node;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum samples in the history, which then covers 15 minutes.
 const SAMPLES_MAX: usize = 180;
+/// Samples between two counts of what lies aside. A count lists the whole log dir.
+const ASIDE_ROUNDS: u64 = 6;
 
 /// The values that the sampler measures itself.
 #[derive(Debug, Default)]
@@ -39,13 +41,18 @@ pub(super) struct Sampled {
 pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port: bool) {
     let mut asking: BTreeMap<usize, JoinHandle<()>> = BTreeMap::new();
     let (mut then, mut was_busy, mut offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
+    let mut round = 0_u64;
     while !watched.is_stopping() {
-        for log_dir in (0..node.replicas.directories().len()).filter(|_| has_metrics_port) {
+        for (log_dir, directory) in node.replicas.directories().iter().enumerate() {
+            // The operator may have removed something.
+            let counts_aside =
+                directory.has_new_aside() || (directory.aside().0 > 0 && round.is_multiple_of(ASIDE_ROUNDS));
             // Wait for the previous query, so that a hanging disk blocks only one thread.
-            if asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
-                asking.insert(log_dir, ask_for_space(&node, &watched, log_dir));
+            if (has_metrics_port || counts_aside) && asking.get(&log_dir).is_none_or(JoinHandle::is_finished) {
+                asking.insert(log_dir, ask_disk(&node, &watched, log_dir, counts_aside));
             }
         }
+        round += 1;
         sleep(INTERVAL).await;
 
         let (now, is_busy, next_offset) = (Instant::now(), busy(&watched.runtime), node.controller.image().offset);
@@ -70,12 +77,19 @@ pub(super) async fn run(node: Arc<Node>, watched: Arc<Watched>, has_metrics_port
     }
 }
 
-fn ask_for_space(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize) -> JoinHandle<()> {
+fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_aside: bool) -> JoinHandle<()> {
     let (node, watched) = (Arc::clone(node), Arc::clone(watched));
-    tokio::task::spawn_blocking(move || match node.replicas.directories().space(log_dir) {
-        Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
-        None => _ = watched.sampled.space.lock().remove(&log_dir),
-    })
+    let ask = move || {
+        let directories = node.replicas.directories();
+        match directories.space(log_dir) {
+            Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
+            None => _ = watched.sampled.space.lock().remove(&log_dir),
+        }
+        if counts_aside {
+            directories.count_aside(log_dir);
+        }
+    };
+    tokio::spawn(async move { _ = crate::env::spawn_blocking(ask).await })
 }
 
 /// Returns how long an average worker thread has been busy.

@@ -110,6 +110,10 @@ impl<K: Ord + Copy, V> Cache<K, V> {
         self.entries.lock().retain(|_, entry| !entry.value().is_some_and(|value| is_unwanted(value)));
     }
 
+    pub(super) fn forget_failures(&self) {
+        self.entries.lock().retain(|_, entry| entry.value().is_some() || Arc::strong_count(&entry.cell) > 1);
+    }
+
     pub(super) fn forget_idle(&self) {
         let is_loading = |entry: &Entry<V>| Arc::strong_count(&entry.cell) > 1;
         let is_kept =

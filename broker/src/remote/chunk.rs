@@ -6,7 +6,7 @@
 use std::io;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -71,6 +71,10 @@ impl ChunkFiles {
             is_read: false.into(),
             is_damaged: false.into(),
         }
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<Arc<dyn FileSource>> {

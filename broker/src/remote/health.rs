@@ -4,8 +4,20 @@ use milena_client::activity::StoreState;
 use milena_net::store::{Failure, StoreError};
 use milena_protocol::Timestamp;
 
-/// A refused write and a loss count for this long, whatever other requests show. By default, uploads are repeated more often.
+/// A refused write, a refused removal and a loss count for this long, whatever other requests show. By default, they are
+/// repeated more often.
 const REFUSAL_MS: Timestamp = 60_000;
+
+/// The kinds of request to the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Request {
+    Write,
+    Read,
+    Delete,
+    List,
+    /// It concerns no partition.
+    Probe,
+}
 
 /// The outcome of the last requests.
 #[derive(Debug, Clone)]
@@ -13,15 +25,15 @@ pub(crate) struct Health {
     pub(crate) state: StoreState,
     pub(crate) error: String,
     pub(crate) since: Timestamp,
-    /// When the store refused a write, unless it has taken one since.
-    refused_at: Option<Timestamp>,
+    /// When the store refused a write, unless it has taken one since; and the same for a removal.
+    refused_at: [Option<Timestamp>; 2],
     /// The last loss that has stopped a leader, and when it did.
     loss: Option<(String, Timestamp)>,
 }
 
 impl Health {
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { state: StoreState::Unknown, error: String::new(), since: now, refused_at: None, loss: None }
+        Self { state: StoreState::Unknown, error: String::new(), since: now, refused_at: [None; 2], loss: None }
     }
 
     /// A store that answers counts as failed while a loss stops a leader.
@@ -39,7 +51,7 @@ impl Health {
     }
 
     /// A request has ended.
-    pub(super) fn note(&mut self, error: Option<&StoreError>, is_write: bool, now: Timestamp) {
+    pub(super) fn note(&mut self, error: Option<&StoreError>, request: Request, now: Timestamp) {
         let state = match error.map(|error| error.kind) {
             None | Some(Failure::NotFound) => StoreState::Ok,
             Some(Failure::Denied) => StoreState::Denied,
@@ -47,10 +59,14 @@ impl Health {
             Some(Failure::NoAnswer) => StoreState::NoAnswer,
             Some(Failure::Other) => StoreState::Failed,
         };
-        if is_write {
-            self.refused_at = (!matches!(state, StoreState::Ok | StoreState::NoAnswer)).then_some(now);
+        let refused_at = (!matches!(state, StoreState::Ok | StoreState::NoAnswer)).then_some(now);
+        match request {
+            Request::Write => self.refused_at[0] = refused_at,
+            Request::Delete => self.refused_at[1] = refused_at,
+            Request::Read | Request::List | Request::Probe => {}
         }
-        if state == StoreState::Ok && self.refused_at.is_some_and(|time| (time..time + REFUSAL_MS).contains(&now)) {
+        let counts = |time: &Timestamp| (*time..time + REFUSAL_MS).contains(&now);
+        if state == StoreState::Ok && self.refused_at.iter().flatten().any(counts) {
             return;
         }
 
@@ -65,20 +81,23 @@ impl Health {
 mod tests {
     use super::*;
 
-    /// Each probe hid that the key may read and not write.
+    /// Each probe hid that the key may read, and not write or remove.
     #[test]
-    fn a_read_does_not_clear_a_refused_write() {
+    fn a_read_does_not_clear_a_refused_write_or_removal() {
         let mut health = Health::new(0);
-        for (failure, is_write, now, expected) in [
-            (Some(Failure::NoAnswer), true, 1, StoreState::NoAnswer),
-            (Some(Failure::NotFound), false, 2, StoreState::Ok),
-            (Some(Failure::Denied), true, 3, StoreState::Denied),
-            (None, false, 4, StoreState::Denied),
-            (None, true, 5, StoreState::Ok),
-            (Some(Failure::Other), true, 6, StoreState::Failed),
-            (None, false, 6 + REFUSAL_MS, StoreState::Ok),
+        for (failure, request, now, expected) in [
+            (Some(Failure::NoAnswer), Request::Write, 1, StoreState::NoAnswer),
+            (Some(Failure::NotFound), Request::Read, 2, StoreState::Ok),
+            (Some(Failure::Denied), Request::Write, 3, StoreState::Denied),
+            (None, Request::Read, 4, StoreState::Denied),
+            (None, Request::Write, 5, StoreState::Ok),
+            (Some(Failure::Other), Request::Write, 6, StoreState::Failed),
+            (None, Request::Read, 6 + REFUSAL_MS, StoreState::Ok),
+            (Some(Failure::Denied), Request::Delete, 100_000, StoreState::Denied),
+            (None, Request::Write, 100_001, StoreState::Denied),
+            (None, Request::Delete, 100_002, StoreState::Ok),
         ] {
-            health.note(failure.map(|failure| failure.because("reason")).as_ref(), is_write, now);
+            health.note(failure.map(|failure| failure.because("reason")).as_ref(), request, now);
             assert_eq!((health.state, health.error.is_empty()), (expected, expected == StoreState::Ok), "at {now}");
         }
     }
@@ -87,7 +106,7 @@ mod tests {
     fn a_loss_shows_for_a_while_although_writes_succeed() {
         let mut health = Health::new(0);
         health.note_loss("lost".to_owned(), 1);
-        health.note(None, true, 2);
+        health.note(None, Request::Write, 2);
         assert_eq!([3, 1 + REFUSAL_MS].map(|now| health.report(now).state), [StoreState::Failed, StoreState::Ok]);
     }
 }

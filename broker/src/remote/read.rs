@@ -10,13 +10,15 @@ use bytes::Bytes;
 use milena_metadata::record::Tier;
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in};
+use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
 use milena_tier::{CHUNK_BYTES, Catalog, Kind, ObjectId, Segment, SegmentIndex};
 
 use super::{CachedChunk, Place, Remote, TierError};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
 const CHUNKS_AHEAD: usize = 6;
+/// How often an index is read again before a replica does without it.
+const READS_OF_A_LOST_INDEX: usize = 5;
 
 /// Tells those who got `NotYet` to ask again.
 pub(crate) type Wake = Box<dyn FnOnce() + Send>;
@@ -90,17 +92,56 @@ impl Remote {
         offset: Offset,
         wake: impl FnOnce() -> Wake,
     ) -> Result<(Offset, Bytes), TierError> {
-        let cached = self.cached_index(place, tier, offset - 1);
+        let cached = self.restarts.peek((place, tier.first_version, offset));
         if matches!(cached, Err(TierError::NotYet)) {
-            self.download(place, *tier, Download::Producers(offset - 1), Some(wake()));
+            self.download(place, *tier, Download::Producers(offset), Some(wake()));
         }
-        cached.map(|(_, segment, index)| (segment.extent.end, index.producers.clone()))
+        cached.map(|restart| (*restart).clone())
     }
 
-    /// The producers at the end of the tier.
-    pub(crate) async fn last_producers(&self, place: Place, tier: &Tier) -> Result<Bytes, TierError> {
-        let segment = self.segment(place, tier, tier.end() - 1).await?;
-        Ok(self.index(place, &segment).await?.producers.clone())
+    /// The same from the store. A lost index is passed over; behind the last one, no producer is known.
+    ///
+    /// A segment was uploaded when all its transactions had ended, so none is open. Their markers may be gone with the log.
+    pub(crate) async fn producers(
+        &self,
+        place: Place,
+        tier: &Tier,
+        mut offset: Offset,
+    ) -> Result<(Offset, Bytes), TierError> {
+        loop {
+            let segment = self.segment(place, tier, offset - 1).await?;
+            let (end, index) = (segment.extent.end, self.index(place, &segment).await);
+            let producers = match index {
+                Ok(index) => index.producers.clone(),
+                Err(error) if !error.is_lost() || !self.is_lost_for_good(place, &segment).await? => return Err(error),
+                Err(error) => {
+                    self.note_loss(format!("a replica passes over a lost index: {error}"));
+                    tracing::warn!(
+                        target: "kafka.log.remote.RemoteLogManager",
+                        "A replica of {} restarts without a lost index, and may not know every producer: {error}", self.prefix(place)
+                    );
+                    if end < tier.end() {
+                        offset = end + 1;
+                        continue;
+                    }
+                    Bytes::new()
+                }
+            };
+            return Ok((end, snapshot::without_transactions(&producers).into()));
+        }
+    }
+
+    /// Whether the index of a segment is lost in a store that has its first chunk. An unmounted store has neither, and damage
+    /// on the way does not repeat itself.
+    async fn is_lost_for_good(&self, place: Place, segment: &Segment) -> Result<bool, TierError> {
+        self.get(place, segment.id.object(Kind::Chunk(0)), 1).await?;
+        for _ in 0..READS_OF_A_LOST_INDEX {
+            match self.load_index(place, segment).await {
+                Err(error) if error.is_lost() => {}
+                outcome => return outcome.map(|_| false),
+            }
+        }
+        Ok(true)
     }
 
     /// The first record with `timestamp` or a later one, in the segments that begin below `local_start`.
@@ -177,11 +218,12 @@ impl Remote {
     }
 
     async fn index(&self, place: Place, segment: &Segment) -> Result<Arc<SegmentIndex>, TierError> {
-        let id = segment.id;
-        let load = async {
-            Ok(SegmentIndex::decode(id, &self.get(place, id.object(Kind::Index), segment.index_bytes).await?)?)
-        };
-        self.indexes.get((place, id), load).await
+        self.indexes.get((place, segment.id), self.load_index(place, segment)).await
+    }
+
+    async fn load_index(&self, place: Place, segment: &Segment) -> Result<SegmentIndex, TierError> {
+        let bytes = self.get(place, segment.id.object(Kind::Index), segment.index_bytes).await?;
+        Ok(SegmentIndex::decode(segment.id, &bytes)?)
     }
 
     async fn chunk(
@@ -244,13 +286,16 @@ impl Remote {
     }
 
     async fn load(&self, place: Place, tier: &Tier, download: Download) -> Result<(), TierError> {
-        let (Download::Records(offset) | Download::Producers(offset) | Download::Ahead(offset, _)) = download;
+        let (offset, ahead) = match download {
+            Download::Records(offset) => (offset, None),
+            Download::Ahead(offset, number) => (offset, Some(number)),
+            Download::Producers(offset) => {
+                let key = (place, tier.first_version, offset);
+                return self.restarts.get(key, self.producers(place, tier, offset)).await.map(drop);
+            }
+        };
         let segment = self.segment(place, tier, offset).await?;
-        let index = self.index(place, &segment).await?;
-        match download {
-            Download::Producers(_) => Ok(()),
-            Download::Records(_) => self.chunk(place, &segment, index.chunk_of(offset), false).await.map(drop),
-            Download::Ahead(_, number) => self.chunk(place, &segment, number, true).await.map(drop),
-        }
+        let number = ahead.unwrap_or(self.index(place, &segment).await?.chunk_of(offset));
+        self.chunk(place, &segment, number, ahead.is_some()).await.map(drop)
     }
 }

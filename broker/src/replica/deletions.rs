@@ -53,7 +53,10 @@ mod tests {
     fn deletions(delays_ms: &[i64]) -> Deletions {
         let deletions = Deletions::default();
         for (log_dir, delay_ms) in delays_ms.iter().enumerate() {
-            deletions.add(log_dir, ScheduledDeletion { delay_ms: *delay_ms, paths: Vec::new() });
+            deletions.add(
+                log_dir,
+                ScheduledDeletion { delay_ms: *delay_ms, paths: Vec::new(), reason: milena_storage::Reason::Retention },
+            );
         }
         deletions
     }

@@ -11,7 +11,7 @@ use milena_storage::disk::Space;
 use milena_storage::env::Env;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{LoadLog, MetaProperties, OffsetCheckpoint, PartitionDir, least_loaded};
-use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError};
+use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError, aside};
 use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
@@ -37,6 +37,9 @@ pub struct Directory {
     has_moved: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.
     has_unlisted_holes: AtomicBool,
+    /// The number and the bytes of what lies aside, as last counted.
+    aside: Mutex<(usize, u64)>,
+    has_new_aside: AtomicBool,
     /// Takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
@@ -57,6 +60,20 @@ impl Directory {
     /// Whether [`Directory::note_moved`] was called since the last call.
     pub fn take_moved(&self) -> bool {
         self.has_moved.swap(false, Ordering::SeqCst)
+    }
+
+    /// The number and the bytes of the directories and files that lie aside, as last counted.
+    pub fn aside(&self) -> (usize, u64) {
+        *self.aside.lock()
+    }
+
+    /// Whether something may have been set aside since the last count.
+    pub fn has_new_aside(&self) -> bool {
+        self.has_new_aside.load(Ordering::Relaxed)
+    }
+
+    fn note_aside(&self) {
+        self.has_new_aside.store(true, Ordering::Relaxed);
     }
 
     /// Whether it takes no new partitions.
@@ -116,6 +133,8 @@ pub struct Directories {
     arriving: Mutex<BTreeMap<TopicPartition, usize>>,
 }
 
+/// In a log dir that has returned, until all replicas of the broker are in sync.
+const DOUBTED: &str = "milena-logs.doubted";
 /// Wishes that are remembered: anybody may name partitions that will never be.
 const WISHES_MAX: usize = 10_000;
 
@@ -147,6 +166,8 @@ impl Directories {
                     checkpointed: Mutex::default(),
                     has_moved: AtomicBool::new(true),
                     has_unlisted_holes: AtomicBool::new(false),
+                    aside: Mutex::default(),
+                    has_new_aside: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
                     dir: RwLock::new(dir),
@@ -346,16 +367,53 @@ impl Directories {
 
     /// Renames the log of a partition that the metadata does not give this broker to `-stray`.
     pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) {
-        match self.with(log_dir, |dir| dir.set_aside(partition, Uuid::from_u128(rand::random()))) {
-            Some(Ok(path)) => tracing::warn!(
+        let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
+        if let Some(path) = self.rename_to_stray(log_dir, &path, partition) {
+            tracing::warn!(
                 target: "kafka.log.LogManager",
                 "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
-            ),
-            Some(Err(error)) => {
-                tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
-            }
-            None => {}
+            );
         }
+    }
+
+    /// Renames a directory of a partition to `-stray`, and returns its new path.
+    pub fn rename_to_stray(&self, log_dir: usize, path: &Path, partition: &TopicPartition) -> Option<PathBuf> {
+        let renamed = self.with(log_dir, |dir| dir.set_aside_from(path, partition, Uuid::from_u128(rand::random())))?;
+        self.all[log_dir].note_aside();
+        let log = |error: &DiskError| {
+            tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
+        };
+        renamed.inspect_err(log).ok()
+    }
+
+    /// Gives the copy of a move its partition's name. Returns whether it has it.
+    pub fn promote(&self, log_dir: usize, copy: &PartitionDir) -> bool {
+        self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
+    }
+
+    /// Counts what lies aside in a log dir, for [`Directory::aside`]. Blocks for the disk.
+    pub fn count_aside(&self, log_dir: usize) {
+        let directory = &self.all[log_dir];
+        directory.has_new_aside.store(false, Ordering::Relaxed);
+        if let Some(Ok(found)) = self.with(log_dir, |dir| aside::list(&**dir.disk(), dir.path())) {
+            *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
+        }
+    }
+
+    /// Whether a log dir has the note that its logs may be outdated.
+    pub fn is_doubted(&self, log_dir: usize) -> bool {
+        self.with(log_dir, |dir| dir.disk().metadata(&dir.path().join(DOUBTED)).is_ok()) == Some(true)
+    }
+
+    /// Writes or removes that note. Without it, only this run of the broker knows.
+    pub fn set_doubted(&self, log_dir: usize, is_doubted: bool) {
+        self.with(log_dir, |dir| {
+            let (disk, note) = (&**dir.disk(), dir.path().join(DOUBTED));
+            let changed = if is_doubted { disk.replace(&note, b"") } else { disk.remove_file(&note) };
+            if let Err(error) = changed {
+                tracing::warn!(target: "kafka.log.LogManager", "cannot change {}: {error}", note.display());
+            }
+        });
     }
 
     /// The offset below which a log that was not opened yet was on stable storage; 0 if the checkpoint does not list it.
@@ -394,6 +452,7 @@ impl Directories {
             let in_the_way = dir.partition_path(name);
             if dir.disk().metadata(&in_the_way).is_ok() {
                 dir.set_aside(name, Uuid::from_u128(rand::random()))?;
+                self.all[log_dir].note_aside();
             }
             dir.begin_move(name, Some(topic_id), unique)
         };
@@ -437,6 +496,7 @@ impl Directories {
         let (log, report) = match open(dir, load.clone()) {
             Err(StorageError::InconsistentTopicId(error)) => {
                 let aside = dir.set_aside(&name, Uuid::from_u128(rand::random()))?;
+                self.all[log_dir].note_aside();
                 tracing::warn!(
                     target: "kafka.log.LogManager",
                     "{name} in {}: {error}; that directory is now {}", self.path(log_dir).display(), aside.display()
@@ -452,6 +512,20 @@ impl Directories {
                 target: "kafka.log.UnifiedLog",
                 "[UnifiedLog partition={name}, dir={}] Recovered {} segments ({} bytes read, {} bytes cut)",
                 self.path(log_dir).display(), report.recovered_segments, report.scanned_bytes, report.truncated_bytes
+            );
+        }
+        if report.bytes_set_aside > 0 {
+            self.all[log_dir].note_aside();
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "{name} ends at offset {}, where it is damaged or has a gap. The {} bytes behind that lie aside: see \"milena storage aside\"",
+                log.log_end_offset(), report.bytes_set_aside
+            );
+        }
+        if report.bytes_without_room > 0 {
+            tracing::warn!(
+                target: "kafka.log.UnifiedLog",
+                "The torn tail of {name} had {} bytes of sound batches, and the disk has no room to keep them", report.bytes_without_room
             );
         }
         Ok(log)

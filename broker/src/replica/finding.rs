@@ -1,7 +1,7 @@
 //! A start looks for the logs of this broker's partitions: what lies in the log dirs is matched with the metadata.
 //!
 //! No log is deleted here: the metadata may be older than the disk. A log that the metadata does not give this broker is renamed to
-//! `-stray`, as `LogManager.loadLog` does.
+//! `-stray`, as `LogManager.loadLog` does. `copies` chooses where a partition has several directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use milena_metadata::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use milena_protocol::TopicPartition;
-use milena_storage::ScheduledDeletion;
 use milena_storage::log_dir::{PartitionDir, PartitionDirKind};
+use milena_storage::{Reason, ScheduledDeletion};
 use uuid::Uuid;
 
 use super::missing::{Assigned, Others, Traces, Verdict};
@@ -19,15 +19,15 @@ use super::strays::knows_broker;
 use super::{Opening, Place, Replicas};
 
 /// Topic id and index.
-type Key = (Uuid, i32);
+pub(super) type Key = (Uuid, i32);
 
 /// What the log dirs hold of the partitions that the metadata knows.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// The log dir of each log.
-    logs: BTreeMap<Key, usize>,
+    pub(super) logs: BTreeMap<Key, usize>,
     /// Directories that were renamed to `-stray`.
-    strays: BTreeMap<Key, PartitionDir>,
+    pub(super) strays: BTreeMap<Key, PartitionDir>,
     /// Copies in the log dirs that partitions were moving to.
     pub(super) moving: BTreeMap<Key, (usize, PartitionDir)>,
     /// Partitions that have left the log dir where this is, for one that is not found.
@@ -52,7 +52,8 @@ impl Replicas {
     /// Matches what lies in the log dirs with the metadata, by name and topic id.
     pub(super) fn find_logs(&self, image: &MetadataImage) -> Found {
         let mut found = Found::default();
-        let (mut nameless, mut left_behind) = (Vec::new(), Vec::new());
+        let (mut nameless, mut left_behind, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+        let mut current: BTreeMap<Key, Vec<(usize, PartitionDir)>> = BTreeMap::new();
         for log_dir in 0..self.directories.len() {
             for directory in self.directories.partitions(log_dir) {
                 let index = directory.topic_partition.partition;
@@ -71,9 +72,14 @@ impl Replicas {
                         }
                     }
                     (PartitionDirKind::Deleted, _, Some(_)) if !is_ours => {
-                        self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
+                        self.schedule_deletion(
+                            log_dir,
+                            ScheduledDeletion::at_once(vec![directory.path], Reason::Decided),
+                        );
                     }
-                    (PartitionDirKind::Current, _, Some(topic_id)) => _ = found.logs.insert((topic_id, index), log_dir),
+                    (PartitionDirKind::Current, _, Some(topic_id)) => {
+                        current.entry((topic_id, index)).or_default().push((log_dir, directory));
+                    }
                     (PartitionDirKind::Current, _, None) => nameless.push((log_dir, directory)),
                     (PartitionDirKind::Stray, _, Some(topic_id)) => {
                         found.strays.insert((topic_id, index), directory);
@@ -84,20 +90,26 @@ impl Replicas {
                         left_behind.push(((topic_id, index), log_dir, directory));
                     }
                     (PartitionDirKind::Deleted, ..) => {
-                        self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
+                        self.schedule_deletion(
+                            log_dir,
+                            ScheduledDeletion::at_once(vec![directory.path], Reason::Decided),
+                        );
                     }
-                    (PartitionDirKind::Future, _, Some(topic_id)) => {
-                        let other = found.moving.insert((topic_id, index), (log_dir, directory));
-                        if let Some((log_dir, other)) = other {
-                            self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![other.path]));
-                        }
+                    (PartitionDirKind::Future, _, Some(topic_id)) if is_ours => {
+                        futures.push(((topic_id, index), log_dir, directory));
                     }
                     (PartitionDirKind::Future, _, None) if self.directories.is_unfinished(log_dir, &directory) => {
-                        self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
+                        self.schedule_deletion(
+                            log_dir,
+                            ScheduledDeletion::at_once(vec![directory.path], Reason::SpareCopy),
+                        );
                     }
                     (PartitionDirKind::Stray | PartitionDirKind::Future | PartitionDirKind::ClusterMetadata, ..) => {}
                 }
             }
+        }
+        for (key, copies) in current {
+            self.choose_log(image, key, copies, &mut found);
         }
         // Without a readable partition.metadata the name and the log dir decide, where the metadata agrees and nothing else is there.
         for (log_dir, directory) in nameless {
@@ -119,6 +131,10 @@ impl Replicas {
                 _ => report_strange(&directory),
             }
         }
+        for (key, log_dir, copy) in futures {
+            self.settle_move(image, key, (log_dir, copy), &mut found);
+        }
+        self.doubt_returned_logs(image, &found);
         for (key, log_dir, directory) in left_behind {
             let registration = image.topics.partition_by_id(key.0, key.1);
             let is_needed = registration.is_some_and(|registration| may_be_needed(registration, self.host.id));
@@ -126,7 +142,7 @@ impl Replicas {
                 found.left_behind.insert(key, directory);
                 continue;
             }
-            self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path]));
+            self.schedule_deletion(log_dir, ScheduledDeletion::at_once(vec![directory.path], Reason::Decided));
         }
         found
     }

@@ -16,23 +16,37 @@ use super::unreported::Scope;
 ///
 /// A replica has `None` if its records may still lie under another name: it reports nothing.
 #[derive(Debug, Default)]
-pub(super) struct Losses(Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>);
+pub(super) struct Losses {
+    replicas: Mutex<BTreeMap<(Uuid, i32), Option<Loss>>>,
+    /// The log dirs that have a note of them.
+    noted_in: Mutex<Vec<usize>>,
+}
 
 impl Losses {
     pub(super) fn add(&self, topic_id: Uuid, index: i32, loss: Option<Loss>) {
-        self.0.lock().insert((topic_id, index), loss);
+        self.replicas.lock().insert((topic_id, index), loss);
     }
 
     pub(super) fn remove(&self, topic_id: Uuid, index: i32) {
-        self.0.lock().remove(&(topic_id, index));
+        self.replicas.lock().remove(&(topic_id, index));
     }
 
     pub(super) fn contains(&self, topic_id: Uuid, index: i32) -> bool {
-        self.0.lock().contains_key(&(topic_id, index))
+        self.replicas.lock().contains_key(&(topic_id, index))
+    }
+
+    /// These log dirs have a note until no loss is left.
+    pub(super) fn await_none(&self, log_dirs: Vec<usize>) {
+        *self.noted_in.lock() = log_dirs;
+    }
+
+    /// The log dirs whose note can go now.
+    pub(super) fn take_cleared(&self) -> Vec<usize> {
+        if self.replicas.lock().is_empty() { std::mem::take(&mut *self.noted_in.lock()) } else { Vec::new() }
     }
 
     fn get(&self, topic_id: Uuid, index: i32) -> Option<Loss> {
-        self.0.lock().get(&(topic_id, index)).copied().flatten()
+        self.replicas.lock().get(&(topic_id, index)).copied().flatten()
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod catching_up;
 pub mod committer;
+mod copies;
 mod deletions;
 pub mod directories;
 mod finding;
@@ -38,7 +39,7 @@ use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition::Settings;
 use milena_protocol::{Timestamp, TopicPartition};
-use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
+use milena_storage::{LogConfig, Reason, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -248,7 +249,7 @@ impl Replicas {
                 moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
             }
         });
-        tokio::join!(self.remove(&image, moved_away.clone(), Partition::retire, now), self.catch_up(behind));
+        tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
         self.reconfigure(delta, &image).await;
         let offset = image.offset;
         self.host.set_image(image);
@@ -347,6 +348,7 @@ impl Replicas {
             }
         };
         in_parallel(indexes, follow_one);
+        self.end_doubts();
         let opened = opened.into_inner();
         if !opened.is_empty() {
             self.take_in(topic.id, opened);

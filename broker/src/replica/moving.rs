@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_protocol::{Timestamp, TopicPartition};
 use milena_storage::log_dir::PartitionDir;
-use milena_storage::{FutureLog, FutureReplica, MoveError, Moved, ScheduledDeletion};
+use milena_storage::{FutureLog, FutureReplica, MoveError, Moved, Reason, ScheduledDeletion};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -192,7 +192,7 @@ impl Replicas {
         if !matches!(*state, State::Done | State::GivenUp(_)) {
             let deletion = ended.replica.discard().unwrap_or_else(|error| {
                 tracing::error!(target: "kafka.log.LogManager", "the copy of a move that was given up stays: {error}");
-                ScheduledDeletion::at_once(Vec::new())
+                ScheduledDeletion::at_once(Vec::new(), Reason::SpareCopy)
             });
             if matches!(*state, State::Waiting(_)) {
                 self.schedule_deletion(ended.target, deletion);
@@ -264,11 +264,8 @@ impl Replicas {
     /// Goes on with the moves that the last stop interrupted.
     pub(super) fn resume_moves(&self, interrupted: BTreeMap<Key, (usize, PartitionDir)>) {
         for ((topic_id, index), (target, copy)) in interrupted {
-            // While its log is elsewhere and offline, the copy may be all that is left of it.
-            let Ok(partition) = self.get(topic_id, index) else { continue };
-            if partition.log_dir() == target {
-                self.schedule_deletion(target, ScheduledDeletion::at_once(vec![copy.path]));
-            } else if let Some(unique) = copy.unique {
+            // While its log cannot be opened, the copy may be all that is left of it.
+            if let (Ok(partition), Some(unique)) = (self.get(topic_id, index), copy.unique) {
                 _ = self.begin_move(partition, target, unique);
             }
         }

@@ -16,7 +16,7 @@ mod reading;
 mod syncing;
 mod tiered;
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ use milena_partition::{Context, Effects, PartitionCore, Published, Settings, Sta
 use milena_protocol::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 use milena_storage::error::DiskError;
 use milena_storage::{
-    AppendError, AppendInfo, AppendOrigin, Log, LogConfig, LogReader, Prepared, StorageError, TransactionalWriter,
-    Verification, VerificationGuard,
+    AppendError, AppendInfo, AppendOrigin, Log, LogConfig, LogReader, Prepared, Reason, StorageError,
+    TransactionalWriter, Verification, VerificationGuard,
 };
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Notify, watch};
@@ -151,6 +151,8 @@ pub struct Partition {
     commit_requested: AtomicBool,
     /// This broker is elected, and its log conflicts with the tier. It changes under the append lock.
     awaits_tier: AtomicBool,
+    /// The leader epoch in which it has asked for another leader.
+    gives_way_in: AtomicI32,
     /// Its log is deleted: no checkpoint may list it any more.
     pub is_removed: AtomicBool,
     /// Fetches of consumers that wait for this partition.
@@ -190,6 +192,7 @@ impl Partition {
             has_readers_until_ms: AtomicI64::new(0),
             commit_requested: AtomicBool::new(false),
             awaits_tier: AtomicBool::new(false),
+            gives_way_in: AtomicI32::new(-1),
             is_removed: AtomicBool::new(false),
             fetch_waiters: FetchWaiters::default(),
             followers: WaitingFollowers::default(),
@@ -461,14 +464,14 @@ impl Partition {
     }
 
     /// DeleteRecords up to an offset, -1 for the high watermark. Answers the low watermark.
-    pub async fn delete_records(&self, up_to: Offset) -> Result<Offset, PartitionError> {
+    pub async fn delete_records(&self, up_to: Offset, reason: Reason) -> Result<Offset, PartitionError> {
         let leader_epoch = self.check_leader(-1)?;
         let delete = |log: &mut Log| {
             // In a later leadership these offsets may name other records.
             if self.leader_epoch() != Some(leader_epoch) {
                 return Err(Refusal::NotLeader.into());
             }
-            log.delete_records(up_to, self.high_watermark()).map_err(|error| match error {
+            log.delete_records(up_to, self.high_watermark(), reason).map_err(|error| match error {
                 StorageError::OffsetOutOfRange(_) => Refusal::OffsetOutOfRange.into(),
                 other => PartitionError::Storage(other),
             })
@@ -544,7 +547,9 @@ impl Partition {
         }
         if let Some(log_start_offset) = effects.log_start_offset {
             let _write = self.progress().begin_write();
-            if let Err(error) = crate::env::blocking(|| log.increment_log_start_offset(log_start_offset)) {
+            if let Err(error) =
+                crate::env::blocking(|| log.increment_log_start_offset(log_start_offset, Reason::Replication))
+            {
                 let name = &self.topic_partition;
                 tracing::error!(target: "kafka.log.LogManager", "cannot delete the first records of {name}: {error}");
             }

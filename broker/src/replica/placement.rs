@@ -38,7 +38,7 @@ impl Replicas {
 
     /// Log dir, topic and index of the partitions that the metadata has in another log dir, or in none. Those whose log has failed or
     /// could not be opened, while the log dir serves, are in [`LOST_DIRECTORY`]: the controller gives their leadership to others.
-    /// So are those of a log dir that hangs, unless no other replica is in sync.
+    /// So are those of a log dir that hangs and those that give way, unless no other replica is in sync.
     pub(crate) fn misplaced(&self, scope: &Scope) -> Vec<(Uuid, Uuid, i32)> {
         let (image, hosted) = (self.image(), self.topics.load());
         let Some(broker) = image.brokers.get(self.host.id) else { return Vec::new() };
@@ -49,7 +49,9 @@ impl Replicas {
                 let Some(assigned) = registration.directory(self.host.id) else { continue };
                 let actual = match hosted.and_then(|partitions| partitions.get(index)) {
                     Some(partition) if partition.is_retired() => continue,
-                    Some(partition) if partition.progress().hangs() => {
+                    Some(partition)
+                        if partition.progress().hangs() || partition.gives_way(registration.leader_epoch) =>
+                    {
                         if registration.isr.len() < 2 || !registration.isr.contains(&self.host.id) {
                             continue;
                         }

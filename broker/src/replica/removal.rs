@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::Timestamp;
-use milena_storage::Log;
+use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
 use super::partition::Partition;
@@ -16,22 +16,22 @@ impl Replicas {
     pub(super) async fn delete(self: &Arc<Self>, image: &MetadataImage, topic: &TopicImage, now: Timestamp) {
         topic.partitions.keys().for_each(|index| self.losses.remove(topic.id, *index));
         let Some(partitions) = self.topics.load().get(&topic.id).cloned() else { return };
-        self.remove(image, partitions.values().map(Arc::clone).collect(), Partition::delete, now).await;
+        self.remove(image, partitions.values().map(Arc::clone).collect(), Reason::TopicDeleted, now).await;
     }
 
-    /// Gives partitions up as `end` says, and removes their logs. A log that may be newer than `image` is kept as `-stray`.
+    /// Gives partitions up, and removes their logs. A log that may be newer than `image` is kept as `-stray`.
     pub(super) async fn remove(
         self: &Arc<Self>,
         image: &MetadataImage,
         partitions: Vec<Arc<Partition>>,
-        end: fn(&Partition),
+        reason: Reason,
         now: Timestamp,
     ) {
         for partition in &partitions {
             partition.is_removed.store(true, Ordering::Release);
             self.outdated.lock().insert(partition.log_dir());
             self.leaving.lock().insert(partition.topic_partition.clone());
-            end(partition);
+            if reason == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
         }
 
         let is_same_history = strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch);
@@ -41,7 +41,7 @@ impl Replicas {
             let (this, is_kept) = (Arc::clone(self), is_ahead || !is_same_history);
             async move {
                 let remove_log = |log: &mut Log| {
-                    if is_kept { this.keep_log(&partition, log, now) } else { this.delete_log(&partition, log) }
+                    if is_kept { this.keep_log(&partition, log, now) } else { this.delete_log(&partition, log, reason) }
                 };
                 partition.with_log(remove_log).await;
                 this.leaving.lock().remove(&partition.topic_partition);
@@ -58,8 +58,8 @@ impl Replicas {
         self.directories.forget(partition.log_dir());
     }
 
-    fn delete_log(&self, partition: &Partition, log: &mut Log) {
-        match log.delete(Uuid::from_u128(rand::random())) {
+    fn delete_log(&self, partition: &Partition, log: &mut Log, reason: Reason) {
+        match log.delete(Uuid::from_u128(rand::random()), reason) {
             Ok(deletion) => {
                 self.directories.forget(partition.log_dir());
                 self.schedule_deletion(partition.log_dir(), deletion);

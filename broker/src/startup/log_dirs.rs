@@ -72,7 +72,7 @@ pub(super) async fn open(
         .and_then(|()| check_places(config, &**disk, &dirs))
         .and_then(|has_lost_metadata| {
             finish_moves(&dirs)?;
-            check_copies(&dirs)?;
+            check_directory_ids(&dirs)?;
             Ok((has_lost_metadata, check_identity(config, &dirs)?))
         });
     let (has_lost_metadata, known) = checked?;
@@ -89,6 +89,13 @@ pub(super) async fn open(
             found.push(FoundDir { path: path.clone(), dir: None });
             continue;
         };
+        if is_formatted && dir.meta_properties().is_none() {
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "{} has no meta.properties, and becomes a new log dir. If a disk should be mounted there, stop the broker and mount it",
+                path.display()
+            );
+        }
         match format(&mut dir, config.node_id, cluster_id.as_deref()).map_err(LogDirError::from) {
             Ok(id) => found.push(FoundDir { path: path.clone(), dir: Some((dir, id)) }),
             Err(error) if may_be_left_out(config, path, &error) => {
@@ -236,10 +243,9 @@ fn is_of_the_same_cluster(dir: &LogDir, home: &Path, dirs: &[LogDir]) -> bool {
     home.is_none_or(|home| cluster_id(home) == cluster_id(dir))
 }
 
-/// Copies of a log dir, or of a partition.
-pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
+/// Refuses copies of a log dir.
+fn check_directory_ids(dirs: &[LogDir]) -> Result<(), StartError> {
     let mut ids: BTreeMap<Uuid, String> = BTreeMap::new();
-    let mut partitions: BTreeMap<(TopicPartition, Uuid), String> = BTreeMap::new();
     for dir in dirs {
         let shown = || dir.path().display().to_string();
         if let Some(id) = dir.meta_properties().and_then(|meta| meta.directory_id)
@@ -247,6 +253,16 @@ pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
         {
             return Err(StartError::DuplicateDirectoryId { one, other: shown() });
         }
+    }
+    Ok(())
+}
+
+/// Refuses copies of a log dir or of a partition, as Kafka does. A start of Milena lets the metadata choose between the latter.
+pub(super) fn check_copies(dirs: &[LogDir]) -> Result<(), StartError> {
+    check_directory_ids(dirs)?;
+    let mut partitions: BTreeMap<(TopicPartition, Uuid), String> = BTreeMap::new();
+    for dir in dirs {
+        let shown = || dir.path().display().to_string();
         for found in dir.partitions()?.into_iter().filter(|found| found.kind == PartitionDirKind::Current) {
             let Some(topic_id) = found.topic_id else { continue };
             let partition = found.topic_partition.to_string();

@@ -31,6 +31,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// Waits for something that other controllers have to do first, unless they refuse this node for too long.
 pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future<Output = T>) -> Result<T, StartError> {
     tokio::select! {
+        biased;
+        error = controller.outdated() => Err(error.into()),
         done = step => Ok(done),
         reason = controller.refused() => Err(StartError::Refused(reason)),
     }

@@ -4,8 +4,10 @@
 //! can add it any more. This needs no clock, and it stays true, so even a deposed leader removes nothing that is needed.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
+use milena_storage::Reason;
 use milena_tier::Object;
 use tokio::time::Instant;
 
@@ -26,6 +28,8 @@ pub(super) struct Garbage<'a> {
     retry_at: Instant,
     /// A failed attempt has left objects of this version. They become garbage when it is committed.
     leftover_version: Option<i64>,
+    /// The `first_version` of the tier that the last listing was for.
+    first_version: Option<i64>,
 }
 
 impl<'a> Garbage<'a> {
@@ -36,6 +40,7 @@ impl<'a> Garbage<'a> {
             list_at: Instant::now(),
             retry_at: Instant::now(),
             leftover_version: None,
+            first_version: None,
         }
     }
 
@@ -55,6 +60,13 @@ impl<'a> Garbage<'a> {
     /// Lets the next [`Garbage::collect`] list the store.
     pub(super) fn look_for_orphans(&mut self) {
         self.list_at = Instant::now();
+    }
+
+    /// Looks for orphans if this is another tier than before: it does not reach the objects of the earlier one.
+    pub(super) fn on_tier(&mut self, first_version: i64) {
+        if self.first_version.replace(first_version) != Some(first_version) {
+            self.look_for_orphans();
+        }
     }
 
     /// Whether objects can only be removed after a commit of `version`.
@@ -93,21 +105,18 @@ impl<'a> Garbage<'a> {
             return Ok(());
         }
         let _remover = duties.enter_as_remover().await;
-        if is_listing_due {
-            self.list().await?;
-        }
+        // What has expired goes also while the listing fails.
+        let listed = if is_listing_due { self.list().await } else { Ok(()) };
 
         let (remote, now) = (&duties.remote, Instant::now());
         let due = self.waiting.iter().filter(|(_, due)| **due <= now).take(ORPHANS_MAX);
         let (objects, names): (Vec<Object>, Vec<String>) =
             due.map(|(object, _)| (*object, remote.name(place, *object))).unzip();
         if !duties.image().is_removal_paused() {
-            remote.delete(&names).await?;
-            for object in objects {
-                self.waiting.remove(&object);
-            }
+            let forget = |removed: Range<usize>| objects[removed].iter().for_each(|it| _ = self.waiting.remove(it));
+            remote.delete(&names, Reason::Decided, forget).await?;
         }
-        Ok(())
+        listed
     }
 
     /// Without a readable manifest nothing counts as an orphan. Names that no broker writes are left alone.

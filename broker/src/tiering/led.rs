@@ -7,10 +7,11 @@ use milena_metadata::decide::{ChangeTier, Operation, TierChange};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::{Tier, TierRecord};
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_storage::{LogReader, ReadError};
+use milena_storage::{LogReader, ReadError, Reason};
 use milena_tier::{Catalog, ObjectId, retained_start};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use uuid::Uuid;
 
 use crate::node::Node;
 use crate::remote::{Gate, Inside, Remote, TierError};
@@ -43,9 +44,9 @@ impl Duties {
         self.node.replicas.host().newest_image()
     }
 
-    /// Nothing may be committed into an empty directory or another bucket: the earlier objects are not there.
-    pub(super) async fn check_store(&self) -> Result<(), TierError> {
-        Ok(self.remote.check_marker(self.image().tiers.has_manifests()).await?)
+    /// The store's id. Nothing may be committed into an empty directory or another bucket: the earlier objects are not there.
+    pub(super) async fn check_store(&self) -> Result<Uuid, TierError> {
+        Ok(self.remote.identify(&self.image()).await?)
     }
 
     /// Waits for a turn to list or remove objects. Cancel-safe.
@@ -96,16 +97,14 @@ impl<'a> Pauses<'a> {
     }
 }
 
+/// A change that concerns no manifest.
+pub(super) fn request(node: &Node, change: TierChange, leader_epoch: LeaderEpoch, wanted: TierRecord) -> ChangeTier {
+    let (broker_id, broker_epoch) = (node.id, node.broker_epoch);
+    ChangeTier { broker_id, broker_epoch, leader_epoch, change, based_on: 0, wanted, store_id: None }
+}
+
 /// Repeats a change until the controller has decided it. The image then shows the outcome. Cancel-safe.
-pub(super) async fn submit(
-    node: &Node,
-    change: TierChange,
-    leader_epoch: LeaderEpoch,
-    based_on: i64,
-    wanted: TierRecord,
-) {
-    let request =
-        ChangeTier { broker_id: node.id, broker_epoch: node.broker_epoch, leader_epoch, change, based_on, wanted };
+pub(super) async fn submit(node: &Node, request: ChangeTier) {
     while Box::pin(node.submit(Operation::ChangeTier(request), COMMIT_TIMEOUT)).await.is_err() {
         sleep(COMMIT_PAUSE).await;
     }
@@ -120,19 +119,20 @@ pub(crate) async fn raise_start(
     partition: &Partition,
     leader_epoch: LeaderEpoch,
     (start, start_epoch): (Offset, LeaderEpoch),
+    reason: Reason,
 ) -> Result<(), PartitionError> {
     let is_committed = || partition.tier().is_some_and(|tier| tier.start >= start);
     if !is_committed() {
         let (topic_id, partition_id) = partition.place();
         let wanted = TierRecord { topic_id, partition_id, tier: Tier { start, start_epoch, ..Tier::NONE } };
-        submit(node, TierChange::Start, leader_epoch, 0, wanted).await;
+        submit(node, request(node, TierChange::Start, leader_epoch, wanted)).await;
         partition.fetch_waiters.wake_all();
     }
     if !is_committed() {
         return Err(Refusal::NotLeader.into());
     }
     if start > partition.reader().log_start_offset() {
-        partition.delete_records(start).await?;
+        partition.delete_records(start, reason).await?;
     }
     Ok(())
 }
@@ -168,8 +168,13 @@ impl Led {
         }
     }
 
-    pub(super) async fn raise_start(&self, start: Offset, start_epoch: LeaderEpoch) -> Result<(), PartitionError> {
-        raise_start(&self.duties.node, &self.partition, self.leader_epoch, (start, start_epoch)).await
+    pub(super) async fn raise_start(
+        &self,
+        start: Offset,
+        start_epoch: LeaderEpoch,
+        reason: Reason,
+    ) -> Result<(), PartitionError> {
+        raise_start(&self.duties.node, &self.partition, self.leader_epoch, (start, start_epoch), reason).await
     }
 
     /// Applies `retention.*` to the whole log, for ever.
@@ -218,6 +223,6 @@ impl Led {
             );
         }
         // This also completes what an earlier leader has committed.
-        self.raise_start(start, epoch.unwrap_or_else(|| partition.epoch_at(start))).await
+        self.raise_start(start, epoch.unwrap_or_else(|| partition.epoch_at(start)), Reason::Retention).await
     }
 }

@@ -1,38 +1,53 @@
 //! The leader's versions of a tier, one after the other: it uploads a segment or drops expired ones, and commits a manifest.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use milena_metadata::decide::TierChange;
+use milena_metadata::decide::{ChangeTier, TierChange};
 use milena_metadata::record::{Tier, TierRecord};
-use milena_tier::{Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
-use tokio::time::sleep;
+use milena_net::store::Failure;
+use milena_protocol::Offset;
+use milena_storage::Reason;
+use milena_tier::{Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
+use tokio::time::{Instant, sleep};
 
+use super::gap::{self, Verdict};
 use super::garbage::Garbage;
-use super::led::{Led, Pauses, submit};
-use super::upload::upload;
+use super::led::{Led, Pauses, request, submit};
+use super::upload::{upload, upload_gap};
 use crate::remote::TierError;
 use crate::replica::partition::{PartitionError, Refusal};
 
 /// Maximum manifests of one listing.
 const MANIFESTS_MAX: usize = 100_000;
+/// The shortest pause between two looks at a gap.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// A rebuild reads every index, so one that has failed is not repeated sooner.
+const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
+/// How often a manifest is read again before it is rebuilt. Damage on the way does not repeat itself.
+const READS_OF_A_LOST_MANIFEST: usize = 5;
 
 struct Manifests<'a> {
     led: &'a Led,
     /// The `first_version` of the tier for which the store was found not to be ahead of the metadata.
     surveyed: Option<i64>,
     garbage: Garbage<'a>,
+    began: Instant,
 }
+
+/// The last tier whose manifest could not be rebuilt, and when.
+#[derive(Default)]
+pub(super) struct Rebuilds(Option<(Tier, Instant)>);
 
 /// Runs for ever.
 pub(super) async fn keep(led: &Led) {
-    let (mut manifests, mut pauses) =
-        (Manifests { led, surveyed: None, garbage: Garbage::new(led) }, Pauses::new(&led.duties));
+    let (mut manifests, mut pauses, mut rebuilds) =
+        (Manifests::new(led), Pauses::new(&led.duties), Rebuilds::default());
     loop {
-        match manifests.step().await {
+        match Box::pin(manifests.step(&mut rebuilds)).await {
             Ok(has_committed) => {
                 pauses.on_success();
                 if !has_committed {
-                    sleep(led.duties.interval()).await;
+                    sleep(manifests.pause()).await;
                 }
             }
             Err(error) => {
@@ -43,46 +58,88 @@ pub(super) async fn keep(led: &Led) {
     }
 }
 
-/// For an elected broker that awaits the tier: commits the newest manifest, if the metadata is older than the store.
-pub(super) async fn find_newest(led: &Led) -> Result<(), PartitionError> {
-    let (tier, mut manifests) = (led.tier(), Manifests { led, surveyed: None, garbage: Garbage::new(led) });
-    if needs_restart(&tier, tier.end()) {
-        manifests.survey(&tier, false).await?;
+/// For an elected broker that awaits the tier: commits the newest manifest, if the metadata's is older or lost.
+pub(super) async fn find_newest(led: &Led, rebuilds: &mut Rebuilds) -> Result<(), PartitionError> {
+    let (tier, mut manifests) = (led.tier(), Manifests::new(led));
+    if needs_restart(&tier, tier.end()) && !manifests.survey(&tier, false).await? {
+        manifests.rebuild_if_lost(&tier, rebuilds).await?;
     }
     Ok(())
 }
 
-impl Manifests<'_> {
+impl<'a> Manifests<'a> {
+    fn new(led: &'a Led) -> Self {
+        Self { led, surveyed: None, garbage: Garbage::new(led), began: Instant::now() }
+    }
+
+    /// A new leader with a gap waits for the first fetches of its followers.
+    fn pause(&self) -> Duration {
+        let interval = self.led.duties.interval();
+        if self.surveyed.is_none() { interval.min(self.began.elapsed().max(LOOK_AGAIN)) } else { interval }
+    }
+
     /// Returns whether it has committed something.
-    async fn step(&mut self) -> Result<bool, PartitionError> {
+    async fn step(&mut self, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
         // In this order, a local start behind the tier is no race with retention.
         let (local_start, tier) = (partition.reader().log_start_offset(), led.tier());
         let is_tiered = led.duties.image().is_tiered(&partition.topic_partition.topic);
         let has_gap = is_tiered && local_start > tier.end();
 
-        if self.surveyed != Some(tier.first_version) || has_gap {
-            if tier.is_on() && self.survey(&tier, has_gap).await? {
+        if self.surveyed != Some(tier.first_version) || has_gap || led.duties.remote.has_lost(partition.place(), &tier)
+        {
+            if tier.is_on() && (self.survey(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?) {
                 return Ok(true);
             }
+            if led.duties.remote.has_lost(partition.place(), &tier) {
+                let name = &partition.topic_partition;
+                led.duties.remote.note_loss(format!("{name} lacks its manifest, and its segments do not replace it"));
+            }
+            self.garbage.on_tier(tier.first_version);
             self.surveyed = Some(tier.first_version).filter(|_| !has_gap);
-            self.garbage.look_for_orphans();
         }
         if has_gap {
-            if tier.manifest.is_some() {
-                tracing::warn!(
-                    target: "kafka.log.remote.RemoteLogManager",
-                    "{} starts at offset {local_start} from now on: this log begins there, and remote storage ends at {}",
-                    partition.topic_partition, tier.end()
-                );
-            }
-            return led.raise_start(local_start, partition.epoch_at(local_start)).await.map(|()| true);
+            return self.close_gap(&tier, local_start).await;
         }
 
         // A full store refuses the commit, and takes it after the removal.
         let has_committed = if tier.is_on() { self.advance(&tier).await } else { Ok(false) };
         self.garbage.collect().await;
         has_committed
+    }
+
+    /// Acts on a log that starts behind the tier. Returns whether it has committed something.
+    async fn close_gap(&mut self, tier: &Tier, local_start: Offset) -> Result<bool, PartitionError> {
+        let (led, partition) = (self.led, &self.led.partition);
+        // A tier begins where the leader's log does.
+        let verdict = if tier.is_on() {
+            gap::judge(led, &(tier.end()..local_start), self.began.elapsed())
+        } else {
+            Verdict::Skip
+        };
+        match verdict {
+            Verdict::GiveWay => {
+                partition.give_way(led.leader_epoch);
+                Ok(false)
+            }
+            Verdict::WaitFor(_) => Ok(false),
+            Verdict::Skip if tier.start == tier.end() => {
+                led.raise_start(local_start, partition.epoch_at(local_start), Reason::Replication).await.map(|()| true)
+            }
+            Verdict::Skip => {
+                let (catalog, id, mut written) = (led.catalog(tier).await?, self.id(tier.version + 1), Vec::new());
+                led.duties.check_store().await?;
+                let added = upload_gap(led, id, (tier, local_start), &mut written).await;
+                let added = added.inspect_err(|error| self.on_failed_upload(written, error))?;
+                self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, Some(added))).await?;
+                tracing::error!(
+                    target: "kafka.log.remote.RemoteLogManager",
+                    "The offsets {} to {} of {} are lost: they were removed from the disk before their upload. Consumers skip them",
+                    tier.end(), added.0.extent.end - 1, partition.topic_partition
+                );
+                Ok(true)
+            }
+        }
     }
 
     /// Commits the next version if there is a reason for one.
@@ -106,13 +163,53 @@ impl Manifests<'_> {
         let added = match closed {
             Some(closed) => {
                 let uploaded = upload(led, id, base, (closed, cuts), &mut written).await;
-                Some(uploaded.inspect_err(|_| self.garbage.add_unread(written))?)
+                Some(uploaded.inspect_err(|error| self.on_failed_upload(written, error))?)
             }
             None => None,
         };
         let next = catalog.next(id, tier.start, added);
         check_successor(tier, &next.catalog, stable).map_err(|broken| partition.on_broken_invariant(&broken))?;
         self.commit(TierChange::Manifest, tier, id, next).await?;
+        Ok(true)
+    }
+
+    /// A listing would add load to a store that asks for less. Only a request without an answer can leave an unknown object.
+    fn on_failed_upload(&mut self, written: Vec<Object>, error: &PartitionError) {
+        self.garbage.add_unread(written);
+        if !matches!(error, PartitionError::Tier(TierError::Store(error)) if error.kind != Failure::NoAnswer) {
+            self.garbage.look_for_orphans();
+        }
+    }
+
+    /// Replaces a lost manifest or page by what the segments' own objects say. Returns whether it did.
+    async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
+        let (duties, place) = (&self.led.duties, self.led.partition.place());
+        let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
+        let is_due = duties.remote.has_lost(place, tier) && !has_failed;
+        let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
+        duties.check_store().await?;
+        for _ in 0..READS_OF_A_LOST_MANIFEST {
+            match duties.remote.load_catalog(place, lost).await {
+                Err(error) if error.is_lost() => {}
+                catalog => {
+                    duties.remote.keep_catalog(place, lost, catalog?);
+                    return Ok(false);
+                }
+            }
+        }
+
+        let Some(catalog) = duties.remote.rebuild_catalog(place, tier).await? else {
+            rebuilds.0 = Some((*tier, Instant::now()));
+            return Ok(false);
+        };
+        tracing::warn!(
+            target: "kafka.log.remote.RemoteLogManager",
+            "The manifest of {} was lost, and is rebuilt from its {} segments. No object is removed while \
+             remote.log.orphan.removal.paused is set",
+            self.led.partition.topic_partition, catalog.segments.len()
+        );
+        let id = self.id(tier.version + 1);
+        self.commit(TierChange::Found, tier, id, catalog.next(id, tier.start, None)).await?;
         Ok(true)
     }
 
@@ -137,10 +234,12 @@ impl Manifests<'_> {
             return Ok(false);
         }
 
-        let own = self.led.catalog(tier).await;
-        let is_incomplete = has_gap || own.as_ref().is_err_and(TierError::is_lost);
-        let Some(newest) = newer.last().filter(|newest| newest.version > version + 1 || is_incomplete) else {
-            return Ok(own.map(|_| false)?);
+        let own = match self.led.catalog(tier).await {
+            Err(error) if error.is_lost() => Err(error),
+            own => Ok(own?),
+        };
+        let Some(newest) = newer.last().filter(|newest| newest.version > version + 1 || has_gap || own.is_err()) else {
+            return Ok(false);
         };
         let (id, mut found) = (self.id(newest.version + 1), None);
         while found.is_none()
@@ -148,22 +247,23 @@ impl Manifests<'_> {
         {
             found = match remote.load_catalog(place, candidate).await {
                 Err(error) if error.is_lost() => None,
-                loaded => Some(Arc::new(loaded?)),
+                loaded => Some(loaded?).filter(|found| own.as_ref().ok().is_none_or(|own| found.continues(own))),
             };
         }
 
-        let continued = found.as_ref().map(|found| {
-            let start = if tier.manifest.is_some() { found.start.max(tier.start) } else { found.start };
-            found.next(id, start, None)
-        });
+        let continued = found.as_ref().map(|found| found.next(id, found.start_after(tier), None));
         let next = match (continued, found) {
             (Some(next), _) if partition.awaits_tier() || !partition.conflicts_with(&wanted(tier, id, &next))? => next,
             // The log lacks the newer records, and may have others at their offsets. The metadata's own manifest may be gone.
-            (_, Some(found)) if tier.manifest.is_some() => {
-                let earlier = found.back_to(tier);
+            (_, Some(found)) => {
+                let earlier = found.back_to(tier, self.end_of_agreement(tier, &found));
                 earlier.next(id, earlier.start, None)
             }
-            _ => own?.next(id, tier.start, None),
+            _ => match own {
+                Ok(own) => own.next(id, tier.start, None),
+                // The segments may still tell what it was.
+                Err(_) => return Ok(false),
+            },
         };
         tracing::warn!(
             target: "kafka.log.remote.RemoteLogManager",
@@ -173,6 +273,17 @@ impl Manifests<'_> {
         );
         self.commit(TierChange::Found, tier, id, next).await?;
         Ok(true)
+    }
+
+    /// How much of `found` stays for a log that ends below it: all that the log has given up for it.
+    fn end_of_agreement(&self, tier: &Tier, found: &Catalog) -> Offset {
+        let reader = self.led.partition.reader();
+        let local_start = reader.log_start_offset();
+        // Replicas close segments at different offsets, so the log may start inside a tiered one.
+        let is_older = |offset| reader.epoch_for_offset(offset).is_some_and(|epoch| epoch < self.led.leader_epoch);
+        let end = found.from(local_start - 1).first().map(|segment| segment.extent.end);
+        let end = end.filter(|end| *end <= reader.log_end_offset() && is_older(end - 1) && local_start > tier.end());
+        end.unwrap_or(local_start).max(tier.end())
     }
 
     fn id(&self, version: i64) -> ObjectId {
@@ -188,16 +299,18 @@ impl Manifests<'_> {
     ) -> Result<(), PartitionError> {
         let (duties, place) = (&self.led.duties, self.led.partition.place());
         let wanted = TierRecord { topic_id: place.0, partition_id: place.1, tier: wanted(tier, id, &next) };
-        for (object, bytes) in next.writes {
-            duties.remote.put(place, object, bytes).await.map_err(TierError::from)?;
-        }
-        // The store may have been exchanged during the writes.
-        duties.check_store().await?;
+        let commit = async {
+            for (object, bytes) in next.writes {
+                duties.remote.put(place, object, bytes).await.map_err(TierError::from)?;
+            }
+            // The store may have been exchanged during the writes.
+            let store_id = Some(duties.check_store().await?);
+            let request = request(&duties.node, change, self.led.leader_epoch, wanted);
+            submit(&duties.node, ChangeTier { based_on: tier.version, store_id, ..request }).await;
+            if ObjectId::of_manifest(&self.led.tier()) == Some(id) { Ok(()) } else { Err(Refusal::NotLeader.into()) }
+        };
+        commit.await.inspect_err(|_: &PartitionError| self.garbage.look_for_orphans())?;
 
-        submit(&duties.node, change, self.led.leader_epoch, tier.version, wanted).await;
-        if ObjectId::of_manifest(&self.led.tier()) != Some(id) {
-            return Err(Refusal::NotLeader.into());
-        }
         duties.remote.keep_catalog(place, id, next.catalog);
         self.garbage.add(next.dropped);
         Ok(())

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_metadata::record::Tier;
 use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::repair::empty_batch;
 use milena_storage::{ClosedSegment, Cuts};
 use milena_tier::{CHUNK_BYTES, Kind, Object, ObjectId, Segment, SegmentWriter};
 use tokio::task::{JoinError, JoinSet};
@@ -18,15 +20,62 @@ pub(super) async fn upload(
     led: &Led,
     id: ObjectId,
     base: Offset,
-    (mut closed, cuts): (ClosedSegment, Cuts),
+    (closed, cuts): (ClosedSegment, Cuts),
     written: &mut Vec<Object>,
 ) -> Result<(Segment, LeaderEpoch), PartitionError> {
-    let (duties, place, end) = (&led.duties, led.partition.place(), closed.end_offset);
+    let end = closed.end_offset;
     // Later, retention may have removed the files that these come from.
     let (aborted, producers) =
         led.read(move |reader| Ok((reader.aborted_transactions(base, end)?, reader.producers_at(end)?))).await?;
 
-    let (mut writer, mut puts) = (SegmentWriter::new(id, base, closed.timestamp), JoinSet::new());
+    let mut puts = JoinSet::new();
+    let mut outcome =
+        put_chunks(led, SegmentWriter::new(id, base, closed.timestamp), (closed, cuts), &mut puts, written).await;
+    // Also after a failure: a chunk that arrives after its removal would stay.
+    while let Some(put) = puts.join_next().await {
+        outcome = outcome.and_then(|writer| succeeded(put).map(|()| writer));
+    }
+    finish(led, id, outcome?.finish(aborted, producers.into()), written).await
+}
+
+/// Writes a segment with one empty batch in the place of lost offsets, from the end of `tier` to `local_start` at most.
+pub(super) async fn upload_gap(
+    led: &Led,
+    id: ObjectId,
+    (tier, local_start): (&Tier, Offset),
+    written: &mut Vec<Object>,
+) -> Result<(Segment, LeaderEpoch), PartitionError> {
+    let (base, end) = (tier.end(), local_start.min(tier.end().saturating_add(i32::MAX.into())));
+    let producers = led.read(move |reader| reader.producers_at(local_start)).await?;
+    let batch = empty_batch(base..end, tier.manifest.map_or(-1, |it| it.end_epoch)).freeze();
+    // It expires with the segments before it.
+    let mut writer = SegmentWriter::new(id, base, 0);
+    let chunk = writer.add(&batch);
+    written.push(chunk);
+    led.duties.remote.put(led.partition.place(), chunk, batch).await.map_err(TierError::from)?;
+    finish(led, id, writer.finish(Vec::new(), producers.into()), written).await
+}
+
+async fn finish<T>(
+    led: &Led,
+    id: ObjectId,
+    (index, added): (Bytes, T),
+    written: &mut Vec<Object>,
+) -> Result<T, PartitionError> {
+    written.push(id.object(Kind::Index));
+    led.duties.remote.put(led.partition.place(), id.object(Kind::Index), index).await.map_err(TierError::from)?;
+    Ok(added)
+}
+
+/// Starts a request for each chunk. It ends at the first one that has failed.
+async fn put_chunks(
+    led: &Led,
+    mut writer: SegmentWriter,
+    (mut closed, cuts): (ClosedSegment, Cuts),
+    puts: &mut JoinSet<Result<(), TierError>>,
+    written: &mut Vec<Object>,
+) -> Result<SegmentWriter, PartitionError> {
+    let (duties, place) = (&led.duties, led.partition.place());
     while !closed.is_read() {
         let memory = Arc::clone(&duties.chunks).acquire_owned().await;
         while let Some(put) = puts.try_join_next() {
@@ -48,14 +97,7 @@ pub(super) async fn upload(
             Ok(remote.put(place, object, bytes).await?)
         });
     }
-    while let Some(put) = puts.join_next().await {
-        succeeded(put)?;
-    }
-
-    let (index, added) = writer.finish(aborted, producers.into());
-    written.push(id.object(Kind::Index));
-    duties.remote.put(place, id.object(Kind::Index), index).await.map_err(TierError::from)?;
-    Ok(added)
+    Ok(writer)
 }
 
 fn succeeded(put: Result<Result<(), TierError>, JoinError>) -> Result<(), PartitionError> {

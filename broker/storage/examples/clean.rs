@@ -40,6 +40,7 @@ fn main() {
         log_start_offset: 0,
         first_dirty_offset: None,
         clean_shutdown: true,
+        is_foreign: false,
         now: NOW,
         producer_id_expiration_ms: 86_400_000,
     };

@@ -5,6 +5,7 @@
 //! argument everywhere. What is absent: sockets, tokio, metadata, clocks, threads. `docs/storage.md` describes the bytes on disk.
 
 mod append_origin;
+pub mod aside;
 pub mod checkpoint;
 pub mod compaction;
 pub mod descriptors;
@@ -21,6 +22,7 @@ mod partition_dir;
 pub mod planted;
 pub mod producer_state;
 mod recovery;
+pub mod removal;
 pub mod repair;
 mod replay;
 pub mod retention;
@@ -43,6 +45,7 @@ pub use log::{FutureLog, FutureReplica, Movable, MoveError, Moved};
 pub use log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 pub use log_dir::{LogDir, LogDirError};
 pub use open_log::{OpenLog, RecoveryReport};
+pub use removal::Reason;
 pub use scan::headers as batch_headers;
 pub use sync::{SyncHandle, Synced};
 pub use transaction_index::AbortedTransaction;

@@ -36,6 +36,7 @@ use crate::open_log::{OpenLog, RecoveryReport};
 use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
 use crate::recovery;
+use crate::removal::Reason;
 use crate::segment::{Place, SNAPSHOT, Segment};
 use crate::snapshot;
 use crate::sync::{SyncHandle, Synced, UnsyncedFiles};
@@ -146,7 +147,7 @@ impl Log {
             log_end_offset: loaded.log_end_offset,
             first_unstable_offset: None,
             first_dirty_offset,
-            may_have_holes: open.may_have_holes(),
+            may_have_holes: open.may_have_holes() || loaded.report.has_unlisted_holes,
             leader_epochs: Arc::clone(&leader_epochs),
         };
         let recovery_point =
@@ -300,7 +301,7 @@ impl Log {
         let path = self.place.path(offset, SNAPSHOT);
         self.snapshots.remove(&offset);
         self.unsynced.forget_path(&path);
-        ScheduledDeletion::at_once(vec![path]).execute(self.place.disk())
+        ScheduledDeletion::at_once(vec![path], Reason::NoRecords).execute(self.place.disk())
     }
 
     /// Producer state at the log end, if it is not on disk already.

@@ -8,6 +8,7 @@
 //! replication-offset-checkpoint       cleaner-offset-checkpoint
 //! <topic>-<partition>/                see `log`
 //! <topic>-<partition>.<id>-future/    see `log::future_log`
+//! *-stray/  *.aside.log               see `aside`
 //! ```
 //!
 //! Opening changes nothing but `.lock`, so that a directory that is refused stays as it was; [`LogDir::begin`] removes the marker of the clean stop. A
@@ -300,9 +301,21 @@ impl LogDir {
     /// # Errors
     /// Those of the disk.
     pub fn set_aside(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, DiskError> {
-        let from = self.partition_path(topic_partition);
+        self.set_aside_from(&self.partition_path(topic_partition), topic_partition, unique)
+    }
+
+    /// The same for a directory of the partition under another name, such as the copy of a move.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn set_aside_from(
+        &self,
+        from: &Path,
+        topic_partition: &TopicPartition,
+        unique: Uuid,
+    ) -> Result<PathBuf, DiskError> {
         let to = self.path.join(unique_dir_name(topic_partition, unique, "stray"));
-        self.disk.rename(&from, &to).map_err(DiskError::new("rename", &from))?;
+        self.disk.rename(from, &to).map_err(DiskError::new("rename", from))?;
         self.disk.sync_dir(&self.path).map_err(DiskError::new("sync", &self.path))?;
         Ok(to)
     }
@@ -326,6 +339,7 @@ impl LogDir {
             config: load.config,
             // A clean stop lists every log. One that is not listed was not there: nobody closed it.
             clean_shutdown: self.was_clean_shutdown() && recovery_point.is_some(),
+            is_foreign: self.was_clean_shutdown() && recovery_point.is_none(),
             now: load.now,
             producer_id_expiration_ms: load.producer_id_expiration_ms,
         })
@@ -485,7 +499,7 @@ mod tests {
         };
         let (mut log, _) = dir.load_one(load.clone()).unwrap();
         assert_eq!(log.log_start_offset(), 7);
-        log.delete(Uuid::from_u128(2)).unwrap();
+        log.delete(Uuid::from_u128(2), crate::Reason::TopicDeleted).unwrap();
         let (log, _) = dir.load_one(LoadLog { topic_id: Some(Uuid::from_u128(3)), ..load }).unwrap();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 0));
     }

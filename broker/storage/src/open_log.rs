@@ -33,6 +33,9 @@ pub struct OpenLog {
     pub first_dirty_offset: Option<Offset>,
     /// Whether `.kafka_cleanshutdown` was there.
     pub clean_shutdown: bool,
+    /// The log dir was closed cleanly, and no checkpoint lists this log: an operator has put it here, or removed the checkpoints.
+    /// It is verified, and its holes are not those of a power cut.
+    pub is_foreign: bool,
     /// The wall clock.
     pub now: Timestamp,
     /// `producer.id.expiration.ms`.
@@ -63,7 +66,11 @@ pub struct RecoveryReport {
     pub scanned_bytes: u64,
     /// Bytes cut from the tail.
     pub truncated_bytes: u64,
-    /// Segments removed because an earlier one was cut.
+    /// Those of them that now [lie aside](crate::aside).
+    pub bytes_set_aside: u64,
+    /// Those of them that were sound batches, and found no room there.
+    pub bytes_without_room: u64,
+    /// Segments taken out because an earlier one was cut.
     pub removed_segments: usize,
     /// Index files made anew because they were missing or wrong.
     pub rebuilt_indexes: usize,

@@ -4,9 +4,10 @@
 //! are read whole: every checksum is verified, the log is cut at the first bad batch, indexes, leader epochs and producer state are made anew. Below the
 //! recovery point nothing is ever cut: those bytes were on stable storage, so that a bad batch there is a failing disk and the log is not opened.
 //! Opening changes nothing that opening again would not change in the same way; a crash at any moment of it is harmless.
-//! `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed,
+//! `cut` sets aside what follows the damage, `leftovers` finishes what was interrupted, `overflow` renames what an earlier release misnamed,
 //! `rebuild` verifies a segment, `snapshots` finds where producer state starts. Source: `LogLoader`.
 
+mod cut;
 mod fits;
 mod leftovers;
 mod overflow;
@@ -27,8 +28,11 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::open_log::{OpenLog, RecoveryReport};
 use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
+use crate::removal::{self, Reason};
 use crate::replay::{apply, replay, walk_headers};
-use crate::segment::{INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP};
+use crate::segment::{
+    INDEX, LOG, Place, SNAPSHOT, Segment, SegmentFiles, TIME_INDEX, TRANSACTION_INDEX, WIDE_GAP, parse_offset,
+};
 use crate::transaction_index::AbortedTransaction;
 
 use fits::epochs_fit;
@@ -54,8 +58,8 @@ pub(crate) struct Loaded {
 }
 
 pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, StorageError> {
-    let mut loader =
-        Loader { open, place, report: RecoveryReport::default(), names_changed: false, lacks_snapshots: false };
+    let report = RecoveryReport::default();
+    let mut loader = Loader { open, place, report, names_changed: false, lacks_snapshots: false, has_gap: false };
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
@@ -73,6 +77,8 @@ struct Loader<'a> {
     names_changed: bool,
     /// A snapshot could not be written because the disk is full.
     lacks_snapshots: bool,
+    /// A verified segment lacks offsets before one of its batches. Only compaction does that.
+    has_gap: bool,
 }
 
 impl Loader<'_> {
@@ -93,13 +99,15 @@ impl Loader<'_> {
         self.place.disk().read_dir(dir).map_err(DiskError::new("list", dir))
     }
 
+    /// Removes a file that holds no batches.
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
+        self.remove_for(name, Reason::NoRecords)
+    }
+
+    fn remove_for(&mut self, name: &str, reason: Reason) -> Result<(), DiskError> {
         self.names_changed = true;
         let path = self.open.dir.join(name);
-        match self.place.disk().remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(DiskError::new("remove", &path)(error)),
-            _ => Ok(()),
-        }
+        removal::remove_file(self.place.disk(), &path, reason).map_err(DiskError::new("remove", &path))
     }
 
     fn topic_id(&mut self, listing: &[DirEntry]) -> Result<(), StorageError> {
@@ -202,7 +210,7 @@ impl Loader<'_> {
             }
             snapshots.extend((!producers.is_empty()).then_some(open.log_start_offset));
             while let Some(segment) = segments.pop() {
-                self.remove_segment(&segment)?;
+                self.remove_segment(&segment, Reason::Decided)?;
             }
             unsynced.clear();
             leader_epochs_changed |= leader_epochs.clear();
@@ -229,7 +237,7 @@ impl Loader<'_> {
             self.remove_stray_snapshots(&mut snapshots, &segments)?;
         }
         if open.first_dirty_offset.is_none() && open.config.cleanup_policy.compact {
-            self.report.has_unlisted_holes = unless_damaged(has_hole(&segments))? == Some(true);
+            self.report.has_unlisted_holes |= unless_damaged(has_hole(&segments))? == Some(true);
         }
         if planted::is(Bug::ForgetProducerState) {
             producers = ProducerState::default();
@@ -319,6 +327,10 @@ impl Loader<'_> {
             if is_hole && let Some(before) = tail.segments.get(index - 1) {
                 is_hole = !overflow::was_renamed(before, &segment)?;
             }
+            // No checkpoint knows this log, so none could say that it was compacted under an earlier policy.
+            if is_hole && self.open.recovery_point == 0 && (self.open.is_foreign || self.has_gap) {
+                (is_hole, self.report.has_unlisted_holes) = (false, true);
+            }
             if is_hole || segment.base_offset() < end {
                 if is_flushed {
                     let reason = format!("the segment begins at offset {} where {end} is next", segment.base_offset());
@@ -347,9 +359,7 @@ impl Loader<'_> {
         while tail.segments.len() > index
             && let Some(removed) = tail.segments.pop()
         {
-            self.report.removed_segments += 1;
-            self.report.truncated_bytes += removed.size();
-            self.remove_segment(&removed)?;
+            self.cut_segment(&removed)?;
         }
         Ok(())
     }
@@ -360,8 +370,9 @@ impl Loader<'_> {
         tail: &mut Tail<'_>,
         end: &mut Offset,
     ) -> Result<bool, StorageError> {
-        let mut aborted = Vec::new();
+        let (mut aborted, mut next_offset, mut has_gap) = (Vec::new(), segment.base_offset(), false);
         let mut scanned = self.scan(segment, |header, marker| {
+            has_gap |= std::mem::replace(&mut next_offset, header.next_offset()) < header.base_offset;
             *tail.leader_epochs_changed |= assign_newer(tail.leader_epochs, header);
             aborted.extend(apply(tail.producers, header, marker));
         })?;
@@ -371,17 +382,14 @@ impl Loader<'_> {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
         }
         *end = scanned.next_offset;
+        self.has_gap |= has_gap;
         if planted::is(Bug::KeepTornTail) {
             scanned.recovered.valid_bytes = scanned.file_bytes;
         }
         let valid_bytes = scanned.recovered.valid_bytes;
         let is_cut = valid_bytes < scanned.file_bytes;
         if is_cut {
-            self.report.truncated_bytes += scanned.file_bytes - valid_bytes;
-            let path = segment.path(LOG);
-            let file = segment.log_file()?;
-            // What was cut must not come back behind what will be written here.
-            file.truncate(valid_bytes).and_then(|()| file.sync_data()).map_err(DiskError::new("truncate", &path))?;
+            self.cut_tail(segment, valid_bytes..scanned.file_bytes)?;
         }
         self.write_indexes(segment, scanned.recovered)?;
         if segment.has_transaction_index() || !aborted.is_empty() {
@@ -406,10 +414,10 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn remove_segment(&mut self, segment: &Segment) -> Result<(), DiskError> {
+    fn remove_segment(&mut self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
         // The .log goes last: while it is there, the segment is found again.
         for suffix in [INDEX, TIME_INDEX, TRANSACTION_INDEX, LOG] {
-            self.remove(&format!("{:020}{suffix}", segment.base_offset()))?;
+            self.remove_for(&format!("{:020}{suffix}", segment.base_offset()), reason)?;
         }
         // Without this a power cut could bring a later segment back and not an earlier one.
         self.sync_dir()
@@ -465,8 +473,4 @@ fn unless_damaged<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError>
 fn assign_newer(epochs: &mut LeaderEpochs, header: &BatchHeader) -> bool {
     epochs.latest().is_none_or(|latest| header.leader_epoch > latest)
         && epochs.assign(header.leader_epoch, header.base_offset)
-}
-
-pub(crate) fn parse_offset(digits: &str) -> Option<Offset> {
-    (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
 }

@@ -18,18 +18,18 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use milena_protocol::record_batch::{BatchHeader, recompute_crc};
 use milena_protocol::records::BatchBuilder;
-use milena_protocol::types::{NO_LEADER_EPOCH, Offset, ProducerId};
+use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset, ProducerId};
 
 use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
 use crate::disk::{DirEntry, Disk, DiskFile, Open, PIECE_BYTES};
 use crate::error::{CorruptFile, DiskError, StorageError};
 use crate::leader_epochs::LeaderEpochs;
-use crate::recovery::parse_offset;
 use crate::replay::end_txn_of;
 use crate::scan::BatchScan;
-use crate::segment::{INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TRANSACTION_INDEX};
+use crate::segment::{INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TRANSACTION_INDEX, parse_offset};
 use crate::{snapshot, transaction_index};
 use markers::{Markers, Restored};
+pub(crate) use runs::sound_ranges;
 use runs::{Run, sound_runs};
 
 const DAMAGED: &str = ".damaged";
@@ -229,36 +229,45 @@ impl Repair {
     }
 }
 
+/// One batch without records in the place of lost offsets. They must be fewer than 2^31.
+pub fn empty_batch(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> BytesMut {
+    placed(BatchBuilder::new().build().expect("an uncompressed batch needs no encoder"), offsets, leader_epoch)
+}
+
+fn placed(mut batch: BytesMut, offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> BytesMut {
+    let header = BatchHeader {
+        base_offset: offsets.start,
+        last_offset_delta: (offsets.end - offsets.start - 1) as i32,
+        leader_epoch,
+        ..BatchHeader::parse(&batch).expect("the batch was just built")
+    };
+    header.write(&mut batch);
+    recompute_crc(&mut batch);
+    batch
+}
+
 /// The batches for lost offsets: the restored markers, and between them an empty batch for each leader epoch.
 fn filling(offsets: &Range<Offset>, markers: &BTreeMap<Offset, BytesMut>, leader_epochs: &LeaderEpochs) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut base_offset = offsets.start;
     while base_offset < offsets.end {
-        let (mut batch, end) = if let Some(marker) = markers.get(&base_offset) {
-            (marker.clone(), base_offset + 1)
+        let leader_epoch = leader_epochs.epoch_for_offset(base_offset).unwrap_or(NO_LEADER_EPOCH);
+        let (batch, end) = if let Some(marker) = markers.get(&base_offset) {
+            (placed(marker.clone(), base_offset..base_offset + 1, leader_epoch), base_offset + 1)
         } else {
             let next_marker = markers.range(base_offset..).map(|(offset, _)| *offset).next();
             let mut epoch_starts = leader_epochs.entries().iter().map(|entry| entry.start_offset);
             let next_epoch = epoch_starts.find(|start| *start > base_offset);
             let end = next_marker.into_iter().chain(next_epoch).fold(offsets.end, Offset::min);
-            (BatchBuilder::new().build().expect("an uncompressed batch needs no encoder"), end)
+            (empty_batch(base_offset..end, leader_epoch), end)
         };
-
-        let header = BatchHeader {
-            base_offset,
-            last_offset_delta: (end - base_offset - 1) as i32,
-            leader_epoch: leader_epochs.epoch_for_offset(base_offset).unwrap_or(NO_LEADER_EPOCH),
-            ..BatchHeader::parse(&batch).expect("the batch was just built")
-        };
-        header.write(&mut batch);
-        recompute_crc(&mut batch);
         bytes.extend_from_slice(&batch);
         base_offset = end;
     }
     bytes
 }
 
-fn append_range(from: &dyn DiskFile, range: Range<u64>, to: &dyn DiskFile) -> io::Result<()> {
+pub(crate) fn append_range(from: &dyn DiskFile, range: Range<u64>, to: &dyn DiskFile) -> io::Result<()> {
     let mut buffer = vec![0; PIECE_BYTES];
     for position in range.clone().step_by(PIECE_BYTES) {
         let piece = &mut buffer[..(range.end - position).min(PIECE_BYTES as u64) as usize];

@@ -25,6 +25,7 @@ use crate::disk::{Disk, DiskFile, Open};
 use crate::error::{DiskError, ReadError};
 use crate::log_config::LogConfig;
 use crate::offset_index::{self, OffsetIndexEntry};
+use crate::removal::{self, Reason};
 use crate::scan::{HeaderScan, ScanError, headers};
 use crate::time_index::{self, TimeIndexEntry};
 use crate::transaction_index;
@@ -170,12 +171,7 @@ impl Segment {
     pub(crate) fn create(place: &Arc<Place>, base_offset: Offset, now: Timestamp) -> Result<Segment, DiskError> {
         if let Err(error) = create_files(place, base_offset) {
             for path in [INDEX, TIME_INDEX, LOG].map(|suffix| place.path(base_offset, suffix)) {
-                match place.disk().remove_file(&path) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                        return Err(DiskError::new("remove", &path)(error));
-                    }
-                    _ => {}
-                }
+                removal::remove_file(place.disk(), &path, Reason::Decided).map_err(DiskError::new("remove", &path))?;
             }
             return Err(error);
         }
@@ -248,7 +244,7 @@ impl Segment {
     pub(crate) fn cut_partial_append(&self) -> Result<(), DiskError> {
         let size = self.size();
         let path = self.path(LOG);
-        self.log_file()?.truncate(size).map_err(DiskError::new("truncate", &path))
+        removal::shorten(&*self.log_file()?, size, Reason::TornTail).map_err(DiskError::new("truncate", &path))
     }
 
     /// Whether an append of `bytes` whose largest timestamp is `timestamp` and last offset `last_offset` belongs in the next segment.
@@ -380,7 +376,7 @@ impl Segment {
     }
 
     /// Cut everything from the batch that holds `offset` on. Index entries are cut accordingly, on disk, too.
-    pub(crate) fn truncate_to(&self, offset: Offset, now: Timestamp) -> Result<(), ReadError> {
+    pub(crate) fn truncate_to(&self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), ReadError> {
         self.write_indexes()?;
         let Some(found) = self.find(offset, self.size())? else { return Ok(()) };
         let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);
@@ -399,7 +395,7 @@ impl Segment {
             self.cut(TRANSACTION_INDEX, (kept * transaction_index::ENTRY_BYTES) as u64)?;
         }
         let path = self.path(LOG);
-        self.log_file()?.truncate(found.position).map_err(DiskError::new("truncate", &path))?;
+        removal::shorten(&*self.log_file()?, found.position, reason).map_err(DiskError::new("truncate", &path))?;
         let mut state = self.state.lock();
         state.size = found.position;
         if found.position == 0 {
@@ -444,12 +440,17 @@ impl Segment {
     }
 }
 
+/// The offset in the name of a segment's file.
+pub(crate) fn parse_offset(digits: &str) -> Option<Offset> {
+    (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
+}
+
 fn create_files(place: &Place, base_offset: Offset) -> Result<(), DiskError> {
     for suffix in [LOG, INDEX, TIME_INDEX] {
         let path = place.path(base_offset, suffix);
         let empty = || {
             let file = place.disk().open(&path, Open::Create)?;
-            if file.is_empty()? { Ok(()) } else { file.truncate(0) }
+            if file.is_empty()? { Ok(()) } else { removal::shorten(&*file, 0, Reason::Decided) }
         };
         empty().map_err(DiskError::new("create", &path))?;
     }

@@ -37,6 +37,15 @@ pub fn encode(state: &ProducerState) -> Vec<u8> {
     bytes
 }
 
+/// The same producers without an open transaction; no producers if the bytes are no snapshot.
+pub fn without_transactions(bytes: &[u8]) -> Vec<u8> {
+    let mut entries = decode(bytes).unwrap_or_default();
+    for (_, entry) in &mut entries {
+        entry.current_txn_first_offset = None;
+    }
+    encode(&ProducerState::from_snapshot(entries, 0, i64::MAX))
+}
+
 /// The producers of a file, or why it cannot be used.
 pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, &'static str> {
     let mut fields = Fields(bytes);

@@ -11,7 +11,7 @@ use milena_protocol::record_batch::set_base_offset;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::{AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, SimDisk};
+use milena_storage::{AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, Reason, SimDisk};
 
 use crate::support::compaction::clean;
 use crate::support::*;
@@ -195,7 +195,7 @@ fn a_truncation_keeps_replicated_transactions_stable() {
     end_transaction(&mut log, 7, TransactionResult::Commit);
     log.on_high_watermark(2);
     append(&mut log, &["never replicated"]);
-    log.truncate_to(2, NOW).unwrap();
+    log.truncate_to(2, NOW, Reason::Replication).unwrap();
     assert_eq!(log.reader().last_stable_offset(2), 2);
 }
 
@@ -314,7 +314,7 @@ fn a_search_reads_as_much_of_a_large_index_as_of_one_ten_times_as_large() {
 fn a_truncation_cuts_large_indexes_at_the_right_entry() {
     let ((disk, opener), (shorter, _)) = (indexed(6_000, 1), indexed(4_000, 1));
     let mut log = opener.open();
-    log.prepare_truncation(8_000).and_then(|_| log.truncate_to(8_000, NOW)).unwrap();
+    log.prepare_truncation(8_000).and_then(|_| log.truncate_to(8_000, NOW, Reason::Replication)).unwrap();
     for suffix in ["log", "index", "timeindex", "txnindex"] {
         let path = Path::new(FIRST_LOG).with_extension(suffix);
         assert!(disk.bytes(&path) == shorter.bytes(&path), "{suffix}");
@@ -350,8 +350,9 @@ fn on_a_full_disk_retention_deletes_the_closed_segments_first() {
 #[test]
 fn a_log_is_emptied_on_a_disk_that_takes_only_empty_files() {
     let by_retention = |log: &mut Log| log.run_retention(Timestamp::MAX, 61).map(drop);
-    let by_the_leader =
-        |log: &mut Log| log.prepare_truncation(0).and_then(|_| log.truncate_fully_and_start_at(61, NOW));
+    let by_the_leader = |log: &mut Log| {
+        log.prepare_truncation(0).and_then(|_| log.truncate_fully_and_start_at(61, NOW, Reason::Replication))
+    };
     for empty in [by_retention, by_the_leader] {
         let (disk, opener) = indexed(10, 3);
         let mut log = opener.open();
@@ -377,7 +378,7 @@ fn a_truncation_takes_an_older_snapshot_if_one_is_missing() {
     let (disk, opener) = indexed(10, 3);
     let mut log = opener.open();
     disk.remove_file(Path::new("/data/topic-0/00000000000000000040.snapshot")).unwrap();
-    log.prepare_truncation(44).and_then(|_| log.truncate_to(44, NOW)).unwrap();
+    log.prepare_truncation(44).and_then(|_| log.truncate_to(44, NOW, Reason::Replication)).unwrap();
     assert_eq!(log.active_producers()[0].last_sequence, 21);
 }
 
@@ -452,7 +453,7 @@ fn a_power_cut_after_two_runs_of_retention_leaves_no_hole() {
         let opener = Opener { recovery_point: 3, ..Opener::sim(&disk) };
         let mut log = opener.open();
         for start in [1, 2] {
-            log.delete_records(start, 3).unwrap();
+            log.delete_records(start, 3, Reason::DeleteRecords).unwrap();
             log.run_retention(NOW, 3).unwrap().unwrap();
         }
 

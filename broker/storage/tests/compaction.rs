@@ -7,7 +7,7 @@ use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::compaction::{Cleaner, KeyMapLimits};
-use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, Replacement, SimDisk};
+use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, Reason, Replacement, SimDisk};
 
 use crate::support::compaction::{clean, clean_source, clean_with, committed_entries, entries};
 use crate::support::*;
@@ -155,7 +155,7 @@ fn a_log_that_was_cut_meanwhile_keeps_the_values_that_are_the_last_again() {
     let (_disk, log) = interrupted(|log| {
         let before = log.cleanable();
         log.prepare_truncation(2).unwrap();
-        log.truncate_to(2, NOW).unwrap();
+        log.truncate_to(2, NOW, Reason::Replication).unwrap();
         assert!(log.was_cut_since(&before) && !log.was_cut_since(&log.cleanable()));
     });
     check(&log, &[(0, "a", Some("1")), (1, "1", Some("x"))]);
@@ -177,7 +177,7 @@ fn a_truncation_at_any_moment_of_a_cleaning_leaves_the_new_records_dirty() {
         let mut steps = 0;
         let mut step = |log: &mut Log| {
             if steps == moment {
-                log.prepare_truncation(1).and_then(|_| log.truncate_to(1, NOW)).unwrap();
+                log.prepare_truncation(1).and_then(|_| log.truncate_to(1, NOW, Reason::Replication)).unwrap();
                 for (key, value) in [("a", "2"), ("d", "1"), ("e", "1")] {
                     append_batch(log, keyed(&[(key, Some(value))])).unwrap();
                 }
@@ -226,13 +226,13 @@ fn a_cleaner_checkpoint_beyond_the_log_end_is_not_believed_later() {
 #[test]
 fn a_log_that_lost_segments_or_its_policy_meanwhile_is_left_alone() {
     let (_disk, log) = interrupted(|log| {
-        log.delete_records(2, 6).unwrap();
+        log.delete_records(2, 6, Reason::DeleteRecords).unwrap();
         log.run_retention(NOW, 6).unwrap().unwrap();
     });
     assert_eq!((log.log_start_offset(), entries(&log).len()), (2, 4));
     let (_disk, log) = interrupted(|log| log.set_config(Arc::new(LogConfig::default())));
     assert_eq!(entries(&log).len(), 6);
-    interrupted(|log| _ = log.delete(uuid::Uuid::from_u128(1)).unwrap());
+    interrupted(|log| _ = log.delete(uuid::Uuid::from_u128(1), Reason::TopicDeleted).unwrap());
 }
 
 #[test]

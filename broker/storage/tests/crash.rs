@@ -10,7 +10,7 @@ use std::sync::Arc;
 use milena_protocol::types::{Offset, TopicPartition};
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
-use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, SimDisk};
+use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, Reason, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -105,7 +105,7 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) -> Result<(), Failed> {
                 let end = log.log_end_offset();
                 let up_to = random.random_range(log.log_start_offset()..=end);
                 model.log_start_max = model.log_start_max.max(up_to);
-                log.delete_records(up_to, end).map_err(|error| error.to_string())?;
+                log.delete_records(up_to, end, Reason::DeleteRecords).map_err(|error| error.to_string())?;
                 checkpoint(&dir, OffsetCheckpoint::LogStartOffset, up_to)?;
                 model.log_start = model.log_start.max(up_to);
             }
@@ -251,7 +251,7 @@ fn a_cut_that_is_interrupted_leaves_a_log_that_can_be_cut_again() {
             let offset = random.random_range(1..40);
             log.prepare_truncation(offset).map_err(|error| (false, error.to_string()))?;
             checkpoint(&dir, OffsetCheckpoint::RecoveryPoint, log.recovery_point()).map_err(fail(false))?;
-            log.truncate_to(offset, NOW).map_err(|error| (false, error.to_string()))?;
+            log.truncate_to(offset, NOW, Reason::Replication).map_err(|error| (false, error.to_string()))?;
             let left = values(&log);
             append_batch(&mut log, batch(NOW, &["new"])).map_err(|error| (true, error.to_string()))?;
             Ok(left)

@@ -9,7 +9,8 @@ use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::error::DiskError;
 use milena_storage::{
-    AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, SimDisk, StorageError, TimestampOffset,
+    AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, Reason, SimDisk, StorageError,
+    TimestampOffset,
 };
 
 use crate::support::*;
@@ -92,7 +93,7 @@ impl Scenario {
                 let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
                 let up_to = start + (end - start) / 3;
                 self.kept_from = self.kept_from.max(up_to);
-                of_change(self.log.delete_records(up_to, end))
+                of_change(self.log.delete_records(up_to, end, Reason::DeleteRecords))
             }
             _ => {
                 let end = self.log.log_end_offset();
@@ -235,8 +236,10 @@ fn a_crash_while_the_disk_is_full_loses_nothing() {
 #[test]
 fn a_truncation_on_a_full_disk_waits_for_room() {
     type Truncation = fn(&mut Log, Offset) -> Result<(), StorageError>;
-    let truncations: [Truncation; 2] =
-        [|log, offset| log.truncate_to(offset, 0).map(drop), |log, offset| log.truncate_fully_and_start_at(offset, 0)];
+    let truncations: [Truncation; 2] = [
+        |log, offset| log.truncate_to(offset, 0, Reason::Replication).map(drop),
+        |log, offset| log.truncate_fully_and_start_at(offset, 0, Reason::Replication),
+    ];
     for truncate in truncations {
         let disk = SimDisk::new(1);
         let mut scenario = Scenario::start(&disk);

@@ -8,7 +8,8 @@ use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::error::{OffsetOutOfRange, ProducerStateError};
 use milena_storage::{
-    AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, RecoveryReport, SimDisk, StorageError,
+    AppendError, AppendOrigin, CleanupPolicy, Disk, Log, LogConfig, ReadError, Reason, RecoveryReport, SimDisk,
+    StorageError,
 };
 
 use crate::support::*;
@@ -265,7 +266,7 @@ fn a_sync_covers_what_was_there_when_its_handle_was_taken() {
         log.sync_handle()
     };
     let late = late.sync().unwrap();
-    log.truncate_to(2, NOW).unwrap();
+    log.truncate_to(2, NOW, Reason::Replication).unwrap();
     append(&mut log, &["other c", "other d"]);
     log.on_synced(&late, NOW);
     assert_eq!(log.recovery_point(), 2, "a sync from before the cut proves nothing about what came after it");
@@ -277,13 +278,13 @@ fn delete_records_moves_the_start_inside_a_batch() {
     let mut log = small_segments(&disk).open();
     append(&mut log, &["a", "b", "c"]);
     append(&mut log, &["d"]);
-    assert!(matches!(log.delete_records(5, 4), Err(StorageError::OffsetOutOfRange(_))));
-    assert!(matches!(log.delete_records(-2, 4), Err(StorageError::OffsetOutOfRange(_))));
-    assert_eq!(log.delete_records(1, 4).unwrap(), 1);
+    assert!(matches!(log.delete_records(5, 4, Reason::DeleteRecords), Err(StorageError::OffsetOutOfRange(_))));
+    assert!(matches!(log.delete_records(-2, 4, Reason::DeleteRecords), Err(StorageError::OffsetOutOfRange(_))));
+    assert_eq!(log.delete_records(1, 4, Reason::DeleteRecords).unwrap(), 1);
     assert_eq!(values(&log), owned(&[(1, "b"), (2, "c"), (3, "d")]));
     assert!(matches!(log.reader().read(0, 1, 4, true), Err(ReadError::OffsetOutOfRange(_))));
-    assert_eq!(log.delete_records(0, 4).unwrap(), 1, "it never goes back");
-    assert_eq!(log.delete_records(-1, 4).unwrap(), 4);
+    assert_eq!(log.delete_records(0, 4, Reason::DeleteRecords).unwrap(), 1, "it never goes back");
+    assert_eq!(log.delete_records(-1, 4, Reason::DeleteRecords).unwrap(), 4);
     assert_eq!(values(&log), []);
     assert_eq!(append(&mut log, &["e"]).log_start_offset, 4);
 }
@@ -341,8 +342,8 @@ fn truncation_cuts_segments_indexes_epochs_and_producers() {
     }
     log.start_leader_epoch(3).unwrap();
     log.append_as_leader(idempotent(9, 0, 5, &["x"]), 3, AppendOrigin::Client, NOW).unwrap();
-    assert!(!log.truncate_to(6, NOW).unwrap());
-    assert!(log.truncate_to(3, NOW).unwrap());
+    assert!(!log.truncate_to(6, NOW, Reason::Replication).unwrap());
+    assert!(log.truncate_to(3, NOW, Reason::Replication).unwrap());
     assert_eq!((log.log_end_offset(), log.reader().latest_epoch()), (3, Some(1)));
     assert_eq!(values(&log).len(), 3);
     let refused = log.append_as_leader(idempotent(9, 0, 4, &["x"]), 1, AppendOrigin::Client, NOW);
@@ -366,7 +367,7 @@ fn truncation_at_the_log_end_forgets_an_epoch_without_records() {
     append(&mut log, &["x"]);
     log.start_leader_epoch(2).unwrap();
     assert_eq!(log.reader().latest_epoch(), Some(2));
-    assert!(!log.truncate_to(1, NOW).unwrap());
+    assert!(!log.truncate_to(1, NOW, Reason::Replication).unwrap());
     assert_eq!(log.reader().latest_epoch(), Some(1));
 }
 
@@ -379,7 +380,7 @@ fn records_that_return_after_a_crash_bring_their_epochs() {
     for epoch in 0..6 {
         log.append_as_leader(batch(NOW, &["x"]), epoch, AppendOrigin::Client, NOW).unwrap();
     }
-    log.delete_records(4, 6).unwrap();
+    log.delete_records(4, 6, Reason::DeleteRecords).unwrap();
     log.flush(NOW).unwrap();
     drop(log);
     opener.recovery_point = 6;
@@ -395,7 +396,7 @@ fn a_log_can_start_anew_elsewhere() {
     for value in ["x0", "x1", "x2"] {
         append(&mut log, &[value]);
     }
-    log.truncate_fully_and_start_at(100, NOW).unwrap();
+    log.truncate_fully_and_start_at(100, NOW, Reason::Replication).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 100));
     assert_eq!(append(&mut log, &["y"]).first_offset, 100);
     drop(log);
@@ -427,7 +428,7 @@ fn records_are_found_by_their_timestamps() {
         drop(log);
         log = small_segments(&disk).open();
     }
-    log.delete_records(2, 7).unwrap();
+    log.delete_records(2, 7, Reason::DeleteRecords).unwrap();
     check(&log, 0, 100, Some((2000, 2)));
     assert_eq!(
         Opener::on(Arc::new(SimDisk::new(1)), Path::new("/d/t-0")).open().reader().max_timestamp_offset().unwrap(),
@@ -448,7 +449,7 @@ fn a_deleted_topics_directory_is_renamed_and_removed_later() {
     let disk = SimDisk::new(1);
     let mut log = Opener::sim(&disk).open();
     append(&mut log, &["a"]);
-    let deletion = log.delete(uuid::Uuid::from_u128(0xabc)).unwrap();
+    let deletion = log.delete(uuid::Uuid::from_u128(0xabc), Reason::TopicDeleted).unwrap();
     let expected = Path::new("/data/topic-0.00000000000000000000000000000abc-delete");
     assert_eq!((deletion.delay_ms, &*deletion.paths), (60_000, &[expected.to_owned()][..]));
     assert_eq!(log.dir(), expected);
@@ -470,7 +471,7 @@ fn what_is_left_of_a_deletion_on_a_full_disk_is_no_log_of_a_new_topic() {
         append(&mut log, &["a"]);
         disk.fail_after(0, Fault::FullOnce);
         disk.also_fail_after(stop_after, Fault::Stop);
-        let is_done = log.delete(uuid::Uuid::from_u128(0xabc)).is_ok();
+        let is_done = log.delete(uuid::Uuid::from_u128(0xabc), Reason::TopicDeleted).is_ok();
         disk.crash(Crash::Process);
         opener.topic_id = uuid::Uuid::from_u128(8);
         match opener.try_open() {

@@ -5,6 +5,7 @@
 mod aged;
 mod arbitrary_bytes;
 mod arbitrary_directories;
+mod aside;
 mod compaction;
 mod compaction_golden;
 mod compaction_model;

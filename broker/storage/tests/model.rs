@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use milena_protocol::types::Offset;
 use milena_storage::disk::Crash;
-use milena_storage::{Disk, Log, LogConfig, SimDisk};
+use milena_storage::{Disk, Log, LogConfig, Reason, SimDisk};
 use proptest::prelude::*;
 
 use crate::support::*;
@@ -114,7 +114,7 @@ proptest! {
                 }
                 Step::TruncateTo { permille } => {
                     let offset = between(model.start, model.end, permille);
-                    log.truncate_to(offset, NOW).unwrap();
+                    log.truncate_to(offset, NOW, Reason::Replication).unwrap();
                     if offset < model.end {
                         model.batches.retain(|(first, values)| first + values.len() as Offset <= offset);
                         model.end = log.log_end_offset();
@@ -127,7 +127,7 @@ proptest! {
                 }
                 Step::DeleteRecords { permille } => {
                     let offset = between(model.start, model.end, permille);
-                    model.start = log.delete_records(offset, model.end).unwrap();
+                    model.start = log.delete_records(offset, model.end, Reason::DeleteRecords).unwrap();
                     prop_assert_eq!(model.start, offset);
                 }
                 Step::Retention { bytes } => {
@@ -195,7 +195,7 @@ proptest! {
         for sequence in [11, 9, 12] {
             _ = append_batch(&mut log, idempotent(5, 0, sequence, &["value"]));
         }
-        _ = log.truncate_to(5, NOW);
+        _ = log.truncate_to(5, NOW, Reason::Replication);
         _ = log.run_retention(NOW, 5);
         _ = log.close(NOW);
     }

@@ -10,7 +10,8 @@ use milena_protocol::types::{Offset, TopicPartition};
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint, PartitionDirKind, finish_moves};
 use milena_storage::{
-    AppendOrigin, CleanupPolicy, Descriptors, Disk, FutureLog, Log, LogConfig, LogDir, MoveError, Moved, SimDisk,
+    AppendOrigin, CleanupPolicy, Descriptors, Disk, FutureLog, Log, LogConfig, LogDir, MoveError, Moved, Reason,
+    SimDisk,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -159,7 +160,7 @@ impl Broker {
                     let end = self.log.log_end_offset();
                     let up_to = random.random_range(self.log.log_start_offset()..=end);
                     model.log_start_max = model.log_start_max.max(up_to);
-                    self.log.delete_records(up_to, end).map_err(failed)?;
+                    self.log.delete_records(up_to, end, Reason::DeleteRecords).map_err(failed)?;
                     self.checkpoint(self.home)?;
                     model.log_start = model.log_start.max(up_to);
                 }
@@ -353,7 +354,7 @@ fn what_is_cut_during_a_move_does_not_come_back() {
     broker.step_of_move(1).unwrap();
     broker.step_of_move(1).unwrap();
     broker.log.prepare_truncation(11).unwrap();
-    broker.log.truncate_to(11, NOW).unwrap();
+    broker.log.truncate_to(11, NOW, Reason::Replication).unwrap();
     for value in 0..40 {
         append(&mut broker.log, &[&format!("new {value}")]);
     }

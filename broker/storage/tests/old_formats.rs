@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use milena_protocol::legacy::{Magic, MessageSetBuilder, MessageView};
 use milena_protocol::record_batch::{BatchHeader, BatchView};
 use milena_protocol::types::{Offset, Timestamp};
-use milena_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, SimDisk, StorageError};
+use milena_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, Reason, SimDisk, StorageError};
 
 use crate::support::*;
 
@@ -249,7 +249,7 @@ fn cutting_inside_a_wrapper_takes_all_of_it() {
         log.prepare_truncation(offset).unwrap();
         let expected = batches.iter().find(|(_, last, _)| *last >= offset).unwrap().0;
         assert!(log.recovery_point() <= expected, "{offset}");
-        assert!(log.truncate_to(offset, NOW).unwrap());
+        assert!(log.truncate_to(offset, NOW, Reason::Replication).unwrap());
         assert_eq!(log.log_end_offset(), expected, "{offset}");
         drop(log);
         // As after a crash.

@@ -6,7 +6,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::error::ProducerStateError;
-use milena_storage::{AppendError, AppendOrigin, Disk as _, Log, LogConfig, SimDisk};
+use milena_storage::{AppendError, AppendOrigin, Disk as _, Log, LogConfig, Reason, SimDisk};
 
 use crate::support::*;
 
@@ -187,7 +187,7 @@ fn a_log_that_restarts_from_the_tier_keeps_its_producers_through_a_power_cut() {
     for parent in ["/", "/data"] {
         disk.sync_dir(parent.as_ref()).unwrap();
     }
-    follower.restart_with_producers(2, &producers, NOW).unwrap();
+    follower.restart_with_producers(2, &producers, NOW, Reason::Tiered).unwrap();
     disk.crash(Crash::Power(1));
     drop(follower);
 
@@ -197,4 +197,12 @@ fn a_log_that_restarts_from_the_tier_keeps_its_producers_through_a_power_cut() {
     assert_eq!((again.duplicate, again.first_offset), (true, 1));
     end_transaction(&mut follower, 1, TransactionResult::Abort);
     assert_eq!(aborted(&follower), [(1, 0, 2, 3)]);
+
+    // The marker of a tiered transaction may be gone with the log. The last stable offset then stood still for ever.
+    follower
+        .restart_with_producers(2, &milena_storage::snapshot::without_transactions(&producers), NOW, Reason::Tiered)
+        .unwrap();
+    append(&mut follower, &["x"]);
+    assert_eq!(follower.reader().last_stable_offset(3), 3);
+    assert!(append_batch(&mut follower, idempotent(2, 0, 0, &["x"])).unwrap().duplicate);
 }

@@ -1,5 +1,6 @@
 //! The data path of the real binary over a raw socket: what only a restart, a failing disk or a rude client shows.
 
+mod accidents;
 mod earlier;
 mod growing;
 mod neighbours;
@@ -239,19 +240,10 @@ fn log_dirs_of_a_kafka_with_zookeeper_are_refused_untouched() {
     assert!(old.exists() && !node.log_dirs[0].join("milena-metadata").exists());
 }
 
-/// One of two copies was used, and nothing said which.
 #[test]
-fn copies_of_a_partition_or_of_a_log_dir_are_refused() {
+fn the_copy_of_a_log_dir_is_refused() {
     let mut node = Node::new(2);
-    let broker = node.start();
-    broker.connect().create_topic("once", 1, &[]);
-    broker.end("TERM");
-    let partition = node.directories("once-0").remove(0);
-    let other = node.log_dirs.iter().find(|dir| !partition.starts_with(dir)).unwrap().join("once-0");
-    copy_dir(&partition, &other);
-    assert!(node.refused().contains("once-0 lies in"));
-    std::fs::remove_dir_all(&other).unwrap();
-
+    node.start().end("TERM");
     let copy = node.dir.path().join("copy");
     std::fs::create_dir(&copy).unwrap();
     std::fs::copy(node.log_dirs[1].join("meta.properties"), copy.join("meta.properties")).unwrap();

@@ -21,7 +21,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;
 use milena_storage::env::{Clock, Env, InlineThreads, ManualClock};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
-use milena_storage::{AppendOrigin, Descriptors, LogConfig, LogDir, SimDisk};
+use milena_storage::{AppendOrigin, Descriptors, LogConfig, LogDir, Reason, SimDisk};
 use uuid::Uuid;
 
 use crate::client::PATIENCE;
@@ -266,7 +266,7 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
         elect(partition, LOCAL, leader_epoch, &[LOCAL]);
         append(partition, value, 1);
     }
-    partition.with_log_blocking(|log| log.delete_records(2, 4)).unwrap();
+    partition.with_log_blocking(|log| log.delete_records(2, 4, Reason::DeleteRecords)).unwrap();
     // The reader's last record has epoch 3, which this log does not know.
     let fetch = |fetch_offset| {
         partition.fetch(FetchSpec {
@@ -410,7 +410,7 @@ fn a_truncation_lowers_the_checkpoints_of_the_log_start_and_of_the_cleaner() {
     }
     partition.with_log_blocking(|log| {
         log.cleaned_up_to(&log.cleanable(), 3);
-        log.delete_records(3, 3).unwrap();
+        log.delete_records(3, 3, Reason::DeleteRecords).unwrap();
     });
     let write = || {
         assert!(fixture.directories.write_bounds(0, &[Arc::clone(partition)]));
@@ -436,7 +436,7 @@ fn delete_records_ends_with_the_leadership() {
     let Fixture { partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL]);
     append(partition, "a", 1);
-    let mut deleted = Box::pin(partition.delete_records(-1));
+    let mut deleted = Box::pin(partition.delete_records(-1, Reason::DeleteRecords));
     partition.with_log_blocking(|_| {
         assert!(deleted.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         partition.retire();

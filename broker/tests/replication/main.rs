@@ -12,6 +12,7 @@ mod impostors;
 mod moves;
 mod outages;
 mod pauses;
+mod returned;
 mod tiered;
 
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@ use milena_metadata::record::{Extent, ManifestSummary, Tier};
 use milena_protocol::wire::{Reader, WireError, Writer};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 
+use crate::index::FoundSegment;
 use crate::object::{Damaged, Kind, Object, ObjectId};
 
 /// Segments in a page.
@@ -181,15 +182,49 @@ impl Catalog {
         Successor { catalog, writes, dropped }
     }
 
-    /// Without the segments behind the end of `tier`, which is an earlier state of the same tier.
+    /// Whether this version comes after `earlier` in one history. The others were written after a restore that was undone.
+    pub fn continues(&self, earlier: &Catalog) -> bool {
+        let has = |last: &Segment| self.start >= last.extent.end || self.reaches(&last.id.object(Kind::Index));
+        self.end >= earlier.end && earlier.segments.last().is_none_or(has)
+    }
+
+    /// Without the segments behind `end`, which is the end of `tier` or lies behind it. `tier` is an earlier state of the same tier.
     #[must_use]
-    pub fn back_to(&self, tier: &Tier) -> Catalog {
-        let segments = self.segments[..self.segments.len() - self.from(tier.end()).len()].to_vec();
+    pub fn back_to(&self, tier: &Tier, end: Offset) -> Catalog {
+        let segments = self.segments[..self.segments.len() - self.from(end).len()].to_vec();
         let end = segments.last().map_or(tier.end(), |last| last.extent.end);
-        let start = if segments.is_empty() { end } else { self.start.max(tier.start) };
+        let start = if segments.is_empty() { end } else { self.start_after(tier) };
         let end_epoch = tier.manifest.filter(|it| it.end == end).map_or(-1, |it| it.end_epoch);
         let pages = self.pages.iter().filter(|page| page.end <= end).copied().collect();
         Catalog { id: self.id, start, end, end_epoch, pages, segments }
+    }
+
+    /// The log start if this version replaces `tier`. Before its first upload, a tier starts where the leader's disk does.
+    pub fn start_after(&self, tier: &Tier) -> Offset {
+        if tier.manifest.is_some() { self.start.max(tier.start) } else { self.start }
+    }
+
+    /// The catalog of `tier`, from the segments that its store has. `None` unless they leave no gap and no choice.
+    pub fn rebuilt(tier: &Tier, mut found: Vec<FoundSegment>) -> Option<Catalog> {
+        let summary = tier.manifest?;
+        found.sort_unstable_by_key(|it| (it.segment.extent.end, it.segment.id));
+        let mut segments: Vec<Segment> = Vec::new();
+        let mut end = summary.end;
+        while end > tier.start {
+            let ends_there = |it: &&FoundSegment| it.segment.extent.end == end;
+            let mut candidates =
+                found[..found.partition_point(|it| it.segment.extent.end <= end)].iter().rev().take_while(ends_there);
+            // A repeated upload has the same chunks. Other ones are of another history.
+            let newest = candidates.next().filter(|newest| candidates.all(|other| other.chunks == newest.chunks))?;
+            if newest.segment.base >= end || segments.last().is_some_and(|next| next.id <= newest.segment.id) {
+                return None;
+            }
+            end = newest.segment.base;
+            segments.push(newest.segment);
+        }
+        segments.reverse();
+        let (start, end, end_epoch) = (tier.start, summary.end, summary.end_epoch);
+        Some(Catalog { id: None, start, end, end_epoch, pages: Vec::new(), segments })
     }
 
     /// What the metadata says about it.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use milena_metadata::record::Extent;
+use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{AbortedTransaction, batch_headers};
 
@@ -33,6 +34,38 @@ pub struct SegmentIndex {
     pub aborted: Vec<AbortedTransaction>,
     /// The `.snapshot` at its end.
     pub producers: Bytes,
+}
+
+/// A segment as its own objects describe it, without a manifest.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundSegment {
+    pub(crate) segment: Segment,
+    pub(crate) chunks: Vec<ChunkEntry>,
+}
+
+impl FoundSegment {
+    /// Reads the bytes of an index, and the first ones of chunk 0. Without timestamps, retention counts from `now`.
+    pub fn decode(id: ObjectId, index: &[u8], head: &[u8], now: Timestamp) -> Result<Self, Damaged> {
+        let chunks = SegmentIndex::decode(id, index)?.chunks;
+        let first =
+            BatchHeader::parse(head).map_err(|_| id.object(Kind::Chunk(0)).damaged("it begins with no batch"))?;
+        let max_timestamp = chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1);
+        let extent = Extent {
+            end: chunks.last().map_or(first.base_offset, |last| last.end),
+            bytes: chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum(),
+            timestamp: if max_timestamp < 0 { now } else { max_timestamp },
+        };
+        let segment = Segment {
+            id,
+            base: first.base_offset,
+            first_epoch: first.leader_epoch,
+            chunks: chunks.len() as u32,
+            index_bytes: index.len() as u64,
+            max_timestamp,
+            extent,
+        };
+        Ok(Self { segment, chunks })
+    }
 }
 
 impl ChunkEntry {

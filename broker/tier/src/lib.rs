@@ -15,7 +15,7 @@ mod spans;
 mod tests;
 
 pub use catalog::{Catalog, Manifest, Segment, Successor};
-pub use index::{CHUNK_BYTES, ChunkEntry, SegmentIndex, SegmentWriter};
-pub use object::{Damaged, Kind, MANIFESTS, Object, ObjectId};
+pub use index::{CHUNK_BYTES, ChunkEntry, FoundSegment, SegmentIndex, SegmentWriter};
+pub use object::{Damaged, Kind, MANIFESTS, Object, ObjectId, SEGMENTS};
 pub use rules::{check_successor, conflicts, needs_restart, retained_start};
 pub use spans::{Span, Spans};

@@ -11,7 +11,8 @@ use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 
 /// The folder of a partition's manifests. It is small, so a new leader can list it at once.
 pub const MANIFESTS: &str = "manifests/";
-const SEGMENTS: &str = "segments/";
+/// The folder of its indexes and chunks.
+pub const SEGMENTS: &str = "segments/";
 const FORMAT: i16 = 0;
 
 /// An object is not what was written.

@@ -103,7 +103,7 @@ fn a_catalog_goes_back_to_an_earlier_end_without_what_has_expired_since() {
     for (expired_below, start, segments) in [(0, 5, 3), (20, 20, 1), (50, 30, 0)] {
         let mut store = Store::with_segments(PAGE_SEGMENTS + 5);
         store.commit(expired_below, false);
-        store.catalog = store.catalog.back_to(&earlier);
+        store.catalog = store.catalog.back_to(&earlier, earlier.end());
         store.commit(store.catalog.start, true);
         let loaded = store.load().unwrap();
         assert_eq!((loaded.start, loaded.end, loaded.segments.len()), (start, 40, segments + 1));
@@ -211,4 +211,52 @@ fn only_a_log_that_skips_tiered_records_needs_their_producers() {
         [needs_restart(&tier, 10), needs_restart(&tier, 11), needs_restart(&Tier::NONE, 11)],
         [false, true, false]
     );
+}
+
+/// A log that started behind the metadata's tiered end left a gap, and the whole tier was deleted for it.
+#[test]
+fn a_catalog_goes_back_only_as_far_as_the_log_needs() {
+    let earlier = Tier { start: 0, manifest: Store::with_segments(2).catalog.summary(), ..Tier::NONE };
+    let before_the_first_upload = Tier { start: 40, ..Tier::NONE };
+    for tier in [earlier, before_the_first_upload] {
+        let kept = Store::with_segments(7).catalog.back_to(&tier, 40);
+        assert_eq!((kept.start, kept.end, kept.segments.len()), (0, 40, 4));
+    }
+}
+
+/// The manifest of a restore that was undone had the highest version, and replaced the longer tier.
+#[test]
+fn only_a_catalog_of_the_same_history_continues_another() {
+    let [two, four, five] = [2, 4, 5].map(|count| Store::with_segments(count).catalog);
+    let mut restored = Store { catalog: two.next(id(20), 0, None).catalog, ..Store::default() };
+    for _ in 0..3 {
+        restored.objects.insert(restored.catalog.id.unwrap().object(Kind::Manifest), Bytes::new());
+        restored.commit(0, true);
+        assert!(restored.catalog.continues(&two) && !restored.catalog.continues(&four));
+    }
+    assert!(five.continues(&four) && five.continues(&Catalog::default()) && !four.continues(&five));
+    assert!(five.next(id(9), 40, None).catalog.continues(&four), "retention has taken what they share");
+}
+
+#[test]
+fn a_catalog_is_rebuilt_only_without_a_gap_and_without_a_choice() {
+    let upload = |version, offset, value_bytes| {
+        let (mut writer, chunk) = (SegmentWriter::new(id(version), offset, offset), batch(offset, value_bytes));
+        writer.add(&chunk);
+        let (index, added) = writer.finish(Vec::new(), Bytes::new());
+        (FoundSegment::decode(id(version), &index, &chunk, 0).unwrap(), added)
+    };
+    let (found, added): (Vec<_>, Vec<_>) = (0..3).map(|offset| upload(10 + offset, offset, 1)).unzip();
+    let whole = added.into_iter().fold(Catalog::default(), |last, added| last.next(added.0.id, 0, Some(added)).catalog);
+    let rebuilt = |start, found: &[FoundSegment]| {
+        let tier = Tier { start, manifest: whole.summary(), ..Tier::NONE };
+        Catalog::rebuilt(&tier, found.to_vec()).map(|catalog| catalog.segments)
+    };
+    let with = |other| [found.clone(), vec![other]].concat();
+
+    assert_eq!(rebuilt(0, &found), Some(whole.segments.clone()));
+    assert_eq!(rebuilt(0, &with(upload(5, 1, 1).0)), Some(whole.segments.clone()), "a failed attempt");
+    assert_eq!(rebuilt(0, &with(upload(5, 1, 2).0)), None, "another history");
+    assert_eq!((rebuilt(0, &found[1..]), rebuilt(0, &found[..2])), (None, None));
+    assert_eq!(rebuilt(1, &found[1..]), Some(whole.segments[1..].to_vec()), "the lost one was deleted");
 }

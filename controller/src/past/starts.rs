@@ -284,6 +284,11 @@ impl Starts {
         self.keep().await;
     }
 
+    /// Another disk has taken this one's place in the quorum. Nothing is written: the next start asks again.
+    pub(crate) fn give_up(&self) {
+        self.is_refused.send_replace(true);
+    }
+
     /// Whether the others remember this disk from before it was emptied.
     pub(crate) fn is_reborn(&self) -> bool {
         self.state.lock().own.life > 0

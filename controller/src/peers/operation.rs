@@ -190,6 +190,8 @@ fn put_own(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecErro
             buffer.put_u8(request.change as u8);
             buffer.put_i64(request.based_on);
             put_bytes(buffer, &Record::Tier(request.wanted).encode());
+            // Release 0.6.0 neither writes nor reads it.
+            request.store_id.into_iter().for_each(|id| put_uuid(buffer, id));
         }
         Operation::Charged { client, operation } => {
             buffer.put_i16(CHARGED);
@@ -228,6 +230,7 @@ fn get_own(key: i16, body: &mut Bytes) -> Option<Operation> {
                 Record::Tier(record) => record,
                 _ => return None,
             },
+            store_id: get_uuid(body),
         })),
         CHARGED => {
             let client = QuotaClient { user: get_text(body)?.into(), client_id: get_text(body)?.into() };
@@ -339,6 +342,7 @@ mod tests {
                 change: TierChange::Found,
                 based_on: 4,
                 wanted: TierRecord { topic_id: Uuid::from_u128(5), partition_id: 1, tier: Tier::NONE },
+                store_id: Some(Uuid::from_u128(6)),
             }),
             Operation::RenewDelegationToken {
                 version: 2,

@@ -9,8 +9,13 @@ use tokio::{
 };
 
 use crate::{
+    membership::quorum::QuorumStatus,
     node::NodeId,
-    peers::{self, Peers, link::Link},
+    peers::{
+        self, Peers,
+        link::Link,
+        message::{Answer, Request},
+    },
     raft::RaftNode,
 };
 
@@ -82,20 +87,40 @@ pub(crate) async fn complain(node: &RaftNode, peers: &Arc<Peers>) {
         }
         let voters = node.members().0.voters;
         let others = voters.iter().filter(|voter| **voter != node.member());
-        let silent: Vec<String> =
-            join_all(others.map(|voter| ask(peers, *voter))).await.into_iter().flatten().collect();
+        let answers = join_all(others.map(|voter| ask(peers, *voter))).await;
+        let term = node.quorum(0).leader_epoch;
+        if voters.contains(&node.member())
+            && answers.iter().flatten().any(|it| is_replaced(peers.me, term, it.as_ref()))
+        {
+            tracing::warn!(
+                "Another disk has taken this node's place in the metadata quorum, perhaps while this one was not mounted"
+            );
+            peers.starts.give_up();
+            return std::future::pending().await;
+        }
+
+        let silent: Vec<String> = answers.into_iter().filter_map(Result::err).collect();
         tracing::warn!("{}", complaint(voters.len(), &silent));
         sleep(SAY_AGAIN.saturating_sub(PATIENCE)).await;
     }
 }
 
-/// The voter, where it should be and why it does not answer; `None` if it does.
-async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Option<String> {
-    let error = match timeout(ASK_TIMEOUT, Link::open(peers, voter)).await {
-        Ok(opened) => opened.err()?.to_string(),
-        Err(_) => "no answer in time".to_owned(),
-    };
-    Some(format!("{} ({error})", peers.name(voter.id)))
+/// The quorum as this voter knows it, if it leads. The error names the voter, where it should be and why it does not answer.
+async fn ask(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
+    let silent = |error: String| format!("{} ({error})", peers.name(voter.id));
+    let opened = timeout(ASK_TIMEOUT, Link::open(peers, voter)).await;
+    let mut link = opened.map_err(|_| silent("no answer in time".to_owned()))?.map_err(|it| silent(it.to_string()))?;
+    Ok(match link.call(&Request::DescribeQuorum, ASK_TIMEOUT).await {
+        Ok(Answer::Quorum(quorum)) if quorum.leader.is_some_and(|leader| leader.id == voter.id) => Some(quorum),
+        _ => None,
+    })
+}
+
+/// Whether a leader that is not behind `term` has another disk as the voter with this node's `node.id`.
+fn is_replaced(me: NodeId, term: i32, of_leader: Option<&QuorumStatus>) -> bool {
+    let Some(quorum) = of_leader.filter(|quorum| quorum.leader_epoch >= term) else { return false };
+    let mut namesakes = quorum.voters.iter().map(|voter| voter.node).filter(|voter| voter.id == me.id).peekable();
+    namesakes.peek().is_some() && namesakes.all(|voter| voter != me && !voter.directory_id.is_nil())
 }
 
 fn complaint(voters: usize, silent: &[String]) -> String {

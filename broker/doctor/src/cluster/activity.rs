@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use milena_client::{
     Client,
-    activity::{Activity, Refusal},
+    activity::{Activity, Aside, Refusal},
 };
 
-use super::{ask_brokers, layout::Layout, store};
+use super::{ask_brokers, disks::size, layout::Layout, store};
 use crate::{
     CLIENT_ID, kinds,
     report::{Finding, Observations, Report, list},
@@ -25,7 +25,19 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
     let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
+    report.add("aside", judge_aside(&brokers), gaps.clone());
     store::examine(&brokers, gaps, report);
+}
+
+fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut seen = Observations::default();
+    for (id, activity) in brokers {
+        for Aside { log_dir, count, bytes } in &activity.aside {
+            let size = size(i64::try_from(*bytes).unwrap_or(i64::MAX));
+            seen.add(&kinds::RECORDS_ASIDE, format!("{log_dir} on broker {id} has {count} with {size}"), []);
+        }
+    }
+    seen.findings()
 }
 
 fn judge_certificates(brokers: &[(i32, Activity)]) -> Vec<Finding> {

@@ -1,7 +1,7 @@
 //! Checks the configs of brokers and topics: minimum in-sync replicas, throttles, and the replication factors of
 //! internal topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{
     DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
@@ -32,6 +32,7 @@ const BROKER: i8 = 4;
 const DYNAMIC_DEFAULT: i8 = 3;
 
 const MIN_ISR: &str = "min.insync.replicas";
+const TIERED: &str = "remote.storage.enable";
 const SHARE_STATE: &str = "__share_group_state";
 /// The internal topics that brokers create on demand, with the config key of their replication factor.
 const ON_DEMAND: [(&str, &str, &Kind); 3] = [
@@ -50,7 +51,8 @@ struct Value {
     source: i8,
 }
 
-pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
+/// Returns the tiered topics.
+pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) -> BTreeSet<String> {
     let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
         let keys = [LEADER_RATE, FOLLOWER_RATE, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
         let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
@@ -63,11 +65,15 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
         judge_broker(&mut seen, layout, *id, configs);
     }
 
-    let keys = [MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS];
+    let (keys, mut tiered) = ([MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS, TIERED], BTreeSet::new());
     let rows = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
     for row in rows.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
         match (configs(&row), layout.topics.get(&*row.resource_name)) {
-            (Ok(configs), Some(topic)) => judge_topic(&mut seen, layout, &row.resource_name, topic, &configs),
+            (Ok(configs), Some(topic)) => {
+                judge_topic(&mut seen, layout, &row.resource_name, topic, &configs);
+                let is_tiered = configs.get(TIERED).is_some_and(|value| value.text.as_deref() == Some("true"));
+                tiered.extend(is_tiered.then(|| row.resource_name.to_string()));
+            }
             (Ok(_), None) => {}
             (Err(error), _) => gaps.push(format!("topic {}: {error}", row.resource_name)),
         }
@@ -82,6 +88,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
         }
     }
     report.add("configs", findings, gaps);
+    tiered
 }
 
 async fn has_share_groups(client: &mut Client, layout: &Layout) -> Result<bool, Error> {

@@ -1,6 +1,9 @@
 //! Checks log dirs for failures and for free disk space.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_client::{Client, brokers, check};
@@ -14,7 +17,13 @@ use crate::{
 /// A disk counts as full if its free space is below both 1 % and this size, which is the default segment size.
 const FULL_BYTES: i64 = 1 << 30;
 
-pub(super) async fn examine(client: &mut Client, layout: &Layout, free_percent: u8, report: &mut Report) {
+pub(super) async fn examine(
+    client: &mut Client,
+    layout: &Layout,
+    tiered: &BTreeSet<String>,
+    free_percent: u8,
+    report: &mut Report,
+) {
     let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| brokers::log_dirs(client, id).await).await;
 
     let mut seen = Observations::default();
@@ -23,13 +32,19 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, free_percent: 
             gaps.push(format!("broker {id} does not report the size of its disks"));
         }
         for log_dir in log_dirs {
-            judge(&mut seen, *id, log_dir, free_percent);
+            judge(&mut seen, *id, log_dir, tiered, free_percent);
         }
     }
     report.add("disks", seen.findings(), gaps);
 }
 
-fn judge(seen: &mut Observations, broker: i32, log_dir: &DescribeLogDirsResult, free_percent: u8) {
+fn judge(
+    seen: &mut Observations,
+    broker: i32,
+    log_dir: &DescribeLogDirsResult,
+    tiered: &BTreeSet<String>,
+    free_percent: u8,
+) {
     let place = format!("{} on broker {broker}", log_dir.log_dir);
     if let Err(error) = check(log_dir.error_code, None) {
         return seen.add(&kinds::LOG_DIR_OFFLINE, format!("{place}: {error}"), []);
@@ -48,7 +63,9 @@ fn judge(seen: &mut Observations, broker: i32, log_dir: &DescribeLogDirsResult, 
     let largest = largest_topic(log_dir);
     let hint = largest.map(|(topic, bytes)| format!("; the largest topic is {topic} with {}", size(bytes)));
     let command = largest.map(|(topic, _)| {
-        tool("configs", format_args!("--alter --topic {} --add-config retention.ms=MILLISECONDS", word(topic)))
+        // A `retention.ms` that frees the disk would delete the whole tier first.
+        let key = if tiered.contains(topic) { "local.retention.ms" } else { "retention.ms" };
+        tool("configs", format_args!("--alter --topic {} --add-config {key}=MILLISECONDS", word(topic)))
     });
     seen.add(kind, format!("{place} has {} of {} free{}", size(free), size(total), hint.unwrap_or_default()), command);
 }
@@ -63,7 +80,7 @@ fn largest_topic(log_dir: &DescribeLogDirsResult) -> Option<(&str, i64)> {
     topics.into_iter().min_by_key(|(_, bytes)| Reverse(*bytes))
 }
 
-fn size(bytes: i64) -> String {
+pub(super) fn size(bytes: i64) -> String {
     let mebibytes = bytes as f64 / f64::from(1 << 20);
     if mebibytes < 1024.0 { format!("{mebibytes:.1} MiB") } else { format!("{:.1} GiB", mebibytes / 1024.0) }
 }
@@ -76,7 +93,13 @@ mod tests {
     #[track_caller]
     fn check(free: i64, total: i64, expected: &[&str]) {
         let mut seen = Observations::default();
-        judge(&mut seen, 1, &DescribeLogDirsResult::default().with_usable_bytes(free).with_total_bytes(total), 10);
+        judge(
+            &mut seen,
+            1,
+            &DescribeLogDirsResult::default().with_usable_bytes(free).with_total_bytes(total),
+            &BTreeSet::new(),
+            10,
+        );
         assert_eq!(ids(&seen.findings()), expected);
     }
 

@@ -70,8 +70,8 @@ async fn run_checks(client: &mut Client, free_disk_percent: u8, unusable: &[i32]
     };
     report.add("partitions", partitions::judge(&layout), gaps);
 
-    configs::examine(client, &layout, report).await;
-    disks::examine(client, &layout, free_disk_percent, report).await;
+    let tiered = configs::examine(client, &layout, report).await;
+    disks::examine(client, &layout, &tiered, free_disk_percent, report).await;
     report.add_outcome("transactions", within(LONG, transactions::examine(client, &layout)).await);
     offsets::examine(client, &layout, report).await;
     activity::examine(client, &layout, report).await;

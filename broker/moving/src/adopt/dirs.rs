@@ -46,7 +46,12 @@ pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findi
 /// Judges the replicas that could be elected, and have no log.
 fn check_missing(survey: &Survey<'_>, node_id: i32, dirs: &[LogDir], findings: &mut Findings) {
     let of_other_topics: BTreeSet<_> = survey.strays.iter().map(|(_, found)| &found.topic_partition).collect();
-    let futures = survey.renamed.iter().filter(|(_, found)| found.kind == PartitionDirKind::Future);
+    // Kafka names the new log dir when the copy has caught up. The start then takes the copy for the log.
+    let futures = survey.renamed.iter().filter(|(dir, found)| {
+        let assigned = survey.registration(found).and_then(|partition| partition.directory(node_id));
+        let is_assigned = assigned.is_some() && assigned == dir.meta_properties().and_then(|meta| meta.directory_id);
+        found.kind == PartitionDirKind::Future && is_assigned
+    });
     let moving: BTreeSet<_> = futures.map(|(_, found)| &found.topic_partition).collect();
     let (checkpointed, is_clean) = (survey.checkpointed(), survey.has_stopped_cleanly());
 

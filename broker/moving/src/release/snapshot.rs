@@ -6,7 +6,8 @@
 
 use bytes::BytesMut;
 use milena_metadata::image::KRAFT_VERSION;
-use milena_metadata::{MetadataImage, Record};
+use milena_metadata::record::ConfigRecord;
+use milena_metadata::{ConfigResourceType, MetadataImage, Record};
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::wire::{Encoding, Writer};
@@ -50,6 +51,7 @@ pub fn snapshot(image: &MetadataImage, epoch: i32, voters: Option<&[Voter]>) -> 
 }
 
 fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
+    let is_from_zookeeper = image.adopted.as_ref().is_some_and(|adopted| adopted.end_offset == 0);
     let mut records = Vec::new();
     for record in image.records() {
         match record {
@@ -68,6 +70,8 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
                 broker.features.retain(|feature| !feature.name.starts_with(OWN_FEATURES));
                 records.push(Record::RegisterBroker(broker));
             }
+            // These lists lack the controller's listener, and Kafka would drop all configs of the broker with them.
+            Record::Config(config) if is_from_zookeeper && is_of_listeners(&config) => {}
             Record::Partition(mut partition) => {
                 take_leader(image, &mut partition);
                 records.push(Record::Partition(partition));
@@ -76,6 +80,11 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
         }
     }
     records
+}
+
+fn is_of_listeners(config: &ConfigRecord) -> bool {
+    let is_of_broker = config.resource_type == ConfigResourceType::Broker.id();
+    is_of_broker && ["listeners", "listener.security.protocol.map"].contains(&&*config.name)
 }
 
 /// Appends a control record of version 0.

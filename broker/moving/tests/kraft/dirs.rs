@@ -103,7 +103,14 @@ fn a_missing_replica_never_leads_silently() {
     let listed = Node::crashed().with("/a/recovery-point-offset-checkpoint", "0\n1\nt 0 7\n");
     listed.adopts(&alone, &["in no log dir: t-0"], &[]);
     listed.releases(&alone, &["empty log: t-0"], &[]);
-    listed.with_log(&format!("/b/t-0.{UNIQUE}-future"), TOPIC_ID, 5).adopts(&alone, &[], &[]);
+
+    // A copy is whole only if the metadata names its log dir.
+    let id = Uuid::from_u128(600);
+    let meta =
+        format!("version=1\nnode.id=1\ncluster.id=c\ndirectory.id={}\n", milena_protocol::kafka_uuid::encode(id));
+    let moving = listed.with_log(&format!("/b/t-0.{UNIQUE}-future"), TOPIC_ID, 5).with("/b/meta.properties", meta);
+    moving.adopts(&alone, &["in no log dir: t-0"], &[]);
+    moving.adopts(&cluster(30, PartitionRecord { directories: vec![id], ..partition(&[1], &[1]) }, &[]), &[], &[]);
 
     let elsewhere = PartitionRecord { directories: vec![Uuid::from_u128(500)], ..partition(&[1], &[1]) };
     Node::crashed().adopts(&cluster(30, elsewhere, &[]), &["log.dirs names all"], &[]);

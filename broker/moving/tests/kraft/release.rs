@@ -1,7 +1,8 @@
 //! The snapshot that Kafka starts from.
 
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::record::{
-    AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
+    AccessControlEntryRecord, AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
 };
 use milena_metadata::{MetadataImage, Record};
 use milena_moving::kraft::{KraftLog, Voter};
@@ -195,4 +196,32 @@ fn a_topic_config_that_only_kafka_3_accepts_forbids_a_release_to_kafka_4() {
     };
     assert_eq!(small_segments(21), []);
     assert_says(&small_segments(22), &["segment.bytes=1000"]);
+}
+
+/// Kafka refused the list, dropped `log.retention.ms=-1` with it, and deleted old records.
+#[test]
+fn the_listeners_of_zookeepers_time_are_left_out() {
+    for (end_offset, expected) in [(0, ["log.retention.ms"].as_slice()), (9, &["listeners", "log.retention.ms"])] {
+        let adopted = Record::Adopted(AdoptedRecord { end_offset, epoch: 1, kept_features: Vec::new() });
+        let more = [adopted, config(4, "1", "listeners", "A://:9092"), config(4, "1", "log.retention.ms", "-1")];
+        let back = released(&cluster(30, partition(&[1], &[1]), &more), None).image;
+        assert_eq!(back.configs.broker(1).keys().map(|key| &**key).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn an_acl_that_an_older_kafka_cannot_list_is_named() {
+    let acl = Acl {
+        resource_type: ResourceType::TransactionalId,
+        resource_name: "payments".into(),
+        pattern_type: PatternType::Literal,
+        principal: "User:ann".into(),
+        host: "*".into(),
+        operation: AclOperation::TwoPhaseCommit,
+        permission: Permission::Allow,
+    };
+    let acl = Record::AccessControlEntry(AccessControlEntryRecord { id: Uuid::from_u128(1), acl });
+    let warnings = |level| check(&cluster(level, partition(&[1], &[1]), std::slice::from_ref(&acl))).warnings;
+    assert_says(&warnings(19), &["TwoPhaseCommit: User:ann on payments"]);
+    assert_says(&warnings(30), &[]);
 }

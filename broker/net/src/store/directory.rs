@@ -90,7 +90,7 @@ impl Backend for Directory {
     }
 
     fn delete(&self, names: &[String]) -> Result<(), StoreError> {
-        names.iter().try_for_each(|name| {
+        let outcomes = names.iter().map(|name| {
             self.at(name, |path| {
                 match fs::remove_file(path) {
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -101,7 +101,8 @@ impl Backend for Directory {
                 _ = folders.take_while(|folder| *folder != self.root).try_for_each(fs::remove_dir);
                 Ok(())
             })
-        })
+        });
+        outcomes.collect::<Vec<_>>().into_iter().collect()
     }
 }
 

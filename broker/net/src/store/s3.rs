@@ -23,6 +23,8 @@ use super::{Backend, Failure, StoreError};
 /// Callers retry, too, and a reader must hear of a failure soon.
 const RETRIES: usize = 2;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A removal ends after so many failures: the store then refuses all objects.
+const REFUSALS_MAX: usize = 10;
 /// The variables that describe a role.
 const OF_ROLES: [&str; 6] = [
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -112,7 +114,11 @@ impl S3Config {
     }
 }
 
-pub(super) struct S3(AmazonS3);
+pub(super) struct S3 {
+    client: AmazonS3,
+    /// For servers without DeleteObjects: it sends one DELETE for each object.
+    one_by_one: AmazonS3,
+}
 
 impl fmt::Debug for S3 {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,24 +148,26 @@ impl S3 {
             .with_unsigned_payload(url.scheme_str() == Some("https"))
             .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() })
             .with_http_connector(connector);
-        config.with_credentials(builder)?.build().map(Self).map_err(|error| explained(&error))
+        let builder = config.with_credentials(builder)?;
+        let build = |builder: AmazonS3Builder| builder.build().map_err(|error| explained(&error));
+        Ok(Self { client: build(builder.clone())?, one_by_one: build(builder.with_disable_bulk_delete(true))? })
     }
 }
 
 impl Backend for S3 {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
-        run(async { self.0.put(&Path::parse(name)?, bytes.into()).await.map(drop) })
+        run(async { self.client.put(&Path::parse(name)?, bytes.into()).await.map(drop) })
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
         let mut options = GetOptions::default();
         options.extensions.insert(BytesMax(bytes_max));
-        run(async { self.0.get_opts(&Path::parse(name)?, options).await?.bytes().await })
+        run(async { self.client.get_opts(&Path::parse(name)?, options).await?.bytes().await })
     }
 
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError> {
         run(async {
-            let mut objects = self.0.list(Some(&Path::parse(prefix)?));
+            let mut objects = self.client.list(Some(&Path::parse(prefix)?));
             while let Some(object) = objects.try_next().await? {
                 if object.location.as_ref().strip_prefix(prefix).is_some_and(|name| !visit(name)) {
                     break;
@@ -170,13 +178,33 @@ impl Backend for S3 {
     }
 
     fn delete(&self, names: &[String]) -> Result<(), StoreError> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(Path::parse(name)?)).collect();
-        run(async {
-            let mut removed = self.0.delete_stream(stream::iter(paths).boxed());
-            while removed.try_next().await?.is_some() {}
-            Ok(())
-        })
+        match delete(&self.client, names, false) {
+            Err(error) if matches!(error.kind, Failure::Other | Failure::NotFound) => {
+                delete(&self.one_by_one, names, true)
+            }
+            outcome => outcome,
+        }
     }
+}
+
+/// Goes on behind an object that is refused, such as one under a legal hold.
+fn delete(client: &AmazonS3, names: &[String], may_be_missing: bool) -> Result<(), StoreError> {
+    let paths: Vec<_> = names.iter().map(|name| Ok(Path::parse(name)?)).collect();
+    let mut outcomes = client.delete_stream(stream::iter(paths).boxed());
+    let (mut first, mut failures) = (None, 0);
+    run(async {
+        while failures < REFUSALS_MAX
+            && let Some(outcome) = outcomes.next().await
+        {
+            let error = outcome.err().map(|error| explained(&error));
+            if let Some(error) = error.filter(|error| !(may_be_missing && error.kind == Failure::NotFound)) {
+                first.get_or_insert(error);
+                failures += 1;
+            }
+        }
+        Ok(())
+    })?;
+    first.map_or(Ok(()), Err)
 }
 
 /// Runs a request on this thread. Only the pauses between its attempts need a runtime.
@@ -201,7 +229,7 @@ fn explained(error: &object_store::Error) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::io::{BufRead as _, BufReader, Read as _, Write as _};
     use std::net::TcpListener;
 
     use super::*;
@@ -216,14 +244,25 @@ mod tests {
         }
     }
 
-    /// Reads an object from a server on loopback that gives these answers. Returns the outcome and the heads of the requests.
     fn get(config: impl FnOnce(u16) -> S3Config, answers: &[(u16, &str)]) -> (Result<Bytes, StoreError>, Vec<String>) {
+        ask(config, answers, |store| store.get("a/b", 8))
+    }
+
+    /// Sends a request to a server on loopback that gives these answers. Returns the outcome and the heads of the requests.
+    fn ask<T>(
+        config: impl FnOnce(u16) -> S3Config,
+        answers: &[(u16, &str)],
+        request: impl FnOnce(&S3) -> T,
+    ) -> (T, Vec<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let store = S3::with(&config(listener.local_addr().unwrap().port()), Http::new(None, None)).unwrap();
         let answer = |(status, body): &(u16, &str)| {
             let (mut socket, _) = listener.accept().unwrap();
-            let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+            let mut reader = BufReader::new(&socket);
+            let lines = (&mut reader).lines().map(Result::unwrap);
             let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+            let sent = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            reader.read_exact(&mut vec![0; sent.unwrap_or(0)]).unwrap();
             let length = body.len();
             write!(
                 socket,
@@ -234,7 +273,7 @@ mod tests {
         };
         std::thread::scope(|scope| {
             let server = scope.spawn(|| answers.iter().map(answer).collect());
-            (store.get("a/b", 8), server.join().unwrap())
+            (request(&store), server.join().unwrap())
         })
     }
 
@@ -317,6 +356,14 @@ mod tests {
     #[test]
     fn a_request_to_slow_down_is_repeated() {
         assert_eq!(get(|port| config(port, &KEY), &[(503, ""), (200, "bytes")]).0.unwrap(), "bytes");
+    }
+
+    #[test]
+    fn a_server_without_delete_objects_gets_plain_deletes() {
+        let answers = [(400, "<Error><Code>NotImplemented</Code></Error>"), (204, "")];
+        let (outcome, heads) = ask(|port| config(port, &KEY), &answers, |store| store.delete(&["a/b".to_owned()]));
+        assert_eq!(outcome, Ok(()));
+        assert!(heads[0].starts_with("POST /bucket") && heads[1].starts_with("DELETE /bucket/a/b "), "{heads:?}");
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use milena_metadata::PartitionRegistration;
 use milena_partition::{PartitionCore, Planted as PlantedInCore};
 use milena_protocol::Offset;
-use milena_storage::Log;
 use milena_storage::log_dir::LoadLog;
+use milena_storage::{Log, Reason};
 use uuid::Uuid;
 
 use super::aging::log_config;
@@ -57,7 +57,7 @@ impl Process {
         world.note(format_args!("broker {} has no replica any longer", self.id));
         self.core.on_stopped();
         self.answer_what_is_settled(world);
-        let deletion = self.log.delete(Uuid::from_u128(self.incarnation)).expect("the disk is sound");
+        let deletion = self.log.delete(Uuid::from_u128(self.incarnation), Reason::Moved).expect("the disk is sound");
         for path in deletion.paths {
             self.dir.disk().remove_dir_all(&path).expect("the disk is sound");
         }

@@ -7,7 +7,7 @@ use milena_partition::{AckWait, FetchAnswer, FollowerFetch, Published, ReadPosit
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
 use milena_storage::error::ProducerStateError;
-use milena_storage::{AppendError, AppendOrigin};
+use milena_storage::{AppendError, AppendOrigin, Reason};
 use rand::Rng;
 
 use super::{Process, SEGMENT_BYTES};
@@ -308,7 +308,7 @@ impl Process {
             world.history.delete(start);
             return self.ask_for_start(start, world);
         }
-        self.log.delete_records(up_to, high_watermark).expect("the offset is in range");
+        self.log.delete_records(up_to, high_watermark, Reason::DeleteRecords).expect("the offset is in range");
         world.history.delete(up_to);
         self.on_log_changed(world);
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use milena_partition::{Context, Effects, PartitionCore};
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::Log;
 use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::{Log, Reason};
 
 use super::{Process, topic_partition};
 use crate::contents::Contents;
@@ -37,7 +37,7 @@ impl Process {
             self.log.on_high_watermark(high_watermark);
         }
         if let Some(log_start_offset) = effects.log_start_offset {
-            self.log.increment_log_start_offset(log_start_offset).expect("the disk is sound");
+            self.log.increment_log_start_offset(log_start_offset, Reason::Replication).expect("the disk is sound");
             self.on_log_changed(world);
         }
         if effects.sync {
@@ -84,7 +84,7 @@ impl Process {
     /// Cuts the log. The recovery point's checkpoint is written first: it must never promise more than the disk has.
     pub(super) fn truncate(&mut self, offset: Offset, contents: &mut Contents, world: &mut World) {
         self.prepare_truncation(offset, world);
-        self.log.truncate_to(offset, world.now).expect("the disk is sound");
+        self.log.truncate_to(offset, world.now, Reason::Replication).expect("the disk is sound");
         contents.truncate(self.log.log_end_offset());
         self.after_truncation(world);
     }
@@ -92,7 +92,7 @@ impl Process {
     /// Empties the log and lets it start at `offset`.
     pub(super) fn start_at(&mut self, offset: Offset, contents: &mut Contents, world: &mut World) {
         self.prepare_truncation(offset.min(self.log.log_start_offset()), world);
-        self.log.truncate_fully_and_start_at(offset, world.now).expect("the disk is sound");
+        self.log.truncate_fully_and_start_at(offset, world.now, Reason::Replication).expect("the disk is sound");
         contents.start_at(offset);
         self.after_truncation(world);
     }

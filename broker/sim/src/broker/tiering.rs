@@ -8,6 +8,7 @@ use milena_metadata::decide::{ChangeTier, TierChange};
 use milena_metadata::record::{Tier, TierRecord};
 use milena_partition::{FollowerAction, Refusal};
 use milena_protocol::Offset;
+use milena_storage::Reason;
 use milena_storage::batch_headers;
 use milena_tier::{Kind, Object, ObjectId, Segment, SegmentIndex, SegmentWriter, needs_restart};
 use rand::Rng;
@@ -48,7 +49,9 @@ impl Process {
             let uploaded =
                 self.upload.as_ref().filter(|it| it.writes.is_empty() && world.has(Planted::RetainBeforeCommit));
             let end = uploaded.map_or(tier.end(), |it| it.commit.wanted.tier.end());
-            self.log.delete_records(tier.start.min(high_watermark), high_watermark).expect("the offset is in range");
+            self.log
+                .delete_records(tier.start.min(high_watermark), high_watermark, Reason::DeleteRecords)
+                .expect("the offset is in range");
             self.log.apply_local_retention(world.now, high_watermark, end).expect("the disk is sound");
             self.begin_sync(world);
         }
@@ -105,6 +108,7 @@ impl Process {
             change,
             based_on: wanted.version - 1,
             wanted: TierRecord { topic_id, partition_id: 0, tier: wanted },
+            store_id: None,
         }
     }
 
@@ -146,7 +150,9 @@ impl Process {
             let end = segment.extent.end;
             world.note(format_args!("broker {} restarts from the tier at {end}", self.id));
             self.prepare_truncation(end.min(self.log.log_start_offset()), world);
-            self.log.restart_with_producers(end, &index.producers, world.now).expect("the disk is sound");
+            self.log
+                .restart_with_producers(end, &index.producers, world.now, Reason::Tiered)
+                .expect("the disk is sound");
             contents.start_at(end);
             contents.has_read_producers = true;
             self.after_truncation(world);

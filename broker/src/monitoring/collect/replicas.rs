@@ -149,6 +149,9 @@ pub(super) fn write_log_dirs(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampl
         out.put(&table::DISK_SIZE, &[&path(*log_dir)], space.total_bytes);
     }
     for (log_dir, directory) in directories.iter().enumerate() {
+        out.put(&table::ASIDE, &[&path(log_dir)], directory.aside().1);
+    }
+    for (log_dir, directory) in directories.iter().enumerate() {
         let all = directory.committer.durations.total();
         out.put(&table::SYNC_DURATION, &[&path(log_dir)], Value::Durations(&all, &all));
     }

@@ -96,7 +96,10 @@ mod tests {
         let files = files_of(&disk, dir);
 
         // The bug: a log start above the log end. Retention would remove every segment.
-        broken.with_log(|log| log.increment_log_start_offset(100)).await.unwrap_err();
+        broken
+            .with_log(|log| log.increment_log_start_offset(100, milena_storage::Reason::Replication))
+            .await
+            .unwrap_err();
         assert!(broken.has_failed_alone() && !takes_a_record(&broken).await);
         broken.with_log(|log| log.run_retention(1, 100)).await.unwrap_err();
         assert!(takes_a_record(&other).await);

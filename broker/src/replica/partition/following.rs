@@ -61,10 +61,13 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<bool, AppendFailure> {
+        let mut holds_start = false;
         // Checked without the append lock. Bytes that the leader truncated while it sent them are no batches any more.
         let (answer, batches) = match answer {
             LeadersAnswer::Other(answer) => (answer, None),
-            LeadersAnswer::Records { records, high_watermark, log_start_offset, cleaned_everywhere } => {
+            LeadersAnswer::Records { records, high_watermark, log_start_offset: leaders_start, cleaned_everywhere } => {
+                let log_start_offset = self.start_to_follow(leaders_start, fetch)?;
+                holds_start = log_start_offset < leaders_start;
                 if cleaned_everywhere != self.published.borrow().cleaned_everywhere {
                     self.core.lock().on_cleaned_everywhere(cleaned_everywhere);
                 }
@@ -91,6 +94,8 @@ impl Partition {
         }
 
         let changed = match action {
+            // The leader answers at once until this log starts where its own does.
+            FollowerAction::None if holds_start => return Err(Refusal::OffsetNotAvailable.into()),
             FollowerAction::None => return Ok(matches!(answer, FetchAnswer::Records { batches: None, .. })),
             FollowerAction::Append => return self.append_checked(&mut log, batches.as_ref(), now).await.map(|()| true),
             FollowerAction::TruncateTo(offset) => {

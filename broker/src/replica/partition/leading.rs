@@ -28,6 +28,14 @@ impl Partition {
         if self.is_offline() {
             return Err(Refusal::Offline.into());
         }
+        if self.must_stay_out(fetch) {
+            return Err(Refusal::OffsetNotAvailable.into());
+        }
+        if self.must_copy_again(fetch)
+            && let Some(position) = self.host.with_context(|context| self.core.lock().send_back(fetch, context))
+        {
+            return Ok(position);
+        }
         let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
         let epoch_end =
             self.read(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{Log, LogConfig, StorageError};
+use milena_storage::{Log, LogConfig, Reason, StorageError};
 
 use super::Partition;
 use crate::replica::committer::Commit;
@@ -50,7 +50,7 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.cut(log, offset, write_checkpoints, |log| log.truncate_to(offset, now).map(drop))
+        self.cut(log, offset, write_checkpoints, |log| log.truncate_to(offset, now, Reason::Replication).map(drop))
     }
 
     /// Removes all records; the log starts and ends at `offset` from now on.
@@ -62,7 +62,7 @@ impl Partition {
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let from = offset.min(log.log_start_offset());
-        self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now))
+        self.cut(log, from, write_checkpoints, |log| log.truncate_fully_and_start_at(offset, now, Reason::Replication))
     }
 
     /// Runs `cut`, which removes the records from the offset `from` on.

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The metadata has the tier. The log is the local part alone, and replication knows only that: followers follow their leader's
-//! local start. No replica drops a record at or above `tier.end()`.
+//! local start. No replica drops a record at or above `tier.end()`. One whose log starts behind that has a *gap*: an operator has
+//! removed a segment. A follower then copies its log again; `tiering/gap.rs` says what a leader does.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +15,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::Tier;
-use milena_partition::FollowerAction;
+use milena_partition::{FollowerAction, FollowerFetch, FollowerLog};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::planted::{self, Bug};
-use milena_storage::{Log, LogReader, StorageError, TimestampOffset};
+use milena_storage::{Log, LogReader, Reason, StorageError, TimestampOffset};
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use super::{Partition, PartitionError, Published, Refusal};
@@ -160,16 +161,77 @@ impl Partition {
         }
     }
 
-    /// On the leader, raises the local start over segments that are tiered and have expired. Call it under the append lock.
+    /// Raises the local start over segments that are tiered and have expired. Call it under the append lock.
+    ///
+    /// Followers follow their leader's start. One that ends below the tier may not get that far, on a full disk for example.
     pub(crate) fn apply_local_retention(&self, log: &mut Log, now: Timestamp) -> Result<(), StorageError> {
-        let Some(tier) = self.tier().filter(|_| self.leader_epoch().is_some()) else { return Ok(()) };
-        let (segments, high_watermark) = (log.segments(), self.high_watermark());
+        let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
+        let is_behind = log.log_end_offset() < tier.end() && self.directory().health.is_full();
+        if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
+            return Ok(());
+        }
+        let (segments, high_watermark) =
+            (log.segments(), if is_behind { log.log_end_offset() } else { self.high_watermark() });
         let has_bug = planted::is(Bug::RetainBeforeCommit) && self.reader.closed_from(tier.end()).0 > 1;
         log.apply_local_retention(now, high_watermark, if has_bug { high_watermark } else { tier.end() })?;
         if log.segments() > segments {
             self.request_commit();
         }
         Ok(())
+    }
+
+    /// Whether a follower has a gap that this leader can fill, and no election counts on its log.
+    pub(super) fn must_copy_again(&self, fetch: &FollowerFetch) -> bool {
+        let has_gap = |tier: Tier| (self.reader.log_start_offset()..fetch.log_start_offset).contains(&tier.end());
+        let is_eligible = || {
+            let image = self.host.newest_image();
+            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
+            registration.is_none_or(|it| it.elr.contains(&fetch.replica_id))
+        };
+        self.tier().is_some_and(has_gap) && !is_eligible()
+    }
+
+    /// Whether a follower with a gap must stay out of sync while this leader has one, too. It could be elected in the place of
+    /// the replica that has the records.
+    pub(super) fn must_stay_out(&self, fetch: &FollowerFetch) -> bool {
+        let start = self.reader.log_start_offset();
+        let Some(tier) = self.tier().filter(|tier| tier.end() < start.min(fetch.log_start_offset)) else {
+            return false;
+        };
+        let in_sync: Vec<FollowerLog> = self.follower_logs().into_iter().filter(|it| it.is_in_sync).collect();
+        in_sync.iter().all(|it| it.id != fetch.replica_id) && in_sync.iter().any(|it| it.may_have(&(tier.end()..start)))
+    }
+
+    /// What each follower has said of its log.
+    pub(crate) fn follower_logs(&self) -> Vec<FollowerLog> {
+        self.core.lock().follower_logs()
+    }
+
+    /// Asks the controller for another leader than this one of `leader_epoch`.
+    pub(crate) fn give_way(&self, leader_epoch: LeaderEpoch) {
+        self.gives_way_in.store(leader_epoch, Ordering::Relaxed);
+        self.host.unreported.add([self.topic_id]);
+    }
+
+    /// Whether [`Partition::give_way`] was called in this leader epoch.
+    pub(in crate::replica) fn gives_way(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.gives_way_in.load(Ordering::Relaxed) == leader_epoch
+    }
+
+    /// How far a follower may follow its leader's log start: not over records that the tier lacks.
+    ///
+    /// # Errors
+    /// `OffsetNotAvailable` if the leader's log has nothing of this one.
+    pub(super) fn start_to_follow(
+        &self,
+        leaders_start: Offset,
+        fetch: &FollowerFetch,
+    ) -> Result<Offset, PartitionError> {
+        let end = self.tier().map(|tier| tier.end().max(fetch.log_start_offset));
+        match end.filter(|end| *end < leaders_start) {
+            Some(_) if leaders_start >= fetch.fetch_offset => Err(Refusal::OffsetNotAvailable.into()),
+            end => Ok(end.unwrap_or(leaders_start)),
+        }
     }
 
     /// Where a follower begins instead, and with which producers, if `action` would empty its log behind tiered records.
@@ -211,7 +273,15 @@ impl Partition {
             "{} begins anew at offset {offset}: the records before it are in remote storage", self.topic_partition
         );
         let from = offset.min(log.log_start_offset());
-        self.cut(log, from, write_checkpoints, |log| log.restart_with_producers(offset, &producers, now))
+        let restarted = self.cut(log, from, write_checkpoints, |log| {
+            log.restart_with_producers(offset, &producers, now, Reason::Tiered)
+        });
+        if let Err(StorageError::Disk(error)) = &restarted
+            && error.is_full()
+        {
+            self.note_full(error);
+        }
+        restarted
     }
 
     /// Whether the log ends below the tier, or has other records there.
@@ -236,7 +306,7 @@ impl Partition {
         let tier = self.tier_in(&self.host.image());
         let has_records = milena_tier::needs_restart(&tier, tier.end());
         let producers =
-            if has_records { Some(self.remote()?.last_producers(self.place(), &tier).await?) } else { None };
+            if has_records { Some(self.remote()?.producers(self.place(), &tier, tier.end()).await?.1) } else { None };
 
         self.with_log(|log| {
             let image = self.host.image();

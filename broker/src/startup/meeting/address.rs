@@ -124,6 +124,11 @@ pub(in crate::startup) fn lines_for_kafka<'a>(
     ];
     let mechanism = config.static_config.get(CONTROLLER_MECHANISM).filter(|_| controller.protocol.uses_sasl());
     lines.extend(mechanism.map(|mechanism| format!("{CONTROLLER_MECHANISM}={mechanism}")));
+    // The twin has used the keys of its model. Their values may be secret.
+    let prefix = format!("listener.name.{}.", controller.name.to_lowercase());
+    let borrowed =
+        config.static_config.keys().filter_map(|key| key.strip_prefix(&prefix)).filter(|_| name != controller.name);
+    lines.extend(borrowed.map(|key| format!("listener.name.{}.{key}=<as {prefix}{key}>", name.to_lowercase())));
     lines.extend(config.authorizer.as_ref().map(|_| format!("authorizer.class.name={KRAFT_AUTHORIZER}")));
     lines
 }

@@ -56,7 +56,10 @@ impl Disk for OsDisk {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
-            let metadata = match entry.metadata() {
+            // A link stands for its target, as in Kafka. A broken one stays in the listing, so that opening it fails.
+            let follow =
+                |own: fs::Metadata| if own.is_symlink() { fs::metadata(entry.path()).unwrap_or(own) } else { own };
+            let metadata = match entry.metadata().map(follow) {
                 Ok(metadata) => metadata,
                 // Removed between the listing and the question.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

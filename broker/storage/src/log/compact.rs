@@ -16,6 +16,7 @@ use super::Log;
 use super::cut::ScheduledDeletion;
 use crate::compaction::{Cleanable, CleanedSegment, LastRecord};
 use crate::error::{DiskError, StorageError};
+use crate::removal::Reason;
 use crate::segment::{Segment, Stage};
 
 /// What became of a cleaned segment.
@@ -108,7 +109,11 @@ impl Log {
                 }
             }
         }
-        Ok(Replacement::Done(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths }))
+        Ok(Replacement::Done(ScheduledDeletion {
+            delay_ms: self.config.file_delete_delay_ms,
+            paths,
+            reason: Reason::Compaction,
+        }))
     }
 
     /// Where these segments stand in the log, if they do, one behind the other.
@@ -124,7 +129,7 @@ impl Log {
         self.sync_dir()?;
         let mut paths = Vec::new();
         for old in &cleaned.replaced {
-            paths.extend(old.mark_deleted()?);
+            paths.extend(old.mark_deleted(Reason::Compaction)?);
         }
         self.sync_dir()?;
         if let Err(error) = cleaned.segment.advance_to(Stage::Live) {
@@ -132,7 +137,7 @@ impl Log {
                 return Err(error);
             }
             // Nobody needs the old files but those who read them, and they find the new one.
-            ScheduledDeletion::at_once(std::mem::take(&mut paths)).execute(self.place.disk())?;
+            ScheduledDeletion::at_once(std::mem::take(&mut paths), Reason::Compaction).execute(self.place.disk())?;
             cleaned.segment.advance_to(Stage::Live)?;
         }
         self.sync_dir()?;

@@ -18,6 +18,7 @@ use crate::log_config::LogConfig;
 use crate::partition_dir::unique_dir_name;
 use crate::planted::{self, Bug};
 use crate::producer_state::ProducerState;
+use crate::removal::{self, Reason};
 use crate::replay;
 use crate::retention::{self, SegmentSummary};
 use crate::segment::{SNAPSHOT, Segment, TEMPORARY};
@@ -30,12 +31,14 @@ pub struct ScheduledDeletion {
     pub delay_ms: i64,
     /// Files and directories.
     pub paths: Vec<PathBuf>,
+    /// Why they go.
+    pub reason: Reason,
 }
 
 impl ScheduledDeletion {
     /// Files that wait for nobody.
-    pub fn at_once(paths: Vec<PathBuf>) -> ScheduledDeletion {
-        ScheduledDeletion { delay_ms: 0, paths }
+    pub fn at_once(paths: Vec<PathBuf>, reason: Reason) -> ScheduledDeletion {
+        ScheduledDeletion { delay_ms: 0, paths, reason }
     }
 
     /// Remove them now. What is already gone is no error.
@@ -45,14 +48,7 @@ impl ScheduledDeletion {
     pub fn execute(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         let mut first_error = None;
         for path in &self.paths {
-            let removed = match disk.metadata(path) {
-                Ok(metadata) if metadata.is_dir => disk.remove_dir_all(path),
-                Ok(_) => disk.remove_file(path),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = removed
-                && error.kind() != io::ErrorKind::NotFound
-            {
+            if let Err(error) = removal::remove(disk, path, self.reason) {
                 first_error.get_or_insert(DiskError::new("remove", path)(error));
             }
         }
@@ -65,14 +61,19 @@ impl Log {
     ///
     /// # Errors
     /// `OffsetOutOfRange` above the high watermark.
-    pub fn delete_records(&mut self, up_to: Offset, high_watermark: Offset) -> Result<Offset, StorageError> {
+    pub fn delete_records(
+        &mut self,
+        up_to: Offset,
+        high_watermark: Offset,
+        reason: Reason,
+    ) -> Result<Offset, StorageError> {
         self.check_online()?;
         let offset = if up_to == -1 { high_watermark } else { up_to };
         if offset < 0 || offset > high_watermark.min(self.log_end_offset) {
             let (log_start_offset, log_end_offset) = (self.log_start_offset, high_watermark);
             return Err(OffsetOutOfRange { offset, log_start_offset, log_end_offset }.into());
         }
-        self.increment_log_start_offset(offset)?;
+        self.increment_log_start_offset(offset, reason)?;
         Ok(self.log_start_offset)
     }
 
@@ -80,7 +81,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn increment_log_start_offset(&mut self, offset: Offset) -> Result<(), StorageError> {
+    pub fn increment_log_start_offset(&mut self, offset: Offset, _: Reason) -> Result<(), StorageError> {
         if offset <= self.log_start_offset {
             return Ok(());
         }
@@ -105,6 +106,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<ScheduledDeletion>, StorageError> {
         self.check_online()?;
+        let reason = if self.config.remote_storage_enable { Reason::Decided } else { Reason::Retention };
         let mut count = if self.config.remote_storage_enable {
             // The leader moves the start of a tiered log. Everything below it goes, and nothing else.
             let everything = LogConfig { retention_bytes: 0, retention_ms: -1, ..LogConfig::default() };
@@ -126,7 +128,7 @@ impl Log {
         let mut paths = Vec::new();
         self.segments = self.segments.iter().skip(count).map(Arc::clone).collect();
         let mut first_base = self.segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
-        self.increment_log_start_offset(first_base)?;
+        self.increment_log_start_offset(first_base, reason)?;
         self.publish();
         self.check_online()?;
         // Oldest first, each name on stable storage before the next one: what a crash in between leaves has no hole.
@@ -134,7 +136,7 @@ impl Log {
             if index > 0 || self.unsynced.has_names() {
                 self.sync_dir().map_err(|error| self.broken(error))?;
             }
-            match segment.mark_deleted() {
+            match segment.mark_deleted(reason) {
                 Ok(renamed) => paths.extend(renamed),
                 Err(error) if !error.is_full() => return Err(self.broken(error).into()),
                 Err(error) => {
@@ -155,7 +157,7 @@ impl Log {
             self.remove_snapshot(offset).map_err(|error| self.broken_unless_full(error))?;
         }
         self.unsynced.add_name();
-        Ok(Some(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths }))
+        Ok(Some(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths, reason }))
     }
 
     /// How many segments `limits` would delete below `bound`.
@@ -181,9 +183,9 @@ impl Log {
         retention::deletable(&summaries, limits, now, self.log_start_offset, bound, age)
     }
 
-    /// Closes an active segment that is about to be deleted. On a full disk it needs only empty files: the segment does without the
+    /// Closes an active segment that is about to leave the disk. On a full disk it needs only empty files: the segment does without the
     /// end of its indexes, and the producers, whose records have all expired, without a snapshot.
-    fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
+    pub(super) fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
         match self.roll_active(now) {
             Err(error) if error.is_full() && !self.is_offline => self.begin_segment(self.log_end_offset, now),
             rolled => rolled,
@@ -215,7 +217,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn truncate_to(&mut self, offset: Offset, now: Timestamp) -> Result<bool, StorageError> {
+    pub fn truncate_to(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
         self.check_online()?;
         if offset >= self.log_end_offset {
             // This broker may have led without a record to show for it: the leader's log knows nothing of that epoch.
@@ -226,11 +228,11 @@ impl Log {
             return Ok(false);
         }
         if offset < self.segments.first().map_or(0, |segment| segment.base_offset()) {
-            self.truncate_fully_and_start_at(offset, now)?;
+            self.truncate_fully_and_start_at(offset, now, reason)?;
             return Ok(true);
         }
         self.check_room_for_cut()?;
-        self.cutting(|log| log.cut(offset, now)).map(|()| true)
+        self.cutting(|log| log.cut(offset, now, reason)).map(|()| true)
     }
 
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.
@@ -252,7 +254,7 @@ impl Log {
         written.map_err(|error| self.broken_unless_full(error))
     }
 
-    fn cut(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+    fn cut(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<(), StorageError> {
         let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset).max(1);
         let removed: Vec<Arc<Segment>> = self.segments.iter().skip(kept).map(Arc::clone).collect();
         let segments: Vec<Arc<Segment>> = self.segments.iter().take(kept).map(Arc::clone).collect();
@@ -260,9 +262,9 @@ impl Log {
         // Newest first: at every moment the rest is a log.
         for segment in removed.iter().rev() {
             self.unsynced.forget_segment(segment);
-            self.remove_segment(segment)?;
+            self.remove_segment(segment, reason)?;
         }
-        last.truncate_to(offset, now)?;
+        last.truncate_to(offset, now, reason)?;
         last.sync(true)?;
         self.segments = segments.into();
         self.log_end_offset = last.end_offset_by_walking(offset)?;
@@ -270,9 +272,9 @@ impl Log {
     }
 
     /// Remove a segment so that no power cut brings it back.
-    fn remove_segment(&self, segment: &Segment) -> Result<(), DiskError> {
-        let paths = segment.mark_deleted()?;
-        ScheduledDeletion::at_once(paths).execute(self.place.disk())?;
+    fn remove_segment(&self, segment: &Segment, reason: Reason) -> Result<(), DiskError> {
+        let paths = segment.mark_deleted(reason)?;
+        ScheduledDeletion::at_once(paths, reason).execute(self.place.disk())?;
         segment.close_file();
         self.sync_dir()
     }
@@ -324,16 +326,21 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+    pub fn truncate_fully_and_start_at(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+        reason: Reason,
+    ) -> Result<(), StorageError> {
         self.check_online()?;
         self.check_room_for_empty_file()?;
-        self.cutting(|log| log.restart_at(offset, None, now))
+        self.cutting(|log| log.restart_at(offset, None, now, reason))
     }
 
     /// A log that starts anew needs only empty files, which most file systems create even when they are full.
     fn check_room_for_empty_file(&mut self) -> Result<(), DiskError> {
         let (disk, path) = (self.place.disk(), self.place.path(self.log_end_offset, TEMPORARY));
-        let created = disk.open(&path, Open::Create).and_then(|_| disk.remove_file(&path));
+        let created = disk.open(&path, Open::Create).and_then(|_| removal::remove_file(disk, &path, Reason::NoRecords));
         created.map_err(DiskError::new("create", &path)).map_err(|error| self.broken_unless_full(error))
     }
 
@@ -343,16 +350,18 @@ impl Log {
         offset: Offset,
         producers: Option<&Path>,
         now: Timestamp,
+        reason: Reason,
     ) -> Result<(), StorageError> {
         for segment in self.segments.iter().rev() {
-            self.remove_segment(segment)?;
+            self.remove_segment(segment, reason)?;
         }
         self.unsynced.clear();
         while let Some(&snapshot) = self.snapshots.last() {
             self.remove_snapshot(snapshot)?;
         }
         // Without this file the log knows no epoch, also if there is no room for the new one.
-        ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)]).execute(self.place.disk())?;
+        ScheduledDeletion::at_once(vec![self.place.dir().join(LEADER_EPOCH_CHECKPOINT)], Reason::NoRecords)
+            .execute(self.place.disk())?;
         if let Some(producers) = producers {
             // The snapshot comes first: no crash leaves the new segment without it.
             let path = self.place.path(offset, SNAPSHOT);
@@ -375,7 +384,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn delete(&mut self, unique: Uuid) -> Result<ScheduledDeletion, StorageError> {
+    pub fn delete(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, StorageError> {
         let from = self.place.dir();
         let to = from.with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
         let renamed = self.place.rename_dir(&to);
@@ -385,23 +394,23 @@ impl Log {
             Ok(()) => {}
             // A longer name may need room. A removal does not, and makes some; who reads has the files open.
             Err(error) if error.is_full() => {
-                self.remove_directory(&from).map_err(DiskError::new("remove", &from))?;
-                return Ok(ScheduledDeletion::at_once(Vec::new()));
+                self.remove_directory(&from, reason).map_err(DiskError::new("remove", &from))?;
+                return Ok(ScheduledDeletion::at_once(Vec::new(), reason));
             }
             Err(error) => return Err(error.into()),
         }
         if let Some(parent) = from.parent() {
             self.place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
         }
-        Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![to] })
+        Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![to], reason })
     }
 
     /// The topic's id goes last: what a crash leaves must not be taken for the log of a new topic of that name.
-    fn remove_directory(&self, dir: &Path) -> io::Result<()> {
+    fn remove_directory(&self, dir: &Path, reason: Reason) -> io::Result<()> {
         let disk = self.place.disk();
         for entry in disk.read_dir(dir)?.iter().filter(|entry| entry.name != PARTITION_METADATA) {
-            disk.remove_file(&dir.join(&entry.name))?;
+            removal::remove_file(disk, &dir.join(&entry.name), reason)?;
         }
-        disk.remove_dir_all(dir)
+        removal::remove(disk, dir, reason)
     }
 }

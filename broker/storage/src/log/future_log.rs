@@ -25,6 +25,7 @@ use crate::descriptors::BoundedDisk;
 use crate::disk::{Open, PIECE_BYTES};
 use crate::error::{DiskError, ReadError};
 use crate::partition_dir::unique_dir_name;
+use crate::removal::{self, Reason};
 use crate::scan::BatchScan;
 use crate::segment::{LOG, Place, SNAPSHOT, Segment};
 use crate::transaction_index;
@@ -101,13 +102,15 @@ impl FutureReplica {
         match self.place.rename_dir(&deleted) {
             Ok(()) => {}
             // The new name may need room, a removal does not.
-            Err(error) if error.is_full() => return Ok(ScheduledDeletion::at_once(vec![dir.to_path_buf()])),
+            Err(error) if error.is_full() => {
+                return Ok(ScheduledDeletion::at_once(vec![dir.to_path_buf()], Reason::SpareCopy));
+            }
             Err(error) => return Err(error),
         }
         if let Some(parent) = dir.parent() {
             self.place.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
         }
-        Ok(ScheduledDeletion::at_once(vec![deleted]))
+        Ok(ScheduledDeletion::at_once(vec![deleted], Reason::SpareCopy))
     }
 }
 
@@ -234,7 +237,8 @@ impl FutureLog {
         let outdated = self.segments.extract_if(.., |_, copied| is_cut || !log.holds(&copied.source));
         for (base_offset, copied) in outdated.collect::<Vec<_>>() {
             self.replica.size_in_bytes.fetch_sub(copied.copy.size(), Ordering::Relaxed);
-            ScheduledDeletion::at_once(copied.copy.mark_deleted()?).execute(self.place.disk())?;
+            ScheduledDeletion::at_once(copied.copy.mark_deleted(Reason::SpareCopy)?, Reason::SpareCopy)
+                .execute(self.place.disk())?;
             remove(&self.place, &self.place.path(base_offset, SNAPSHOT))?;
         }
         Ok(())
@@ -324,8 +328,5 @@ impl CopiedSegment {
 }
 
 pub(super) fn remove(place: &Place, path: &Path) -> Result<(), DiskError> {
-    match place.disk().remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(DiskError::new("remove", path)(error)),
-        _ => Ok(()),
-    }
+    removal::remove_file(place.disk(), path, Reason::SpareCopy).map_err(DiskError::new("remove", path))
 }

@@ -19,6 +19,7 @@ use crate::checkpoint::{self, LEADER_EPOCH_CHECKPOINT};
 use crate::error::DiskError;
 use crate::partition_dir::unique_dir_name;
 use crate::planted::{self, Bug};
+use crate::removal::Reason;
 use crate::segment::Place;
 use crate::sync::UnsyncedFiles;
 
@@ -120,7 +121,11 @@ impl Log {
                 Err(error) => MoveError::Source(self.broken(error).into()),
             });
         }
-        Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![deleted] })
+        Ok(ScheduledDeletion {
+            delay_ms: self.config.file_delete_delay_ms,
+            paths: vec![deleted],
+            reason: Reason::Moved,
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use super::Log;
 use crate::disk::Open;
 use crate::error::{DiskError, StorageError};
 use crate::log_config::LogConfig;
+use crate::removal::Reason;
 use crate::segment::{Segment, TEMPORARY};
 
 impl Log {
@@ -39,10 +40,10 @@ impl Log {
 
         let ends = self.segments.iter().skip(1).map(|next| next.base_offset()).chain([self.log_end_offset]);
         if let Some(start) = ends.take(count).take_while(|end| *end <= tiered_end).last() {
-            self.increment_log_start_offset(start)?;
+            self.increment_log_start_offset(start, Reason::Tiered)?;
         }
         if count == self.segments.len() && (self.active().base_offset()..self.log_end_offset).contains(&tiered_end) {
-            match self.roll_active(now) {
+            match self.roll_expired(now) {
                 Err(error) if error.is_full() && !self.is_offline => {}
                 rolled => rolled.map_err(|error| self.broken(error))?,
             }
@@ -59,6 +60,7 @@ impl Log {
         offset: Offset,
         snapshot: &[u8],
         now: Timestamp,
+        reason: Reason,
     ) -> Result<(), StorageError> {
         self.check_online()?;
         let path = self.place.path(offset, TEMPORARY);
@@ -68,6 +70,6 @@ impl Log {
             file.sync_data()
         });
         written.map_err(DiskError::new("write", &path)).map_err(|error| self.broken_unless_full(error))?;
-        self.cutting(|log| log.restart_at(offset, Some(&path), now))
+        self.cutting(|log| log.restart_at(offset, Some(&path), now, reason))
     }
 }

@@ -46,6 +46,14 @@ impl LogDir {
         }
     }
 
+    /// Gives the copy of a move its partition's name.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn promote(&self, copy: &PartitionDir) -> Result<(), DiskError> {
+        self.rename(copy, &copy.topic_partition.to_string())
+    }
+
     fn rename(&self, partition: &PartitionDir, name: &str) -> Result<(), DiskError> {
         let renamed = self.disk.rename(&partition.path, &self.path.join(name));
         renamed.map_err(DiskError::new("rename", &partition.path))?;
@@ -65,7 +73,7 @@ pub fn finish_moves(dirs: &[LogDir]) -> Result<(), DiskError> {
     let of_kind = |kind: PartitionDirKind| found.iter().filter(move |(_, partition)| partition.kind == kind);
     for (dir, copy) in of_kind(PartitionDirKind::Future) {
         if of_kind(PartitionDirKind::Deleted).any(|(_, old)| old.unique.is_some() && old.unique == copy.unique) {
-            dir.rename(copy, &copy.topic_partition.to_string())?;
+            dir.promote(copy)?;
         }
     }
     let mut current: Vec<_> = of_kind(PartitionDirKind::Current).collect();

@@ -10,11 +10,12 @@
 
 use milena_protocol::types::Offset;
 
-use super::{Loader, parse_offset};
+use super::Loader;
 use crate::disk::{DirEntry, Open};
 use crate::error::{DiskError, StorageError};
+use crate::removal::Reason;
 use crate::scan::HeaderScan;
-use crate::segment::{CLEANED, DELETED, INDEX, LOG, SWAP, TEMPORARY, TIME_INDEX, TRANSACTION_INDEX};
+use crate::segment::{CLEANED, DELETED, INDEX, LOG, SWAP, TEMPORARY, TIME_INDEX, TRANSACTION_INDEX, parse_offset};
 
 impl Loader<'_> {
     /// Deletions go on, half-made files go, a compaction that got as far as `.swap` is finished. Answers the directory's listing.
@@ -36,7 +37,7 @@ impl Loader<'_> {
         }
         let swaps: Vec<String> = swaps.into_iter().map(|entry| entry.name.clone()).collect();
         for name in &leftovers {
-            self.remove(name)?;
+            self.remove_for(name, Reason::Decided)?;
         }
         if !swaps.is_empty() {
             self.finish_swaps(&swaps, &listing)?;
@@ -72,7 +73,7 @@ impl Loader<'_> {
                 let is_segment_file =
                     [LOG, INDEX, TIME_INDEX, TRANSACTION_INDEX].iter().any(|suffix| entry.name.ends_with(suffix));
                 if is_segment_file && base_offset_of(&entry.name).is_some_and(|base| (first..end).contains(&base)) {
-                    self.remove(&entry.name)?;
+                    self.remove_for(&entry.name, Reason::Compaction)?;
                 }
             }
         }

@@ -30,7 +30,7 @@ pub(super) fn sound_runs(
     offsets: Range<Offset>,
     end_offset: Offset,
 ) -> io::Result<Vec<Run>> {
-    let mut runs = all_runs(file, len, &offsets)?;
+    let mut runs = all_runs(file, 0..len, &offsets)?;
 
     // If two runs contradict each other, the one that an end of the segment confirms stays, or else the longer one.
     runs.sort_by_key(|run| {
@@ -50,9 +50,15 @@ pub(super) fn sound_runs(
     Ok(kept.into_values().collect())
 }
 
-fn all_runs(file: &dyn DiskFile, len: u64, offsets: &Range<Offset>) -> io::Result<Vec<Run>> {
-    let mut runs: Vec<Run> = Vec::new();
-    let mut scan = BatchScan::new(file, len);
+/// Where the batches with right checksums are in a part of the segment at `base_offset`.
+pub(crate) fn sound_ranges(file: &dyn DiskFile, part: Range<u64>, base_offset: Offset) -> io::Result<Vec<Range<u64>>> {
+    let offsets = base_offset..base_offset.saturating_add(1 << 31);
+    Ok(all_runs(file, part, &offsets)?.into_iter().map(|run| run.bytes).collect())
+}
+
+fn all_runs(file: &dyn DiskFile, part: Range<u64>, offsets: &Range<Offset>) -> io::Result<Vec<Run>> {
+    let (mut runs, len) = (Vec::<Run>::new(), part.end);
+    let mut scan = BatchScan::new(file, len).starting_at(part.start, PIECE_BYTES);
     loop {
         match scan.next() {
             Ok(None) => return Ok(runs),

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::disk::Open;
 use crate::error::DiskError;
+use crate::removal::{self, Reason};
 use crate::{offset_index, time_index};
 
 const SUFFIXES: [&str; 4] = [LOG, INDEX, TIME_INDEX, TRANSACTION_INDEX];
@@ -94,12 +95,8 @@ impl Segment {
     pub(crate) fn remove_cleaned(&self) -> Result<(), DiskError> {
         for (suffix, stage) in SUFFIXES.iter().flat_map(|suffix| [SWAP, CLEANED].map(|stage| (suffix, stage))) {
             let path = self.place.path(self.base_offset, &format!("{suffix}{stage}"));
-            match self.place.disk().remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(DiskError::new("remove", &path)(error));
-                }
-                _ => {}
-            }
+            removal::remove_file(self.place.disk(), &path, Reason::SpareCopy)
+                .map_err(DiskError::new("remove", &path))?;
         }
         self.log.clear();
         Ok(())
@@ -134,7 +131,7 @@ impl Segment {
 
     /// Give the files their `.deleted` names, the .log first: without it the others are nobody's, and one that keeps its name goes at the next start.
     /// Answers the new names.
-    pub(crate) fn mark_deleted(&self) -> Result<Vec<PathBuf>, DiskError> {
+    pub(crate) fn mark_deleted(&self, reason: Reason) -> Result<Vec<PathBuf>, DiskError> {
         let mut renamed = Vec::new();
         let mut stage = self.stage.write();
         for suffix in SUFFIXES {
@@ -143,7 +140,7 @@ impl Segment {
                 Ok(()) => renamed.push(to),
                 Err(error) if error.source.kind() == io::ErrorKind::NotFound => {}
                 // A longer name may need room in the directory. A removal does not, and makes some; who reads has the file open.
-                Err(error) if error.is_full() && self.place.disk().remove_file(&from).is_ok() => {}
+                Err(error) if error.is_full() && removal::remove_file(self.place.disk(), &from, reason).is_ok() => {}
                 Err(error) if suffix != LOG && error.is_full() => {}
                 Err(error) => return Err(error),
             }

@@ -64,6 +64,7 @@ impl Opener {
             log_start_offset: self.log_start_offset,
             first_dirty_offset: self.first_dirty_offset,
             clean_shutdown: self.clean_shutdown,
+            is_foreign: false,
             now: NOW,
             producer_id_expiration_ms: 86_400_000,
         })

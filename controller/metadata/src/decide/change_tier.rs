@@ -3,7 +3,9 @@
 //! The answer is empty: the broker reads the outcome from its image. A repeated change does nothing, and a refused one can never
 //! be accepted later.
 
-use crate::image::{MetadataImage, pause_removal};
+use uuid::Uuid;
+
+use crate::image::{MetadataImage, name_store, pause_removal};
 use crate::record::{Record, Tier, TierRecord};
 
 use super::broker_heartbeat::current_registration;
@@ -24,6 +26,8 @@ pub struct ChangeTier {
     pub based_on: i64,
     /// The partition, and the values that `change` names.
     pub wanted: TierRecord,
+    /// The store that has the new manifest. Release 0.6.0 names none.
+    pub store_id: Option<Uuid>,
 }
 
 /// The kinds of change. Only the leader may ask for the first three.
@@ -74,6 +78,11 @@ fn records(image: &MetadataImage, request: &ChangeTier) -> Option<Vec<Record>> {
     let topic = image.topics.by_id(topic_id).filter(|topic| image.is_tiered(&topic.name))?;
     let partition = topic.partitions.get(&partition_id)?;
     let leads = partition.leader == request.broker_id && partition.leader_epoch == request.leader_epoch;
+    // Brokers whose stores differ must not both commit: each store would have the only copy of some records.
+    let new_store = request.store_id.filter(|id| image.store_id() != Some(*id));
+    let is_other_store = new_store.is_some() && image.store_id().is_some() && image.tiers.has_manifests();
+
     let pause = (request.change == TierChange::Found).then(pause_removal);
-    leads.then(|| pause.into_iter().chain([Record::Tier(TierRecord { tier, ..request.wanted })]).collect())
+    let records = [pause, new_store.map(name_store), Some(Record::Tier(TierRecord { tier, ..request.wanted }))];
+    (leads && !is_other_store).then(|| records.into_iter().flatten().collect())
 }

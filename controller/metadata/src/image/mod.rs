@@ -34,7 +34,7 @@ pub use features::{
     STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};
-pub(crate) use tiers::{is_true, pause_removal};
+pub(crate) use tiers::{is_true, name_store, pause_removal};
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
 
 /// The metadata of a cluster as of one offset.

@@ -1,6 +1,7 @@
 //! The tiers of all partitions that are tiered or once were, and the deleted topics whose objects must still be removed.
 
 use imbl::{OrdMap, OrdSet};
+use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
 use super::{ConfigResourceType, MetadataImage};
@@ -10,6 +11,10 @@ use crate::record::{ConfigRecord, Record, Tier, TierRecord};
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 /// While this default of all brokers is true, no object is removed from the store. A recovery of the metadata sets it.
 pub const REMOVAL_PAUSED: &str = "remote.log.orphan.removal.paused";
+
+/// This default of all brokers has the id of the store that holds the tiers. The first commit sets it. It is a config, so that
+/// every release reads its record.
+const STORE_ID: &str = "remote.log.store.id";
 
 /// What is in remote storage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -69,6 +74,11 @@ impl MetadataImage {
         self.configs.topic(topic).get(REMOTE_STORAGE_ENABLE).is_some_and(|value| is_true(value))
     }
 
+    /// The id of the store that holds the tiers; `None` until a commit has named one.
+    pub fn store_id(&self) -> Option<Uuid> {
+        kafka_uuid::decode(self.configs.default_broker().get(STORE_ID)?)
+    }
+
     /// Whether the removal of objects waits for the operator's consent. Only `false` or no value gives it.
     pub fn is_removal_paused(&self) -> bool {
         self.configs
@@ -80,11 +90,20 @@ impl MetadataImage {
 
 /// The record that pauses the removal of objects.
 pub(crate) fn pause_removal() -> Record {
+    default_of_brokers(REMOVAL_PAUSED, "true")
+}
+
+/// The record that names the store.
+pub(crate) fn name_store(id: Uuid) -> Record {
+    default_of_brokers(STORE_ID, &kafka_uuid::encode(id))
+}
+
+fn default_of_brokers(name: &str, value: &str) -> Record {
     Record::Config(ConfigRecord {
         resource_type: ConfigResourceType::Broker.id(),
         resource_name: "".into(),
-        name: REMOVAL_PAUSED.into(),
-        value: Some("true".into()),
+        name: name.into(),
+        value: Some(value.into()),
     })
 }
 

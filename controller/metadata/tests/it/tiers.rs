@@ -31,7 +31,7 @@ fn request(cluster: &Cluster, change: TierChange, based_on: i64, start: i64) -> 
     let tier = Tier { version: based_on + 1, start, manifest, ..Tier::NONE };
     let wanted = TierRecord { topic_id: cluster.topic("t").id, partition_id: 0, tier };
     let broker_epoch = cluster.image.brokers.get(1).unwrap().epoch;
-    ChangeTier { broker_id: 1, broker_epoch, leader_epoch: 0, change, based_on, wanted }
+    ChangeTier { broker_id: 1, broker_epoch, leader_epoch: 0, change, based_on, wanted, store_id: None }
 }
 
 fn accepts(cluster: &mut Cluster, request: ChangeTier) -> bool {
@@ -139,4 +139,22 @@ fn recovered_or_outdated_metadata_pauses_the_removal_of_objects() {
 
     let found = request(&cluster, TierChange::Found, 0, 0);
     assert!(!cluster.image.is_removal_paused() && accepts(&mut cluster, found) && cluster.image.is_removal_paused());
+}
+
+/// Leaders whose directories were not shared each committed into their own.
+#[test]
+fn the_first_commit_names_the_store_until_no_tier_has_a_manifest() {
+    let mut cluster = tiered();
+    let commit = |cluster: &mut Cluster, store| {
+        let request = request(cluster, TierChange::Manifest, tier(cluster).version, 0);
+        accepts(cluster, ChangeTier { store_id: Some(Uuid::from_u128(store)), ..request })
+    };
+    assert_eq!([1, 2, 1].map(|store| commit(&mut cluster, store)), [true, false, true]);
+    assert_eq!(cluster.image.store_id(), Some(Uuid::from_u128(1)));
+
+    switch(&mut cluster, "false");
+    switch(&mut cluster, "true");
+    let begin = request(&cluster, TierChange::Start, 0, 0);
+    assert!(accepts(&mut cluster, begin));
+    assert_eq!([2, 1].map(|store| commit(&mut cluster, store)), [true, false]);
 }

@@ -1,0 +1,43 @@
+//! Makes the catalog of a tier from its segments' own objects, after its manifest or a page was lost.
+
+use futures_util::future::join_all;
+use milena_metadata::record::Tier;
+use milena_protocol::record_batch::BATCH_HEADER_BYTES;
+use milena_tier::{Catalog, FoundSegment, Kind, Object, ObjectId, SEGMENTS};
+
+use super::{PAGES_AT_ONCE, Place, Remote, TierError};
+
+/// All segments go into one page, which must stay below `MANIFEST_BYTES_MAX`.
+const SEGMENTS_MAX: usize = 50_000;
+/// A longer index counts as damaged.
+const INDEX_BYTES_MAX: u64 = 64 << 20;
+
+impl Remote {
+    /// `None` if the segments that are left do not make the whole tier. It takes two requests for each segment.
+    pub(crate) async fn rebuild_catalog(&self, place: Place, tier: &Tier) -> Result<Option<Catalog>, TierError> {
+        let version = tier.version;
+        let parse = move |name: &str| {
+            let object = Object::parse(&format!("{SEGMENTS}{name}"))?;
+            (object.kind == Kind::Index && object.id.version <= version).then_some(object.id)
+        };
+        let names = self.list(self.prefix(place) + SEGMENTS, Box::new(move |name| parse(name).is_some()), SEGMENTS_MAX);
+        let ids: Vec<ObjectId> = names.await?.iter().filter_map(|name| parse(name)).collect();
+
+        let mut found = Vec::new();
+        for some in ids.chunks(PAGES_AT_ONCE) {
+            for segment in join_all(some.iter().map(|id| self.find_segment(place, *id))).await {
+                match segment {
+                    Err(error) if error.is_lost() => {}
+                    segment => found.push(segment?),
+                }
+            }
+        }
+        Ok(Catalog::rebuilt(tier, found))
+    }
+
+    async fn find_segment(&self, place: Place, id: ObjectId) -> Result<FoundSegment, TierError> {
+        let head = self.get(place, id.object(Kind::Chunk(0)), BATCH_HEADER_BYTES as u64).await?;
+        let index = self.get(place, id.object(Kind::Index), INDEX_BYTES_MAX).await?;
+        Ok(FoundSegment::decode(id, &index, &head, self.clock.now())?)
+    }
+}

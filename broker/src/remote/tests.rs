@@ -1,0 +1,77 @@
+//! Requests to a store that refuses some of them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::future::ready;
+use milena_storage::SimDisk;
+
+use super::*;
+use crate::config::ServerConfig;
+
+/// It answers the first `refusals` writes and removals with 503, and has no object.
+#[derive(Debug)]
+struct Busy {
+    refusals: usize,
+    requests: AtomicUsize,
+}
+
+impl Busy {
+    fn change(&self) -> Answer<()> {
+        let is_refused = self.requests.fetch_add(1, Ordering::Relaxed) < self.refusals;
+        Box::pin(ready(if is_refused { Err(Failure::Other.because("SlowDown")) } else { Ok(()) }))
+    }
+}
+
+impl Store for Busy {
+    fn put(&self, _: String, _: Bytes) -> Answer<()> {
+        self.change()
+    }
+
+    fn get(&self, name: String, _: u64) -> Answer<Bytes> {
+        Box::pin(ready(Err(Failure::NotFound.because(name))))
+    }
+
+    fn list(&self, _: String, _: Filter, _: usize) -> Answer<Vec<String>> {
+        Box::pin(ready(Ok(Vec::new())))
+    }
+
+    fn delete(&self, _: Vec<String>) -> Answer<()> {
+        self.change()
+    }
+}
+
+const PLACE: Place = (Uuid::nil(), 0);
+
+fn remote(refusals: usize) -> Arc<Remote> {
+    let keys = [("remote.log.storage.system.enable", "true"), ("rsm.config.dir", "/store")];
+    let config = ServerConfig::from_properties(keys).unwrap();
+    let (store, live) = (Busy { refusals, requests: AtomicUsize::new(0) }, Arc::new(LiveConfig::new(&config)));
+    let cache = (Arc::new(SimDisk::new(1)) as Arc<dyn Disk>, PathBuf::from("/cache"), 1);
+    Remote::new(Arc::new(store), config.remote.as_ref().unwrap(), "cluster", live, crate::env::system().clock, cache)
+}
+
+/// One refusal ended the upload of a whole segment, and its chunks were deleted.
+#[tokio::test(start_paused = true)]
+async fn a_write_outlasts_a_burst_of_refusals() {
+    let object = ObjectId::default().object(Kind::Index);
+    assert_eq!(remote(WRITE_PAUSES_MS.len()).put(PLACE, object, Bytes::new()).await, Ok(()));
+    assert!(remote(WRITE_PAUSES_MS.len() + 1).put(PLACE, object, Bytes::new()).await.is_err());
+}
+
+/// One object under a legal hold kept all behind the first thousand.
+#[tokio::test]
+async fn a_refused_removal_does_not_keep_the_other_objects() {
+    let (names, mut removed) = (vec![String::new(); 2_500], Vec::new());
+    assert!(remote(1).delete(&names, Reason::TopicDeleted, |range| removed.push(range)).await.is_err());
+    assert_eq!(removed, [1_000..2_000, 2_000..2_500]);
+}
+
+/// A search by time for a record on the disk failed while the store was away.
+#[tokio::test(start_paused = true)]
+async fn an_idle_catalog_stays() {
+    let (remote, id) = (remote(0), ObjectId::default());
+    remote.keep_catalog(PLACE, id, Catalog::default());
+    tokio::time::advance(Duration::from_hours(1)).await;
+    remote.forget_idle();
+    assert!(remote.catalog(PLACE, id).await.is_ok());
+}

@@ -1,0 +1,85 @@
+//! What a recovery cuts from a log, and what it keeps.
+
+use std::path::Path;
+
+use milena_storage::aside::list;
+use milena_storage::disk::{Crash, Fault};
+use milena_storage::{Disk, LogConfig, SimDisk};
+
+use crate::support::{NOW, Opener, append, values, values_in};
+
+/// A killed log with two batches in each of the segments 0, 2 and 4.
+fn killed(disk: &SimDisk) -> Opener {
+    let opener = Opener { config: LogConfig { segment_bytes: 150, ..LogConfig::default() }, ..Opener::sim(disk) };
+    let mut log = opener.open();
+    for value in ["a", "b", "c", "d", "e", "f"] {
+        append(&mut log, &[value]);
+    }
+    disk.crash(Crash::Process);
+    opener
+}
+
+fn change(disk: &SimDisk, offset: i64, change: impl FnOnce(&mut Vec<u8>)) {
+    let path = format!("/data/topic-0/{offset:020}.log");
+    let mut bytes = disk.read(path.as_ref()).unwrap();
+    change(&mut bytes);
+    disk.set_bytes(path.as_ref(), &bytes);
+}
+
+fn offsets_aside(disk: &SimDisk) -> Vec<i64> {
+    let files = list(disk, Path::new("/data")).unwrap().into_iter().flat_map(|aside| aside.segments);
+    files.flat_map(|file| values_in(&disk.read(&file).unwrap())).map(|(offset, _)| offset).collect()
+}
+
+#[test]
+fn sound_batches_behind_the_damage_lie_aside() {
+    let disk = SimDisk::new(1);
+    let opener = killed(&disk);
+    change(&disk, 2, |bytes| bytes[65] ^= 1);
+    assert_eq!(opener.open().log_end_offset(), 2);
+    assert_eq!(offsets_aside(&disk), [3, 4, 5]);
+}
+
+#[test]
+fn half_a_batch_leaves_nothing_aside() {
+    let disk = SimDisk::new(1);
+    let opener = killed(&disk);
+    change(&disk, 4, |bytes| bytes.truncate(100));
+    assert_eq!(opener.open().log_end_offset(), 5);
+    assert_eq!(list(&disk, Path::new("/data")).unwrap(), []);
+}
+
+#[test]
+fn a_full_disk_keeps_whole_segments_and_opens_the_log() {
+    let disk = SimDisk::new(1);
+    let opener = killed(&disk);
+    change(&disk, 2, |bytes| bytes[65] ^= 1);
+    disk.fail_after(0, Fault::FullOfData);
+    let (log, report) = opener.try_open().unwrap();
+    assert_eq!((log.log_end_offset(), report.bytes_without_room), (2, 69));
+    assert_eq!(offsets_aside(&disk), [4, 5]);
+}
+
+/// The topic's policy had changed since, and no checkpoint listed the log: the start cut it at its first hole.
+#[test]
+fn a_gap_inside_a_segment_shows_that_the_holes_are_those_of_a_compaction() {
+    let disk = SimDisk::new(1);
+    let opener = killed(&disk);
+    change(&disk, 0, |bytes| _ = bytes.drain(..69));
+    change(&disk, 2, |bytes| bytes.truncate(69));
+    let log = opener.open();
+    assert_eq!(values(&log).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [1, 2, 4, 5]);
+    assert!(log.reader().first_dirty_offset().is_some());
+}
+
+/// Closing it needed room for its indexes, so nothing was uploaded and the disk stayed full.
+#[test]
+fn a_full_disk_closes_an_expired_segment_for_its_upload() {
+    let disk = SimDisk::new(1);
+    let config = LogConfig { remote_storage_enable: true, local_retention_ms: 1, ..LogConfig::default() };
+    let mut log = Opener { config, ..Opener::sim(&disk) }.open();
+    append(&mut log, &["a"]);
+    disk.fail_after(0, Fault::FullOfData);
+    log.apply_local_retention(NOW + 10, 1, 0).unwrap();
+    assert!(log.reader().closed_segment(0, 1).unwrap().is_some() && log.reader().producers_at(1).is_ok());
+}

@@ -1,0 +1,114 @@
+//! Records go only for a `milena_storage::Reason`, and only the code with the evidence names one.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::{code, sources};
+
+/// Each reason, and the files that know that it holds.
+const EVIDENCE: [(&str, &[&str]); 11] = [
+    ("Retention", &["src/tiering/led.rs", "storage/src/log/cut.rs"]),
+    ("Compaction", &["src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"]),
+    ("DeleteRecords", &["src/handlers/delete_records.rs"]),
+    ("TopicDeleted", &["src/replica/removal.rs", "src/tiering/deleted.rs"]),
+    ("Moved", &["src/replica/mod.rs", "storage/src/log/move_to.rs"]),
+    ("Replication", &["src/replica/partition/syncing.rs", "src/replica/partition.rs", "src/tiering/manifests.rs"]),
+    ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),
+    ("Command", &["src/cli/storage/aside.rs"]),
+    ("Tiered", &["src/replica/partition/tiered.rs", "storage/src/log/tiered.rs"]),
+    (
+        "SpareCopy",
+        &[
+            "src/replica/copies.rs",
+            "src/replica/finding.rs",
+            "src/replica/moving.rs",
+            "storage/src/log/future_log.rs",
+            "storage/src/recovery/cut.rs",
+            "storage/src/segment/stage.rs",
+        ],
+    ),
+    (
+        "Decided",
+        &[
+            "src/replica/finding.rs",
+            "src/tiering/garbage.rs",
+            "storage/src/log/cut.rs",
+            "storage/src/recovery/leftovers.rs",
+            "storage/src/recovery.rs",
+            "storage/src/segment.rs",
+        ],
+    ),
+];
+
+/// What removes or shortens without a reason.
+const BARE_CALLS: [&str; 9] = [
+    ".remove_file(",
+    ".remove_dir_all(",
+    "fs::remove_",
+    "guard::remove_file(",
+    "store.delete(",
+    "file.truncate(",
+    "new.truncate(",
+    "segment.truncate(",
+    "?.truncate(",
+];
+
+/// The files that have such calls, how many, and what they touch.
+const WITHOUT_REASON: [(&str, usize, &str); 18] = [
+    ("src/cli/health.rs", 1, "a socket"),
+    ("src/cli/tools.rs", 1, "a link to the binary"),
+    ("src/guard.rs", 1, "notes of an adoption or a release"),
+    ("src/remote.rs", 1, "objects; it takes a reason"),
+    ("src/remote/chunk.rs", 1, "the cache"),
+    ("src/replaced_metadata.rs", 1, "a note"),
+    ("src/replica/directories.rs", 1, "a note"),
+    ("src/startup.rs", 1, "a note"),
+    ("src/startup/moving/adoption.rs", 1, "a note"),
+    ("src/startup/moving/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
+    ("storage/src/log.rs", 1, "a snapshot"),
+    ("storage/src/log/move_to.rs", 1, "a note"),
+    ("storage/src/log/tiered.rs", 1, "a snapshot"),
+    ("storage/src/log_dir.rs", 1, "the marker of a clean stop"),
+    ("storage/src/recovery/rebuild.rs", 1, "an index"),
+    ("storage/src/removal.rs", 3, "everything; it takes a reason"),
+    ("storage/src/repair.rs", 2, "indexes, and an unfinished copy"),
+    ("storage/src/segment/indexes.rs", 2, "indexes"),
+];
+
+/// The code of the broker and of its storage, by path.
+fn files() -> Vec<(String, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let paths = ["src", "storage/src"].into_iter().flat_map(|folder| sources(&root.join(folder)));
+    let named =
+        paths.map(|path| (path.strip_prefix(root).expect("it was found below").display().to_string(), code(&path)));
+    // The disks implement these calls.
+    let is_exempt = |name: &str| {
+        name.ends_with("tests.rs") || name.starts_with("storage/src/disk") || name.ends_with("lying_disk.rs")
+    };
+    named.filter(|(name, _)| !is_exempt(name)).collect()
+}
+
+#[test]
+fn only_code_with_the_evidence_names_a_reason() {
+    let files = files();
+    for (reason, expected) in EVIDENCE {
+        let naming = files.iter().filter(|(_, code)| code.contains(&format!("Reason::{reason}")));
+        assert_eq!(naming.map(|(name, _)| name).collect::<Vec<_>>(), expected, "{reason}");
+    }
+}
+
+#[test]
+fn no_other_call_removes_or_shortens_a_file() {
+    let count = |code: &str| {
+        let code: String = code.split_whitespace().collect();
+        BARE_CALLS.iter().map(|call| code.matches(call).count()).sum::<usize>()
+    };
+    let files = files();
+    let found = files.iter().map(|(name, code)| (name.as_str(), count(code))).filter(|(_, count)| *count > 0);
+    let expected: BTreeMap<_, _> = WITHOUT_REASON.iter().map(|(name, count, _)| (*name, *count)).collect();
+    assert_eq!(
+        found.collect::<BTreeMap<_, _>>(),
+        expected,
+        "use milena_storage::removal for anything that can hold records"
+    );
+}

@@ -1,0 +1,81 @@
+//! A node has run while one of its disks was not mounted, and the disk returns.
+
+use std::fs;
+use std::path::Path;
+
+use super::*;
+
+/// Puts an empty directory in the place of a disk, or the disk back.
+fn swap(mount_point: &Path) {
+    let [away, hidden] = ["away", "hidden"].map(|name| mount_point.with_extension(name));
+    if away.exists() {
+        fs::rename(mount_point, hidden).unwrap();
+        fs::rename(away, mount_point).unwrap();
+    } else {
+        fs::rename(mount_point, away).unwrap();
+        fs::create_dir(mount_point).unwrap();
+    }
+}
+
+/// The old log counted as that of the last leader, and both other replicas truncated what was acknowledged since.
+#[test]
+fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
+    let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
+    let disk = cluster.dir().join("node-1-second");
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.produce("a");
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.signal_all("STOP", &[2, 3]);
+    // It leads until it notices that the others are silent.
+    let lonely = produce_request(BatchBuilder::new(), 1, "only on the disk");
+    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &lonely).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    (1..=3).for_each(|id| cluster.kill(id));
+
+    swap(&disk);
+    cluster.start_all();
+    cluster.until_in_sync(&[1, 2, 3]);
+    let acknowledged = ["b", "c", "d"].map(|value| (cluster.produce(value), value));
+    cluster.stop(2);
+    cluster.stop(3);
+    cluster.kill(1);
+
+    // The doubt outlasts a restart in which the metadata has learnt the log dir.
+    swap(&disk);
+    cluster.launch(2);
+    cluster.start(1);
+    cluster.kill(1);
+    cluster.start_all();
+    cluster.until_in_sync(&[1, 2, 3]);
+    let values = cluster.read_all();
+    for (offset, value) in acknowledged {
+        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "{values:?}");
+    }
+    until("the doubt ends", || (!disk.join("milena-logs.doubted").exists()).then_some(()));
+}
+
+/// The node said for a minute that the quorum had no leader, and then that a deadline had passed.
+#[test]
+fn a_metadata_disk_whose_place_another_has_taken_names_its_cure() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.produce("a");
+    cluster.stop(3);
+    swap(&cluster.log_dir(3));
+    cluster.start(3);
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.stop(3);
+
+    swap(&cluster.log_dir(3));
+    cluster.launch(3);
+    assert_eq!(cluster.until_ended(3), Some(1));
+    let log = cluster.log(3);
+    assert!(log.contains("Another disk has taken") && log.lines().last().unwrap().contains("recover --join"), "{log}");
+
+    let mut recover = support::milena();
+    recover.args(["storage", "recover", "--join", "--yes", "--config"]).arg(cluster.properties_file(3));
+    assert_eq!(milena_test_nodes::run(&mut recover).code, Some(0));
+    cluster.start(3);
+    cluster.until_in_sync(&[1, 2, 3]);
+}
