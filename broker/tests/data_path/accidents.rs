@@ -116,6 +116,10 @@ fn what_a_recovery_cuts_lies_aside_until_the_operator_removes_it() {
     assert!(Path::new(paths[0]).exists() && log.exists(), "a wrong path removes nothing");
     assert_eq!(aside(&node, &["--remove", paths[0], paths[1]]).code, Some(0));
     assert_eq!(aside(&node, &[]).stdout, "Nothing lies aside.\n");
+
+    broker.end("TERM");
+    fs::remove_dir_all(&node.log_dirs[1]).unwrap();
+    assert_eq!(aside(&node, &[]).code, Some(1), "a log dir that cannot be read may have more");
 }
 
 /// The length of the link counted as that of the segment, and a linked directory was not found.

@@ -28,11 +28,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCode, String> {
-    let mut all = Vec::new();
+    let (mut all, mut unread) = (Vec::new(), None);
     for log_dir in load_file(config)?.log_dirs {
         match aside::list(&OsDisk, &log_dir) {
             Ok(found) => all.extend(found),
-            Err(error) => say(&format!("A log dir is left out: {error}")),
+            Err(error) => unread = Some(error),
         }
     }
 
@@ -43,6 +43,9 @@ fn try_to_run(Arguments { config, print, remove }: &Arguments) -> Result<ExitCod
     if remove.is_empty() {
         for found in &all {
             say(&format!("{:>14} bytes  {}", found.bytes, found.path.display()));
+        }
+        if let Some(error) = unread {
+            return Err(format!("the list is incomplete: {error}"));
         }
         say(if all.is_empty() {
             "Nothing lies aside."
