@@ -28,6 +28,7 @@ impl Cluster {
             let _: ProduceResponse = self.ask(self.leader(), ApiKey::Produce, 9, &request).unwrap();
             let has_it = |id: &i32| self.segment(*id, next).metadata().is_ok_and(|file| file.len() > 0);
             until("the record has a segment", || nodes.iter().all(has_it).then_some(()));
+            until("it is committed", || (self.offset(0, LATEST) > next).then_some(()));
         }
     }
 
