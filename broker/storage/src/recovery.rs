@@ -59,7 +59,7 @@ pub(crate) struct Loaded {
 
 pub(crate) fn load(open: &OpenLog, place: &Arc<Place>) -> Result<Loaded, StorageError> {
     let report = RecoveryReport::default();
-    let mut loader = Loader { open, place, report, names_changed: false, lacks_snapshots: false, has_gap: false };
+    let mut loader = Loader { open, place, report, names_changed: false, lacks_snapshots: false };
     loader.create_dir()?;
     let listing = loader.finish_interrupted_work()?;
     loader.topic_id(&listing)?;
@@ -77,8 +77,6 @@ struct Loader<'a> {
     names_changed: bool,
     /// A snapshot could not be written because the disk is full.
     lacks_snapshots: bool,
-    /// A verified segment lacks offsets before one of its batches. Only compaction does that.
-    has_gap: bool,
 }
 
 impl Loader<'_> {
@@ -327,8 +325,9 @@ impl Loader<'_> {
             if is_hole && let Some(before) = tail.segments.get(index - 1) {
                 is_hole = !overflow::was_renamed(before, &segment)?;
             }
-            // No checkpoint knows this log, so none could say that it was compacted under an earlier policy.
-            if is_hole && self.open.recovery_point == 0 && (self.open.is_foreign || self.has_gap) {
+            // No checkpoint knows this log, so none could say that it was compacted under an earlier policy. After a crash, gaps elsewhere in the log
+            // prove nothing: a power cut may have made this hole, and a replica that kept it would claim records that it lacks.
+            if is_hole && self.open.recovery_point == 0 && self.open.is_foreign {
                 (is_hole, self.report.has_unlisted_holes) = (false, true);
             }
             if is_hole || segment.base_offset() < end {
@@ -370,9 +369,8 @@ impl Loader<'_> {
         tail: &mut Tail<'_>,
         end: &mut Offset,
     ) -> Result<bool, StorageError> {
-        let (mut aborted, mut next_offset, mut has_gap) = (Vec::new(), segment.base_offset(), false);
+        let mut aborted = Vec::new();
         let mut scanned = self.scan(segment, |header, marker| {
-            has_gap |= std::mem::replace(&mut next_offset, header.next_offset()) < header.base_offset;
             *tail.leader_epochs_changed |= assign_newer(tail.leader_epochs, header);
             aborted.extend(apply(tail.producers, header, marker));
         })?;
@@ -382,7 +380,6 @@ impl Loader<'_> {
             return Err(CorruptFile { path: segment.path(LOG), position, reason }.into());
         }
         *end = scanned.next_offset;
-        self.has_gap |= has_gap;
         if planted::is(Bug::KeepTornTail) {
             scanned.recovered.valid_bytes = scanned.file_bytes;
         }

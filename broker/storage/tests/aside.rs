@@ -60,16 +60,15 @@ fn a_full_disk_keeps_whole_segments_and_opens_the_log() {
     assert_eq!(offsets_aside(&disk), [4, 5]);
 }
 
-/// The topic's policy had changed since, and no checkpoint listed the log: the start cut it at its first hole.
+/// A follower copies the gaps of a compacted log. They do not show that a hole is harmless: a power cut may have taken the end of a segment.
 #[test]
-fn a_gap_inside_a_segment_shows_that_the_holes_are_those_of_a_compaction() {
+fn a_crashed_log_with_gaps_ends_at_its_first_hole() {
     let disk = SimDisk::new(1);
     let opener = killed(&disk);
     change(&disk, 0, |bytes| _ = bytes.drain(..69));
     change(&disk, 2, |bytes| bytes.truncate(69));
-    let log = opener.open();
-    assert_eq!(values(&log).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [1, 2, 4, 5]);
-    assert!(log.reader().first_dirty_offset().is_some());
+    assert_eq!(values(&opener.open()).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(offsets_aside(&disk), [4, 5]);
 }
 
 /// Closing it needed room for its indexes, so nothing was uploaded and the disk stayed full.
