@@ -117,6 +117,8 @@ public class MovingClients {
 
         Map<String, Object> settings = settings("group.id", "java", "group.protocol", groupProtocol);
         settings.put("max.poll.interval.ms", PATIENCE_MS);
+        // `position` may have to ask a broker, and none answers during a move.
+        settings.put("default.api.timeout.ms", PATIENCE_MS);
         if (groupProtocol.equals("classic")) {
             settings.put("session.timeout.ms", PATIENCE_MS);
         }
@@ -376,7 +378,8 @@ public class MovingClients {
 
     private static Map<String, Object> settings(String... more) {
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers, "auto.offset.reset", "earliest"));
-        settings.putAll(Map.of("max.block.ms", "120000", "fetch.max.wait.ms", "100", "enable.metrics.push", "false"));
+        settings.putAll(Map.of("max.block.ms", "240000", "default.api.timeout.ms", "240000"));
+        settings.putAll(Map.of("fetch.max.wait.ms", "100", "enable.metrics.push", "false"));
         for (String of : List.of("key", "value")) {
             settings.put(of + ".serializer", "org.apache.kafka.common.serialization.StringSerializer");
             settings.put(of + ".deserializer", "org.apache.kafka.common.serialization.StringDeserializer");

@@ -42,8 +42,8 @@ impl Daemon {
     /// Writes a line to its standard input.
     pub(crate) fn say(&mut self, line: &str) -> Outcome {
         let stdin = self.stdin.as_mut().ok_or("no standard input")?;
-        writeln!(stdin, "{line}")?;
-        Ok(stdin.flush()?)
+        let written = writeln!(stdin, "{line}").and_then(|()| stdin.flush());
+        written.map_err(|error| format!("does not read \"{line}\": {error}: {}", self.last_words()).into())
     }
 
     /// What it has printed so far.
