@@ -1,7 +1,9 @@
 //! The log dirs of this broker: which are online, how full each is, their checkpoints and committers.
 
+mod aside;
+mod checkpoints;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +13,7 @@ use milena_storage::disk::Space;
 use milena_storage::env::Env;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{LoadLog, MetaProperties, OffsetCheckpoint, PartitionDir, least_loaded};
-use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError, aside};
+use milena_storage::{FutureLog, Log, LogDir, RecoveryReport, StorageError};
 use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
@@ -60,20 +62,6 @@ impl Directory {
     /// Whether [`Directory::note_moved`] was called since the last call.
     pub fn take_moved(&self) -> bool {
         self.has_moved.swap(false, Ordering::SeqCst)
-    }
-
-    /// The number and the bytes of the directories and files that lie aside, as last counted.
-    pub fn aside(&self) -> (usize, u64) {
-        *self.aside.lock()
-    }
-
-    /// Whether something may have been set aside since the last count.
-    pub fn has_new_aside(&self) -> bool {
-        self.has_new_aside.load(Ordering::Relaxed)
-    }
-
-    fn note_aside(&self) {
-        self.has_new_aside.store(true, Ordering::Relaxed);
     }
 
     /// Whether it takes no new partitions.
@@ -365,39 +353,9 @@ impl Directories {
             .unwrap_or_default()
     }
 
-    /// Renames the log of a partition that the metadata does not give this broker to `-stray`.
-    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) {
-        let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
-        if let Some(path) = self.rename_to_stray(log_dir, &path, partition) {
-            tracing::warn!(
-                target: "kafka.log.LogManager",
-                "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
-            );
-        }
-    }
-
-    /// Renames a directory of a partition to `-stray`, and returns its new path.
-    pub fn rename_to_stray(&self, log_dir: usize, path: &Path, partition: &TopicPartition) -> Option<PathBuf> {
-        let renamed = self.with(log_dir, |dir| dir.set_aside_from(path, partition, Uuid::from_u128(rand::random())))?;
-        self.all[log_dir].note_aside();
-        let log = |error: &DiskError| {
-            tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
-        };
-        renamed.inspect_err(log).ok()
-    }
-
     /// Gives the copy of a move its partition's name. Returns whether it has it.
     pub fn promote(&self, log_dir: usize, copy: &PartitionDir) -> bool {
         self.with(log_dir, |dir| dir.promote(copy).inspect_err(|error| self.fail(log_dir, error)).is_ok()) == Some(true)
-    }
-
-    /// Counts what lies aside in a log dir, for [`Directory::aside`]. Blocks for the disk.
-    pub fn count_aside(&self, log_dir: usize) {
-        let directory = &self.all[log_dir];
-        directory.has_new_aside.store(false, Ordering::Relaxed);
-        if let Some(Ok(found)) = self.with(log_dir, |dir| aside::list(&**dir.disk(), dir.path())) {
-            *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
-        }
     }
 
     /// Whether a log dir has the note that its logs may be outdated.
@@ -534,85 +492,6 @@ impl Directories {
     /// Room on the disk of a log dir; `None` if it cannot be told.
     pub fn space(&self, log_dir: usize) -> Option<Space> {
         self.with(log_dir, LogDir::space).and_then(Result::ok)
-    }
-
-    /// Writes recovery points, high watermarks, log start offsets and how far logs are compacted, for one log dir. Answers whether all are on disk.
-    pub fn write_checkpoints(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
-        let bounds = self.write_bounds(log_dir, partitions);
-        let high_watermarks =
-            self.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
-                Some(partition.high_watermark())
-            });
-        bounds && high_watermarks
-    }
-
-    /// Lists the compacted logs that an operator has copied here. Under another `cleanup.policy` their holes would look like damage.
-    pub fn list_copied_logs(&self, partitions: &[Arc<Partition>]) {
-        for log_dir in (0..self.len()).filter(|it| self.all[*it].has_unlisted_holes.swap(false, Ordering::Relaxed)) {
-            self.write_bounds(log_dir, partitions);
-        }
-    }
-
-    /// The same as [`Directories::write_checkpoints`] without the high watermarks, which change all the time.
-    pub fn write_bounds(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
-        let recovery_points =
-            self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
-                Some(partition.recovery_point())
-            });
-
-        let log_starts = self.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
-            Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
-        });
-        let cleaned = self.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, partitions, |partition| {
-            partition.reader().first_dirty_offset()
-        });
-        recovery_points && log_starts && cleaned
-    }
-
-    /// Writes one checkpoint file of one log dir. Answers whether it is on disk.
-    pub fn write_checkpoint(
-        &self,
-        log_dir: usize,
-        checkpoint: OffsetCheckpoint,
-        partitions: &[Arc<Partition>],
-        offset: impl Fn(&Partition) -> Option<Offset>,
-    ) -> bool {
-        if self.all[log_dir].health.is_offline() {
-            return false;
-        }
-        // Held until the file is written: two writers would use the same temporary file, and the later entries must win.
-        let mut checkpointed = self.all[log_dir].checkpointed.lock();
-        let arriving = self.arriving.lock().clone();
-        // The caller's list may be older than the end of some.
-        let lists = |partition: &&Arc<Partition>| {
-            let lies_here =
-                partition.log_dir() == log_dir || arriving.get(&partition.topic_partition) == Some(&log_dir);
-            lies_here && !partition.is_removed.load(Ordering::Acquire)
-        };
-        let mut entries: BTreeMap<TopicPartition, Offset> = partitions
-            .iter()
-            .filter(lists)
-            .filter_map(|partition| Some((partition.topic_partition.clone(), offset(partition)?)))
-            .collect();
-        for unopened in &*self.all[log_dir].unopened.lock() {
-            let kept = self.with(log_dir, |dir| dir.checkpointed(checkpoint, unopened)).flatten();
-            entries.extend(kept.map(|offset| (unopened.clone(), offset)));
-        }
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&entries);
-        if checkpointed.insert(checkpoint, hash) == Some(hash) {
-            return true;
-        }
-        let written = self.with(log_dir, |dir| dir.write_checkpoint(checkpoint, &entries));
-        if let Some(Err(error)) = &written {
-            checkpointed.remove(&checkpoint);
-            if error.is_full() {
-                // The old one stays, which is only older; the next round tries again.
-                tracing::warn!(target: "kafka.log.LogManager", "the disk is full: {error}");
-            } else {
-                self.fail(log_dir, error);
-            }
-        }
-        matches!(written, Some(Ok(())))
     }
 
     /// Ends the committers, which sync what is still asked for.

@@ -1,0 +1,59 @@
+//! Sets logs aside, and counts what lies aside in each log dir.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use milena_protocol::TopicPartition;
+use milena_storage::aside;
+use milena_storage::error::DiskError;
+use uuid::Uuid;
+
+use super::{Directories, Directory};
+
+impl Directory {
+    /// The number and the bytes of the directories and files that lie aside, as last counted.
+    pub fn aside(&self) -> (usize, u64) {
+        *self.aside.lock()
+    }
+
+    /// Whether something may have been set aside since the last count.
+    pub fn has_new_aside(&self) -> bool {
+        self.has_new_aside.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_aside(&self) {
+        self.has_new_aside.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Directories {
+    /// Renames the log of a partition that the metadata does not give this broker to `-stray`.
+    pub fn set_aside(&self, log_dir: usize, partition: &TopicPartition) {
+        let Some(path) = self.with(log_dir, |dir| dir.partition_path(partition)) else { return };
+        if let Some(path) = self.rename_to_stray(log_dir, &path, partition) {
+            tracing::warn!(
+                target: "kafka.log.LogManager",
+                "The metadata gives this broker no replica of {partition}; its log is kept as {}", path.display()
+            );
+        }
+    }
+
+    /// Renames a directory of a partition to `-stray`, and returns its new path.
+    pub fn rename_to_stray(&self, log_dir: usize, path: &Path, partition: &TopicPartition) -> Option<PathBuf> {
+        let renamed = self.with(log_dir, |dir| dir.set_aside_from(path, partition, Uuid::from_u128(rand::random())))?;
+        self.all[log_dir].note_aside();
+        let log = |error: &DiskError| {
+            tracing::error!(target: "kafka.log.LogManager", "cannot rename the log of {partition}: {error}");
+        };
+        renamed.inspect_err(log).ok()
+    }
+
+    /// Counts what lies aside in a log dir, for [`Directory::aside`]. Blocks for the disk.
+    pub fn count_aside(&self, log_dir: usize) {
+        let directory = &self.all[log_dir];
+        directory.has_new_aside.store(false, Ordering::Relaxed);
+        if let Some(Ok(found)) = self.with(log_dir, |dir| aside::list(&**dir.disk(), dir.path())) {
+            *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Writes the checkpoint files of the log dirs.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::{Offset, TopicPartition};
+use milena_storage::log_dir::OffsetCheckpoint;
+
+use super::Directories;
+use crate::replica::partition::Partition;
+
+impl Directories {
+    /// Writes recovery points, high watermarks, log start offsets and how far logs are compacted, for one log dir. Answers whether all are on disk.
+    pub fn write_checkpoints(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
+        let bounds = self.write_bounds(log_dir, partitions);
+        let high_watermarks =
+            self.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
+                Some(partition.high_watermark())
+            });
+        bounds && high_watermarks
+    }
+
+    /// Lists the compacted logs that an operator has copied here. Under another `cleanup.policy` their holes would look like damage.
+    pub fn list_copied_logs(&self, partitions: &[Arc<Partition>]) {
+        for log_dir in (0..self.len()).filter(|it| self.all[*it].has_unlisted_holes.swap(false, Ordering::Relaxed)) {
+            self.write_bounds(log_dir, partitions);
+        }
+    }
+
+    /// The same as [`Directories::write_checkpoints`] without the high watermarks, which change all the time.
+    pub fn write_bounds(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
+        let recovery_points =
+            self.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, |partition| {
+                Some(partition.recovery_point())
+            });
+
+        let log_starts = self.write_checkpoint(log_dir, OffsetCheckpoint::LogStartOffset, partitions, |partition| {
+            Some(partition.reader().log_start_offset()).filter(|offset| *offset > 0)
+        });
+        let cleaned = self.write_checkpoint(log_dir, OffsetCheckpoint::Cleaner, partitions, |partition| {
+            partition.reader().first_dirty_offset()
+        });
+        recovery_points && log_starts && cleaned
+    }
+
+    /// Writes one checkpoint file of one log dir. Answers whether it is on disk.
+    pub fn write_checkpoint(
+        &self,
+        log_dir: usize,
+        checkpoint: OffsetCheckpoint,
+        partitions: &[Arc<Partition>],
+        offset: impl Fn(&Partition) -> Option<Offset>,
+    ) -> bool {
+        if self.all[log_dir].health.is_offline() {
+            return false;
+        }
+        // Held until the file is written: two writers would use the same temporary file, and the later entries must win.
+        let mut checkpointed = self.all[log_dir].checkpointed.lock();
+        let arriving = self.arriving.lock().clone();
+        // The caller's list may be older than the end of some.
+        let lists = |partition: &&Arc<Partition>| {
+            let lies_here =
+                partition.log_dir() == log_dir || arriving.get(&partition.topic_partition) == Some(&log_dir);
+            lies_here && !partition.is_removed.load(Ordering::Acquire)
+        };
+        let mut entries: BTreeMap<TopicPartition, Offset> = partitions
+            .iter()
+            .filter(lists)
+            .filter_map(|partition| Some((partition.topic_partition.clone(), offset(partition)?)))
+            .collect();
+        for unopened in &*self.all[log_dir].unopened.lock() {
+            let kept = self.with(log_dir, |dir| dir.checkpointed(checkpoint, unopened)).flatten();
+            entries.extend(kept.map(|offset| (unopened.clone(), offset)));
+        }
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&entries);
+        if checkpointed.insert(checkpoint, hash) == Some(hash) {
+            return true;
+        }
+        let written = self.with(log_dir, |dir| dir.write_checkpoint(checkpoint, &entries));
+        if let Some(Err(error)) = &written {
+            checkpointed.remove(&checkpoint);
+            if error.is_full() {
+                // The old one stays, which is only older; the next round tries again.
+                tracing::warn!(target: "kafka.log.LogManager", "the disk is full: {error}");
+            } else {
+                self.fail(log_dir, error);
+            }
+        }
+        matches!(written, Some(Ok(())))
+    }
+}
