@@ -1,6 +1,7 @@
 //! `cargo xtask test --all`: the gate, and then what takes too long for every commit. It runs each night and before a release.
 
 use std::{
+    path::Path,
     process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -8,7 +9,7 @@ use std::{
 use crate::{
     built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
-    parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker},
+    parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker, earlier_build},
     shell::{Outcome, cargo},
     side_by_side::{Background, Job},
     test::{compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs},
@@ -43,9 +44,12 @@ pub(crate) fn run() -> Outcome<bool> {
         gate.tests_side_by_side(test_jobs(&built, Some(&built.program("milena")?), &[], None), 3, Entry::Program);
         let background = Background::start(computations(&built)?);
         long_runs(&mut gate, &built)?;
+        gate.section("the build of the release");
+        let dist = dist_broker()?;
+        kafka_tests(&mut gate, &built, &dist)?;
         gate.section("the rest of the long simulations, the documentation and the other builds");
         gate.join(background, |_, _| true);
-        release(&mut gate, &built)?;
+        release(&mut gate, &built, &dist)?;
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
@@ -70,6 +74,9 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
         job("lints of the tests with Testcontainers", lints),
         job("build of broker/fuzz", fuzz),
     ]);
+    for commit in UPGRADES_FROM {
+        jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));
+    }
     Ok(jobs)
 }
 
@@ -87,23 +94,27 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Ok(())
 }
 
-/// What users get: the image, the package, the way from earlier releases, and Kafka's behaviour.
-fn release(gate: &mut Gate, built: &Built) -> Outcome {
-    gate.section("the builds of the release and of earlier ones");
-    let dist = dist_broker()?;
+/// They mostly wait, and so leave CPU time to the background.
+fn kafka_tests(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
+    let mut command = Command::new(built.program("xtask")?);
+    command.arg("kafka-tests").env("MILENA_BIN", dist);
+    gate.section("Apache Kafka's own tests");
+    gate.tests_side_by_side(vec![job("Apache Kafka's own tests", command)], 1, Entry::Program);
+    Ok(())
+}
+
+/// What users get: the image, the package, and the way from earlier releases.
+fn release(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
+    gate.section("the release: image, package, upgrades and guides");
     let compat = built.program("compat")?;
-    let mut kafka_tests = Command::new(built.program("xtask")?);
-    kafka_tests.arg("kafka-tests").env("MILENA_BIN", &dist);
-    let mut jobs =
-        vec![job("Apache Kafka's own tests", kafka_tests), job("the image and the package", container_tests(&dist)?)];
+    let mut jobs = vec![job("the image and the package", container_tests(dist)?)];
     for commit in UPGRADES_FROM {
-        let mut upgrade = compat_command(&compat, &dist, ["upgrade", "--from"]);
+        let mut upgrade = compat_command(&compat, dist, ["upgrade", "--from"]);
         upgrade.arg(earlier_broker(commit)?);
         jobs.push(job(&format!("rolling upgrade from {commit}"), upgrade));
     }
-    jobs.push(job("guides", compat_command(&compat, &dist, ["guides"])));
+    jobs.push(job("guides", compat_command(&compat, dist, ["guides"])));
 
-    gate.section("the release: Apache Kafka's own tests, image, package, upgrades and guides");
     gate.tests_side_by_side(jobs, 2, Entry::Program);
     Ok(())
 }

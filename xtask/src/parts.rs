@@ -99,15 +99,24 @@ pub(crate) fn upgrade(commit: &str) -> Outcome<bool> {
 
 /// Builds the binary of an earlier commit without optimisation, and returns its path.
 pub(crate) fn earlier_broker(commit: &str) -> Outcome<PathBuf> {
+    let (mut build, binary) = earlier_build(commit)?;
+    run(&mut build).map(|()| binary)
+}
+
+/// Unpacks an earlier commit. Returns the command that builds its binary, and the path of that.
+pub(crate) fn earlier_build(commit: &str) -> Outcome<(Command, PathBuf)> {
     let dir = workspace().join("target/earlier").join(commit);
     let archive = dir.with_extension("tar");
     fs::create_dir_all(&dir)?;
     run(Command::new("git").current_dir(workspace()).args(["archive", "--output"]).arg(&archive).arg(commit))?;
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&dir))?;
 
+    let mut build = cargo(["build", "--locked", "--package=milena", "--manifest-path"]);
     // Not in our target directory: cargo would take a build there for that of this commit.
-    run(cargo(["build", "--locked", "--package", "milena"]).current_dir(&dir).env_remove("CARGO_TARGET_DIR"))?;
-    Ok(dir.join("target/debug/milena"))
+    build.arg(dir.join("Cargo.toml")).arg("--target-dir").arg(dir.join("target"));
+    let slow_to_optimise = ["kafka-protocol", "milena-protocol", "tokio"];
+    build.args(slow_to_optimise.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0")));
+    Ok((build, dir.join("target/debug/milena")))
 }
 
 /// All moves from real Apache Kafkas and back, or some of them.
