@@ -38,6 +38,7 @@ pub mod server;
 pub mod share;
 mod startup;
 mod streams_topics;
+mod successors;
 mod tiering;
 mod topic_settings;
 

@@ -37,16 +37,16 @@ struct Answer {
     /// How far the controller's metadata reached.
     offset: i64,
     should_shut_down: bool,
+    /// Until when the session certainly lasts, by the steady clock; `None` if the broker has none or gives it up.
+    lease_end: Option<Duration>,
 }
 
 /// Sends heartbeats until `stop` turns true. Owned by `Broker`.
 pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
     let (mandate, wants_fence) = (&node.replicas.host().mandate, AtomicBool::new(false));
-    // A session has begun before a pause does, and the controller's may be shorter than the one that is configured here.
-    let pause_max = node.config.quorum.session_timeout / 2;
     let watch_for_pauses = async {
         node.controller.in_company().await;
-        pauses::watch(mandate, pause_max, |pause| catch_up(&node, &wants_fence, pause)).await
+        pauses::watch(mandate, certain_session(&node), |pause| catch_up(&node, &wants_fence, pause)).await
     };
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
@@ -56,19 +56,25 @@ pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>)
     mandate.renew(None);
 }
 
+/// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.
+fn certain_session(node: &Node) -> Duration {
+    node.config.quorum.session_timeout / 2
+}
+
 /// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
 /// that stands still, so another one follows after a third of that time.
 async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
     let (interval, session) = (node.config.quorum.heartbeat_interval, node.config.quorum.session_timeout);
     let (mut fullness, mut lag, mut is_replaced) = (Fullness::default(), Lag::default(), false);
-    let (mut under_way, mut next) = (FuturesUnordered::new(), Instant::now());
+    let (mut under_way, mut leases, mut next) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
     loop {
         let due = async move {
             sleep_until(next).await;
             node.controller.in_company().await;
         };
-        let outcome = tokio::select! {
+        let outcome: Result<Answer, _> = tokio::select! {
             Some(outcome) = under_way.next() => outcome,
+            Some(()) = leases.next() => continue,
             () = due => {
                 let now = Instant::now();
                 let is_full = fullness.look(node.replicas.directories().refused(), now);
@@ -90,7 +96,10 @@ async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
 
         next = next.min(Instant::now() + interval);
         match outcome {
-            Ok(answer) => lag.heard(answer.offset, Instant::now()),
+            Ok(answer) => {
+                lag.heard(answer.offset, Instant::now());
+                leases.push(take_lease(node, answer));
+            }
             // As Kafka's it goes on, and returns to the cluster when it is restarted.
             Err(ResponseError::StaleBrokerEpoch) if is_replaced => {}
             Err(ResponseError::StaleBrokerEpoch) => {
@@ -101,6 +110,15 @@ async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
                 tracing::warn!(target: "kafka.server.BrokerLifecycleManager", "no answer to a heartbeat: {error}");
             }
         }
+    }
+}
+
+/// Extends the lease as soon as this broker acts on the metadata that the controller had at its answer.
+async fn take_lease(node: &Node, answer: Answer) {
+    if let Some(end) = answer.lease_end
+        && timeout(certain_session(node), node.replicas.applied(answer.offset)).await.is_ok()
+    {
+        node.replicas.host().mandate.extend_lease(end);
     }
 }
 
@@ -178,6 +196,7 @@ async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer
     }
     // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
     let operation = Operation::BrokerHeartbeat { version: 1, request };
+    let sent = node.replicas.host().mandate.now();
     let submitted = node.controller.ask(operation, Instant::now() + patience).await.map_err(|error| code_of(&error))?;
     let Response::BrokerHeartbeat(response) = submitted.response else {
         unreachable!("the controller answers with the operation's own response")
@@ -190,5 +209,6 @@ async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer
     if wish != Wish::Leave && !planted::is(Bug::LeadWithoutMetadata) {
         node.replicas.on_heartbeat_answer(response.is_fenced.then_some(submitted.offset));
     }
-    Ok(Answer { offset: submitted.offset, should_shut_down: response.should_shut_down })
+    let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + certain_session(node));
+    Ok(Answer { offset: submitted.offset, should_shut_down: response.should_shut_down, lease_end })
 }

@@ -36,6 +36,7 @@ use crate::replica::Replicas;
 use crate::sasl::Sasl;
 use crate::share::Shares;
 use crate::streams_topics::StreamsTopics;
+use crate::successors::Successors;
 
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,6 +73,8 @@ pub struct Node {
     pub followers: FollowerSessions,
     /// Leaders that have just gone.
     pub(crate) departed: Departed,
+    /// Tells whether this broker still leads a partition.
+    pub(crate) successors: Successors,
     /// Whether the ACLs are at least as new as this process.
     pub(crate) has_current_acls: AtomicBool,
     /// The log of denied and allowed operations.

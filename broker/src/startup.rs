@@ -61,6 +61,7 @@ use crate::replica::host::Host;
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
+use crate::successors::Successors;
 use crate::topic_settings::LiveTopicSettings;
 use crate::{Broker, descriptors, kept_security, metadata_updates, replication, tiering};
 
@@ -269,7 +270,7 @@ impl Opened {
         );
         let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
         let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
-        let producer_ids = ProducerIds::new(controller.clone(), config.node_id, broker_epoch);
+        let producer_ids = ProducerIds::new(controller.clone(), &replicas, broker_epoch);
         let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
         let coordinators = Coordinators::new(
             &replicas,
@@ -281,6 +282,7 @@ impl Opened {
             &config.static_config,
         );
         let shares = Shares::new(&replicas, &live, &coordinators.share_states, &env.clock);
+        let successors = Successors::new(&replicas, &brokers, &controller);
         Ok(Arc::new(Node {
             id: config.node_id,
             broker_epoch,
@@ -295,6 +297,7 @@ impl Opened {
             shares,
             followers: FollowerSessions::default(),
             departed: Departed::default(),
+            successors,
             has_current_acls: is_broker.into(),
             authorizer_log: AuthorizerLog::default(),
             replication_quotas,

@@ -16,9 +16,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use crate::replica::Replicas;
+
 /// How long the controller may take for a block.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Producers wait for a block during this time after it was first asked for. Later ones are refused at once.
+/// Producers wait for a block during this time after it was first asked for. Later ones are refused at once, as are
+/// all while this broker knows that no controller answers.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The next block is fetched when so few ids are left.
 const RESERVE: i64 = 100;
@@ -57,7 +60,7 @@ impl Blocks {
 /// Gives producer ids.
 pub struct ProducerIds {
     controller: Controller,
-    broker_id: i32,
+    replicas: Arc<Replicas>,
     broker_epoch: i64,
     blocks: Mutex<Blocks>,
     has_block: Notify,
@@ -65,8 +68,14 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// For the broker of this registration.
-    pub fn new(controller: Controller, broker_id: i32, broker_epoch: i64) -> Self {
-        Self { controller, broker_id, broker_epoch, blocks: Mutex::default(), has_block: Notify::new() }
+    pub fn new(controller: Controller, replicas: &Arc<Replicas>, broker_epoch: i64) -> Self {
+        Self {
+            controller,
+            replicas: Arc::clone(replicas),
+            broker_epoch,
+            blocks: Mutex::default(),
+            has_block: Notify::new(),
+        }
     }
 
     /// The next id. Cancel-safe.
@@ -83,15 +92,20 @@ impl ProducerIds {
             }
             match id {
                 Ok(id) => return Ok(id),
+                Err(_) if self.lacks_controller() => return Err(ResponseError::CoordinatorLoadInProgress),
                 Err(until) => timeout_at(until, has_block).await.or(Err(ResponseError::CoordinatorLoadInProgress))?,
             }
         }
     }
 
+    fn lacks_controller(&self) -> bool {
+        self.controller.has_company() && self.replicas.host().mandate.has_lost_lease()
+    }
+
     /// Ends by its timeout, or with the controller.
     async fn fetch(self: Arc<Self>) {
         let request = AllocateProducerIdsRequest::default()
-            .with_broker_id(BrokerId(self.broker_id))
+            .with_broker_id(BrokerId(self.replicas.host().id))
             .with_broker_epoch(self.broker_epoch);
         let operation = Operation::AllocateProducerIds { version: 0, request };
         let submitted = self.controller.submit(operation, Instant::now() + TIMEOUT).await;

@@ -127,6 +127,11 @@ impl<S: Shard> Runtime<S> {
         Some(partition_for(key, partitions.1))
     }
 
+    /// The topic's id, and the partition that keeps a key.
+    pub(crate) fn place_of(&self, image: &MetadataImage, key: &str) -> Option<(Uuid, i32)> {
+        Some((image.topics.by_name(self.topic)?.id, self.partition_of(image, key)?))
+    }
+
     /// The broker that leads the partition of a key; `None` while nobody does.
     pub fn coordinator_of(&self, key: &str) -> Option<i32> {
         let image = self.around.replicas.image();

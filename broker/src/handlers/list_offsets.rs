@@ -5,6 +5,7 @@
 //! (-6, KIP-1023). Source: `KafkaApis.handleListOffsetRequest`, `ReplicaManager.fetchOffset`.
 //!
 //! A consumer sees the committed records. Any other replica id sees the whole log, and followers answer the id -2, too.
+//! Unlike in Kafka, a leader that may have a successor tells a consumer only where the log starts.
 
 mod v0;
 
@@ -21,6 +22,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use milena_metadata::image::MetadataImage;
 use milena_protocol::messages::list_offsets;
+use milena_share::PartitionId;
 use tokio::time::timeout;
 
 use super::context::Context;
@@ -57,12 +59,16 @@ const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     if context.version == 0 {
-        return v0::handle(context, body, describe);
+        return Box::pin(v0::handle(context, body, describe)).await;
     }
     let request = match list_offsets::decode_request(&mut body.freeze(), context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+    let rows = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |asked| (topic.name.as_str(), asked.partition_index, asked.timestamp))
+    });
+    let doubtful = Doubtful::among(context, request.replica_id.0, rows.collect()).await;
     let image = context.node.image();
     let repeated = repeated_partitions(&request);
     let (mut topics, mut searches) = (Vec::with_capacity(request.topics.len()), Vec::new());
@@ -81,6 +87,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
                 Err(ResponseError::InvalidRequest)
             } else {
                 question(context, &image, &topic.name, asked, &request).and_then(|question| {
+                    doubtful.check(&question.partition, asked.timestamp)?;
                     if is_searched(asked.timestamp) {
                         searches.push(((topics.len(), rows.len()), question));
                         return Ok(NOTHING);
@@ -100,6 +107,31 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     encode_with(context.head(), 64, response.outcome(), |frame| {
         list_offsets::encode_response(frame, &response, context.version)
     })
+}
+
+/// The partitions of a request whose end this broker may not know.
+struct Doubtful(BTreeSet<PartitionId>);
+
+impl Doubtful {
+    /// Each row is a topic, a partition and a time.
+    async fn among(context: &Context<'_>, replica_id: i32, rows: Vec<(&str, i32, i64)>) -> Self {
+        let partitions = || {
+            let image = context.node.image();
+            let rows = rows.into_iter().filter(|(.., timestamp)| replica_id == CONSUMER && !is_start(*timestamp));
+            rows.filter_map(|(topic, index, _)| Some((image.topics.by_name(topic)?.id, index))).collect()
+        };
+        Self(context.node.successors.doubtful(partitions).await)
+    }
+
+    fn check(&self, partition: &Partition, timestamp: i64) -> Result<(), ResponseError> {
+        let is_doubtful = self.0.contains(&(partition.topic_id, partition.topic_partition.partition));
+        if is_doubtful && !is_start(timestamp) { Err(ResponseError::NotLeaderOrFollower) } else { Ok(()) }
+    }
+}
+
+/// An outdated log start does no harm, and lets consumers read what the last broker of a cluster has.
+fn is_start(timestamp: i64) -> bool {
+    [EARLIEST, EARLIEST_LOCAL].contains(&timestamp)
 }
 
 /// By topic: a name is looked up once, however many partitions it has.

@@ -56,21 +56,33 @@ async fn fetch_all(
     describe_topic: OnTopic,
 ) -> Answer<OffsetFetchResponse> {
     let require_stable = request.require_stable;
-    if context.version >= MANY_GROUPS {
-        let fetch = |group| fetch(context, group, require_stable, describe_group, describe_topic);
-        let groups = side_by_side(twice_at_most(request.groups), fetch).await;
-        return Answer::Now(OffsetFetchResponse::default().with_groups(groups));
-    }
+    let groups = twice_at_most(if context.version >= MANY_GROUPS { request.groups } else { vec![only_group(request)] });
+    let place_of = |group: &OffsetFetchRequestGroup| {
+        context.node.coordinators.groups.place_of(&context.node.image(), &group.group_id)
+    };
+    let doubtful = context.node.successors.doubtful(|| groups.iter().filter_map(place_of).collect()).await;
+
+    let fetch = |group: OffsetFetchRequestGroup| {
+        let may_be_stale = !doubtful.is_empty() && place_of(&group).is_some_and(|place| doubtful.contains(&place));
+        fetch(context, group, require_stable, may_be_stale, describe_group, describe_topic)
+    };
+    let mut groups = side_by_side(groups, fetch).await;
+    Answer::Now(if context.version >= MANY_GROUPS {
+        OffsetFetchResponse::default().with_groups(groups)
+    } else {
+        single(context.version, groups.remove(0))
+    })
+}
+
+/// The group of a request of v0-7.
+fn only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| {
             OffsetFetchRequestTopics::default().with_name(topic.name).with_partition_indexes(topic.partition_indexes)
         });
         topics.collect()
     });
-    let group =
-        OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_member_epoch(-1).with_topics(topics);
-    let group = twice_at_most(vec![group]).remove(0);
-    Answer::Now(single(context.version, fetch(context, group, require_stable, describe_group, describe_topic).await))
+    OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_member_epoch(-1).with_topics(topics)
 }
 
 /// Each partition of a group twice at most, and so each group as a whole: see [`TwiceAtMost`].
@@ -90,6 +102,7 @@ async fn fetch(
     context: &Context<'_>,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
+    may_be_stale: bool,
     describe_group: OnGroup,
     describe_topic: OnTopic,
 ) -> OffsetFetchResponseGroup {
@@ -126,10 +139,12 @@ async fn fetch(
     };
     let (group_id, topics) = (group.group_id.clone(), group.topics.clone());
     let asked = GroupRequest::OffsetFetch { client: context.client(), require_stable, group };
-    let mut response = match ask_group(context, &group_id, asked, answer, Err).await.settled().await {
-        Ok(response) => response,
-        Err(error) => refused(topics.clone(), error),
+    let answered = if may_be_stale {
+        Err(ResponseError::NotCoordinator)
+    } else {
+        ask_group(context, &group_id, asked, answer, Err).await.settled().await
     };
+    let mut response = answered.unwrap_or_else(|error| refused(topics.clone(), error));
     if response.error_code != 0 {
         let software = context.connection.state.software();
         let Some(error) = librdkafka::offset_fetch_partition_error(software, version, response.error_code) else {

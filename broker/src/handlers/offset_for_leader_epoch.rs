@@ -24,11 +24,23 @@ pub(super) fn handle(
     let image = context.node.image();
     let topics = request.topics.into_iter().map(|topic| {
         let allowed = if is_broker { Ok(()) } else { describe.check(context, &topic.topic) };
-        let found = |asked| allowed.and_then(|()| find(context, &image, &topic.topic, asked));
+        let found = |asked| {
+            allowed?;
+            // A former leader asks (`successors`). It must hear of a later epoch also from a broker that has lost its replica.
+            if request.replica_id.0 >= 0 && is_outdated(&image, &topic.topic, asked) {
+                return Err(ResponseError::FencedLeaderEpoch);
+            }
+            find(context, &image, &topic.topic, asked)
+        };
         let rows = topic.partitions.iter().map(|asked| row(asked.partition, found(asked))).collect();
         OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(rows)
     });
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+}
+
+fn is_outdated(image: &MetadataImage, topic: &str, asked: &OffsetForLeaderPartition) -> bool {
+    let partition = image.topics.partition(topic, asked.partition);
+    partition.is_some_and(|partition| (0..partition.leader_epoch).contains(&asked.current_leader_epoch))
 }
 
 fn row(index: i32, found: Result<Option<(i32, i64)>, ResponseError>) -> EpochEndOffset {

@@ -190,6 +190,14 @@ async fn fetch(
     if request.max_records <= 0 || request.max_bytes <= 0 {
         partitions.clear();
     }
+    // A successor may have confirmed the acceptance of records that are available here.
+    let doubtful = context.node.successors.doubtful(|| partitions.iter().copied().collect()).await;
+    let refused = partitions.extract_if(.., |partition| doubtful.contains(partition));
+    rows.extend(refused.map(|partition| (partition, failed(ResponseError::NotLeaderOrFollower, None))));
+    // The metadata may still name this broker, and the member would then ask again at once.
+    if let Some(deadline) = wait.deadline.filter(|_| partitions.is_empty() && !doubtful.is_empty()) {
+        tokio::time::sleep_until(deadline).await;
+    }
 
     let quotas = ConsumerQuotas::of(context);
     let quota_bytes = quotas.as_ref().map_or(i32::MAX, |quotas| quotas.bytes_max(context));

@@ -89,6 +89,8 @@ pub enum Bug {
     RetainBeforeCommit,
     /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
     SkipUnreadableTier,
+    /// A broker without its lease answers reads from what it knows.
+    AnswerAsFormerLeader,
 }
 
 /// Whether this process has this bug.
@@ -129,7 +131,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 38] = [
+const BUGS: [Bug; 39] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -168,4 +170,5 @@ const BUGS: [Bug; 38] = [
     Bug::ConfirmAcceptBeforeWrite,
     Bug::RetainBeforeCommit,
     Bug::SkipUnreadableTier,
+    Bug::AnswerAsFormerLeader,
 ];

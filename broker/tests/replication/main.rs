@@ -6,6 +6,7 @@ mod damaged;
 mod degraded;
 mod earlier;
 mod fetchers;
+mod former;
 mod hanging;
 mod hints;
 mod impostors;

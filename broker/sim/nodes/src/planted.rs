@@ -19,7 +19,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 18] = [
+const BUGS: [Planted; 19] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 6, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 5, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 16, words: "is refused" },
@@ -61,6 +61,7 @@ const BUGS: [Planted; 18] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 21, words: "comes again" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 21, words: "comes again" },
     Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 9, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
 ];

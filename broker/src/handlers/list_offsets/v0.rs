@@ -12,7 +12,9 @@ use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition, AskedTopic};
 
-use super::{CONSUMER, Context, EARLIEST, LATEST, OnTopic, Reply, check_role, code_of, encode_with, partition_by_name};
+use super::{
+    CONSUMER, Context, Doubtful, EARLIEST, LATEST, OnTopic, Reply, check_role, code_of, encode_with, partition_by_name,
+};
 use crate::replica::partition::{Partition, PartitionError};
 
 /// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
@@ -21,11 +23,16 @@ const OFFSETS_MAX: usize = 1 << 20;
 /// Any leader epoch will do.
 const ANY_EPOCH: i32 = -1;
 
-pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
+pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -> Reply {
     let request = match list_offsets::decode_request(&mut body.freeze()) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
+    let rows = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(move |asked| (&*topic.name, asked.index, asked.timestamp)));
+    let doubtful = Doubtful::among(context, request.replica_id, rows.collect()).await;
     let image = context.node.image();
     let mut left = OFFSETS_MAX;
     let mut row = |topic: &AskedTopic, asked: &AskedPartition| {
@@ -33,7 +40,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnTopic) -
             Err(ResponseError::UnknownServerError)
         } else {
             let allowed = describe.check(context, &topic.name);
-            allowed.and_then(|()| find(context, &image, &topic.name, *asked, request.replica_id))
+            allowed.and_then(|()| find(context, &image, &topic.name, *asked, request.replica_id, &doubtful))
         };
         left = left.saturating_sub(found.as_ref().map_or(0, Vec::len));
         let error_code = found.as_ref().err().map_or(0, ResponseError::code);
@@ -60,12 +67,14 @@ fn find(
     topic: &str,
     asked: AskedPartition,
     replica_id: i32,
+    doubtful: &Doubtful,
 ) -> Result<Vec<i64>, ResponseError> {
     if asked.timestamp < EARLIEST {
         return Err(ResponseError::UnsupportedVersion);
     }
     let partition = partition_by_name(context, image, topic, asked.index)?;
     check_role(&partition, ANY_EPOCH, replica_id)?;
+    doubtful.check(&partition, asked.timestamp)?;
     // Kafka fails to make a list of fewer than no elements.
     let most = usize::try_from(asked.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
     let look_up = || look_up(&partition, asked.timestamp, most, context.node.now()).map_err(|error| code_of(&error));

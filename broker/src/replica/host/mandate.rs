@@ -1,5 +1,6 @@
 //! Whether this broker may lead what its metadata says. Two things tell it that the metadata is outdated: the controller answers
-//! that it is fenced, or the process has stood still. `lifecycle` finds out both.
+//! that it is fenced, or the process has stood still. `lifecycle` finds out both. It also holds a lease, during which the
+//! controller does not fence this broker for silence.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use crate::replica::Replicas;
 
 const FOR_EVER: u64 = u64::MAX;
 const NOT_FENCED: i64 = i64::MIN;
+const NO_LEASE_YET: u64 = 0;
 
 /// What this broker knows about its right to lead, beyond its metadata.
 #[derive(Debug)]
@@ -23,12 +25,15 @@ pub struct Mandate {
     renewed: Notify,
     /// An offset of the metadata at which this broker was fenced, while its own metadata is older.
     fenced_at: AtomicI64,
+    /// By the steady clock.
+    lease_end_ms: AtomicU64,
 }
 
 impl Mandate {
     /// That of a lone broker: it does not lapse.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, until_ms: FOR_EVER.into(), renewed: Notify::new(), fenced_at: NOT_FENCED.into() }
+        let (until_ms, lease_end_ms) = (FOR_EVER.into(), NO_LEASE_YET.into());
+        Self { clock, until_ms, renewed: Notify::new(), fenced_at: NOT_FENCED.into(), lease_end_ms }
     }
 
     /// The steady clock.
@@ -50,10 +55,35 @@ impl Mandate {
 
     /// Waits while it has lapsed. Cancel-safe.
     pub async fn renewed(&self) {
+        self.until(|| !self.has_lapsed()).await;
+    }
+
+    /// The controller has answered a heartbeat, and this broker acts on the metadata that the controller had then.
+    pub fn extend_lease(&self, end: Duration) {
+        self.lease_end_ms.fetch_max(end.as_millis() as u64, Ordering::SeqCst);
+        self.renewed.notify_waiters();
+    }
+
+    /// Whether the lease lasts. A lone broker never has one.
+    pub fn has_lease(&self) -> bool {
+        (self.now().as_millis() as u64) < self.lease_end_ms.load(Ordering::SeqCst)
+    }
+
+    /// Whether there was a lease, and it has ended.
+    pub fn has_lost_lease(&self) -> bool {
+        self.lease_end_ms.load(Ordering::SeqCst) != NO_LEASE_YET && !self.has_lease()
+    }
+
+    /// Waits until there is a lease. Cancel-safe.
+    pub async fn leased(&self) {
+        self.until(|| self.has_lease()).await;
+    }
+
+    async fn until(&self, holds: impl Fn() -> bool) {
         loop {
             let mut renewed = pin!(self.renewed.notified());
             renewed.as_mut().enable();
-            if !self.has_lapsed() {
+            if holds() {
                 return;
             }
             renewed.await;

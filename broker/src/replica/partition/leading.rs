@@ -54,6 +54,11 @@ impl Partition {
         Ok(position?)
     }
 
+    /// This broker, and the replicas that the controller may hold for in sync. Empty unless this broker leads.
+    pub fn maximal_in_sync(&self) -> Vec<i32> {
+        self.core.lock().maximal_in_sync()
+    }
+
     /// The newest leader epoch of the log, while it keeps this broker from leading.
     pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
         self.core.lock().epoch_ahead()

@@ -64,7 +64,7 @@ impl Ledger {
         assert!((1..=DELIVERY_LIMIT).contains(&delivery_count), "delivery {delivery_count} of {place:?} in {topic}");
         if let Some((confirmed, leader_epoch)) = fate.confirmed {
             assert!(
-                exchange.sent < confirmed || exchange.leader_epoch < Some(leader_epoch),
+                exchange.sent < confirmed,
                 "{place:?} of {topic} was finished at {confirmed:?} in leader epoch {leader_epoch}, and comes again: {exchange:?}"
             );
         }

@@ -1,0 +1,133 @@
+//! Finds out whether another broker may have taken over a partition, before this one answers from what it knows.
+//!
+//! A write needs no such check, because the replicas of a former leader do not confirm it. While the broker has its lease, a read
+//! needs none either. Without the lease, it asks the in-sync replicas: a successor would be one of them.
+//! `docs/decisions/0015-former-leaders.md` says what that leaves open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError::{NotLeaderOrFollower, UnknownLeaderEpoch};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use milena_controller::Controller;
+use milena_protocol::LeaderEpoch;
+use milena_share::PartitionId;
+use milena_storage::planted::{self, Bug};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::brokers::Brokers;
+use crate::replica::Replicas;
+use crate::replica::partition::Partition;
+
+/// How long a replica may take to answer. A distant one may first need a connection, TLS and a login.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Maximum requests in flight to one broker, each on its own connection.
+const UNDER_WAY_MAX: usize = 4;
+const VERSION: i16 = 4;
+
+/// A partition, and the epoch in which this broker leads it.
+type Term = (Arc<Partition>, LeaderEpoch);
+
+/// Asks the replicas of this broker's partitions whether it still leads.
+pub(crate) struct Successors {
+    replicas: Arc<Replicas>,
+    brokers: Arc<Brokers>,
+    controller: Controller,
+    turns: Mutex<BTreeMap<i32, Arc<Semaphore>>>,
+}
+
+impl Successors {
+    pub(crate) fn new(replicas: &Arc<Replicas>, brokers: &Arc<Brokers>, controller: &Controller) -> Self {
+        let (replicas, brokers) = (Arc::clone(replicas), Arc::clone(brokers));
+        Self { replicas, brokers, controller: controller.clone(), turns: Mutex::default() }
+    }
+
+    /// Those of the partitions that this broker seems to lead, but that may have had another leader before this call.
+    /// `partitions` is called only without the lease. Cancel-safe.
+    pub(crate) async fn doubtful(&self, partitions: impl FnOnce() -> BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+        let host = self.replicas.host();
+        // A broker that leaves has asked for successors itself.
+        let is_leaving = host.is_leaving.load(Ordering::Relaxed);
+        let has_lease = host.mandate.has_lease() && !is_leaving;
+        if has_lease || !self.controller.has_company() || planted::is(Bug::AnswerAsFormerLeader) {
+            return BTreeSet::new();
+        }
+
+        tokio::select! {
+            biased;
+            doubtful = Box::pin(self.ask_replicas(partitions())) => doubtful,
+            () = host.mandate.leased(), if !is_leaving => BTreeSet::new(),
+        }
+    }
+
+    async fn ask_replicas(&self, partitions: BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+        let (mut doubtful, mut questions) = (BTreeSet::new(), BTreeMap::<i32, Vec<Term>>::new());
+        for partition in partitions.into_iter().filter_map(|(topic_id, index)| self.replicas.get(topic_id, index).ok())
+        {
+            let published = partition.published();
+            let Ok(leader_epoch) = published.check_leader(-1) else { continue };
+            if !published.has_enough_in_sync {
+                // The controller may then elect a replica that is not in sync (KIP-966).
+                doubtful.insert(id_of(&partition));
+                continue;
+            }
+            for follower in partition.maximal_in_sync().into_iter().filter(|id| *id != self.brokers.id) {
+                questions.entry(follower).or_default().push((Arc::clone(&partition), leader_epoch));
+            }
+        }
+
+        let answers = questions.iter().map(|(follower, terms)| self.unconfirmed(*follower, terms));
+        doubtful.extend(join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten());
+        doubtful
+    }
+
+    /// The partitions of which a follower knows a later leader epoch, or says nothing in time.
+    async fn unconfirmed(&self, follower: i32, terms: &[Term]) -> Vec<PartitionId> {
+        let answer = timeout(PATIENCE, self.ask(follower, terms)).await.ok().and_then(Result::ok).unwrap_or_default();
+        // It compares the epochs first. Only then does it say that it does not lead.
+        let confirmations = [NotLeaderOrFollower.code(), UnknownLeaderEpoch.code()];
+        let mut rows = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let unconfirmed =
+            terms.iter().filter(|_| !rows.next().is_some_and(|row| confirmations.contains(&row.error_code)));
+        unconfirmed.map(|(partition, _)| id_of(partition)).collect()
+    }
+
+    /// The rows of the answer are in the order of `terms`.
+    async fn ask(&self, follower: i32, terms: &[Term]) -> io::Result<OffsetForLeaderEpochResponse> {
+        let turns =
+            Arc::clone(self.turns.lock().entry(follower).or_insert_with(|| Semaphore::new(UNDER_WAY_MAX).into()));
+        let _turn = turns.acquire().await.map_err(io::Error::other)?;
+
+        let mut body = BytesMut::new();
+        request(self.brokers.id, terms).encode(&mut body, VERSION).map_err(io::Error::other)?;
+        let mut answer = self.brokers.ask(follower, ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body).await?;
+        OffsetForLeaderEpochResponse::decode(&mut answer, VERSION).map_err(io::Error::other)
+    }
+}
+
+fn request(sender: i32, terms: &[Term]) -> OffsetForLeaderEpochRequest {
+    let row = |(partition, leader_epoch): &Term| {
+        OffsetForLeaderPartition::default()
+            .with_partition(partition.topic_partition.partition)
+            .with_current_leader_epoch(*leader_epoch)
+            .with_leader_epoch(-1)
+    };
+    let topics = terms.chunk_by(|(one, _), (next, _)| one.topic_id == next.topic_id).map(|of_topic| {
+        let name = StrBytes::from_string(of_topic[0].0.topic_partition.topic.to_string());
+        OffsetForLeaderTopic::default().with_topic(name.into()).with_partitions(of_topic.iter().map(row).collect())
+    });
+    OffsetForLeaderEpochRequest::default().with_replica_id(sender.into()).with_topics(topics.collect())
+}
+
+fn id_of(partition: &Partition) -> PartitionId {
+    (partition.topic_id, partition.topic_partition.partition)
+}
