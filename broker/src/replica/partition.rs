@@ -7,6 +7,7 @@
 
 mod failing;
 mod following;
+mod gap;
 mod leading;
 mod log_dir;
 mod metadata;

@@ -6,8 +6,7 @@
 //! ```
 //!
 //! The metadata has the tier. The log is the local part alone, and replication knows only that: followers follow their leader's
-//! local start. No replica drops a record at or above `tier.end()`. One whose log starts behind that has a *gap*: an operator has
-//! removed a segment. A follower then copies its log again; `tiering/gap.rs` says what a leader does.
+//! local start. No replica drops a record at or above `tier.end()`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +14,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::record::Tier;
-use milena_partition::{FollowerAction, FollowerFetch, FollowerLog};
+use milena_partition::FollowerAction;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::planted::{self, Bug};
 use milena_storage::{Log, LogReader, Reason, StorageError, TimestampOffset};
@@ -178,60 +177,6 @@ impl Partition {
             self.request_commit();
         }
         Ok(())
-    }
-
-    /// Whether a follower has a gap that this leader can fill, and no election counts on its log.
-    pub(super) fn must_copy_again(&self, fetch: &FollowerFetch) -> bool {
-        let has_gap = |tier: Tier| (self.reader.log_start_offset()..fetch.log_start_offset).contains(&tier.end());
-        let is_eligible = || {
-            let image = self.host.newest_image();
-            let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
-            registration.is_none_or(|it| it.elr.contains(&fetch.replica_id))
-        };
-        self.tier().is_some_and(has_gap) && !is_eligible()
-    }
-
-    /// Whether a follower with a gap must stay out of sync while this leader has one, too. It could be elected in the place of
-    /// the replica that has the records.
-    pub(super) fn must_stay_out(&self, fetch: &FollowerFetch) -> bool {
-        let start = self.reader.log_start_offset();
-        let Some(tier) = self.tier().filter(|tier| tier.end() < start.min(fetch.log_start_offset)) else {
-            return false;
-        };
-        let in_sync: Vec<FollowerLog> = self.follower_logs().into_iter().filter(|it| it.is_in_sync).collect();
-        in_sync.iter().all(|it| it.id != fetch.replica_id) && in_sync.iter().any(|it| it.may_have(&(tier.end()..start)))
-    }
-
-    /// What each follower has said of its log.
-    pub(crate) fn follower_logs(&self) -> Vec<FollowerLog> {
-        self.core.lock().follower_logs()
-    }
-
-    /// Asks the controller for another leader than this one of `leader_epoch`.
-    pub(crate) fn give_way(&self, leader_epoch: LeaderEpoch) {
-        self.gives_way_in.store(leader_epoch, Ordering::Relaxed);
-        self.host.unreported.add([self.topic_id]);
-    }
-
-    /// Whether [`Partition::give_way`] was called in this leader epoch.
-    pub(in crate::replica) fn gives_way(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.gives_way_in.load(Ordering::Relaxed) == leader_epoch
-    }
-
-    /// How far a follower may follow its leader's log start: not over records that the tier lacks.
-    ///
-    /// # Errors
-    /// `OffsetNotAvailable` if the leader's log has nothing of this one.
-    pub(super) fn start_to_follow(
-        &self,
-        leaders_start: Offset,
-        fetch: &FollowerFetch,
-    ) -> Result<Offset, PartitionError> {
-        let end = self.tier().map(|tier| tier.end().max(fetch.log_start_offset));
-        match end.filter(|end| *end < leaders_start) {
-            Some(_) if leaders_start >= fetch.fetch_offset => Err(Refusal::OffsetNotAvailable.into()),
-            end => Ok(end.unwrap_or(leaders_start)),
-        }
     }
 
     /// Where a follower begins instead, and with which producers, if `action` would empty its log behind tiered records.
