@@ -80,7 +80,9 @@ fn voters(context: &Context<'_>, quorum: &QuorumStatus) -> Vec<Endpoint> {
         return voters.map(|voter| without_rack(voter.node_id, text(&voter.host), voter.port)).collect();
     }
     let id = context.node.id;
-    if quorum.voters.iter().all(|voter| voter.node.id == id) {
+    // A new controller knows no voters yet, and names nobody. Java's admin client then asks again; after a list without the
+    // active controller it would wait for `metadata.max.age.ms`.
+    if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.node.id == id) {
         let local = context.connection.local;
         let advertised = context.node.config.controller_listeners.first().map(|listener| &listener.advertised);
         return vec![match advertised {

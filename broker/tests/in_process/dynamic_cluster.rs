@@ -205,3 +205,16 @@ async fn a_controller_that_kafka_formatted_without_voters_joins_the_others() {
     Box::pin(second.shutdown()).await;
     Box::pin(first.shutdown()).await;
 }
+
+/// It named itself as the only controller, and no active one. Java's admin client did not ask again for five minutes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_controller_that_has_not_joined_yet_names_no_controllers() {
+    let mut nodes = four_nodes();
+    let listener = format!("CONTROLLER://{}", nodes.controller_address(2));
+    nodes.set(2, &format!("process.roles=controller\nlisteners={listener}"));
+    nodes.format(2, CLUSTER_ID, &["--no-initial-controllers"]);
+
+    let controller = start(&nodes, 2).await.unwrap();
+    assert_eq!(block_in_place(|| controllers(nodes.controller_port(2))), []);
+    Box::pin(controller.shutdown()).await;
+}
