@@ -43,13 +43,12 @@ pub(crate) fn run() -> Outcome<bool> {
         gate.section("all unit and property tests, with new seeds");
         gate.tests_side_by_side(test_jobs(&built, Some(&built.program("milena")?), &[], None), 3, Entry::Program);
         let background = Background::start(computations(&built)?);
-        long_runs(&mut gate, &built)?;
         gate.section("the build of the release");
         let dist = dist_broker()?;
-        kafka_tests(&mut gate, &built, &dist)?;
+        long_runs(&mut gate, &built, &dist)?;
+        release(&mut gate, &built, &dist)?;
         gate.section("the rest of the long simulations, the documentation and the other builds");
         gate.join(background, |_, _| true);
-        release(&mut gate, &built, &dist)?;
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
@@ -58,10 +57,8 @@ pub(crate) fn run() -> Outcome<bool> {
 fn computations(built: &Built) -> Outcome<Vec<Job>> {
     let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
     let mut jobs = Vec::from(lints_and_documentation());
-    for (program, seeds) in SIMULATIONS {
-        let mut command = Command::new(built.program(program)?);
-        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
-        jobs.push(job(&format!("{program} from the seed {seed}"), command));
+    for commit in UPGRADES_FROM {
+        jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));
     }
 
     let mut examples = cargo(["test", "--workspace", PLANTED_BUGS, "--doc", "--no-fail-fast"]);
@@ -74,32 +71,30 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
         job("lints of the tests with Testcontainers", lints),
         job("build of broker/fuzz", fuzz),
     ]);
-    for commit in UPGRADES_FROM {
-        jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));
+    for (program, seeds) in SIMULATIONS {
+        let mut command = Command::new(built.program(program)?);
+        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
+        jobs.push(job(&format!("{program} from the seed {seed}"), command));
     }
     Ok(jobs)
 }
 
-/// They run on the test build, whose assertions notice more than a client does.
-fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
+/// Our own tests run on the test build, whose assertions notice more than a client does.
+fn long_runs(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
-    let jobs = |list: &[&str]| {
+    let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()
     };
-    gate.section("long runs on clusters");
-    gate.tests_side_by_side(jobs(&CLUSTERS), 3, Entry::Test);
+    let mut kafka_tests = Command::new(built.program("xtask")?);
+    kafka_tests.arg("kafka-tests").env("MILENA_BIN", dist);
+
+    gate.section("Apache Kafka's own tests, and long runs on clusters");
+    let mut on_clusters = vec![job("Apache Kafka's own tests", kafka_tests)];
+    on_clusters.extend(jobs(&CLUSTERS));
+    gate.tests_side_by_side(on_clusters, 4, Entry::Test);
     gate.section("long runs with crashes and disk trouble");
     gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
-    Ok(())
-}
-
-/// They mostly wait, and so leave CPU time to the background.
-fn kafka_tests(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
-    let mut command = Command::new(built.program("xtask")?);
-    command.arg("kafka-tests").env("MILENA_BIN", dist);
-    gate.section("Apache Kafka's own tests");
-    gate.tests_side_by_side(vec![job("Apache Kafka's own tests", command)], 1, Entry::Program);
     Ok(())
 }
 

@@ -103,11 +103,13 @@ pub(crate) fn test_fast() -> bool {
 /// The gate.
 pub(crate) fn test() -> Outcome<bool> {
     let mut gate = Gate::default();
-    run_gate(&mut gate)?;
+    if let Some(built) = run_gate(&mut gate)? {
+        unit_tests(&mut gate, &built, Some(&built.program("milena")?));
+    }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
-/// Runs the sections of the gate, and returns its programs; `None` if they could not be built.
+/// Runs the sections of the gate before the unit tests, and returns its programs; `None` if they could not be built.
 pub(crate) fn run_gate(gate: &mut Gate) -> Outcome<Option<Built>> {
     let Some(mut built) = tools_and_programs(gate)? else { return Ok(None) };
     let (broker, runner) = (built.program("milena")?, built.program("compat")?);
@@ -131,7 +133,6 @@ pub(crate) fn run_gate(gate: &mut Gate) -> Outcome<Option<Built>> {
     gate.section("the rest of the build of the tests and of the simulations");
     gate.join(background, |name, line| name != BUILD_OF_TESTS || !built.read(line));
     gate.count(LINTS, !built.has_warnings());
-    unit_tests(gate, &built, Some(&broker));
     Ok(Some(built))
 }
 
