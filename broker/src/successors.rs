@@ -22,7 +22,7 @@ use milena_share::PartitionId;
 use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::brokers::Brokers;
 use crate::replica::Replicas;
@@ -62,9 +62,18 @@ impl Successors {
             return BTreeSet::new();
         }
 
+        let deadline = Instant::now() + PATIENCE;
+        let asking = Box::pin(async {
+            let doubtful = self.ask_replicas(partitions()).await;
+            // A broker that has just started gets its first lease any moment.
+            if !doubtful.is_empty() && !host.mandate.has_had_lease() {
+                sleep_until(deadline).await;
+            }
+            doubtful
+        });
         tokio::select! {
             biased;
-            doubtful = Box::pin(self.ask_replicas(partitions())) => doubtful,
+            doubtful = asking => doubtful,
             () = host.mandate.leased(), if !is_leaving => BTreeSet::new(),
         }
     }

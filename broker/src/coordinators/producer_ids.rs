@@ -99,7 +99,8 @@ impl ProducerIds {
     }
 
     fn lacks_controller(&self) -> bool {
-        self.controller.has_company() && self.replicas.host().mandate.has_lost_lease()
+        let mandate = &self.replicas.host().mandate;
+        self.controller.has_company() && mandate.has_had_lease() && !mandate.has_lease()
     }
 
     /// Ends by its timeout, or with the controller.

@@ -69,9 +69,9 @@ impl Mandate {
         (self.now().as_millis() as u64) < self.lease_end_ms.load(Ordering::SeqCst)
     }
 
-    /// Whether there was a lease, and it has ended.
-    pub fn has_lost_lease(&self) -> bool {
-        self.lease_end_ms.load(Ordering::SeqCst) != NO_LEASE_YET && !self.has_lease()
+    /// Whether this process has had a lease.
+    pub fn has_had_lease(&self) -> bool {
+        self.lease_end_ms.load(Ordering::SeqCst) != NO_LEASE_YET
     }
 
     /// Waits until there is a lease. Cancel-safe.
