@@ -60,9 +60,9 @@ const BUGS: [Planted; 19] = [
         words: "has lost records",
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
-    Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 21, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 21, words: "comes again" },
-    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 9, words: "the last copy" },
+    Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 24, words: "comes again" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 12, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
 ];
 
