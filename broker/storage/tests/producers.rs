@@ -147,6 +147,26 @@ fn a_full_disk_at_an_abort_marker_leaves_no_trace() {
     }
 }
 
+/// The refused marker emptied the segment's `.txnindex`, and readers took its aborted records for committed ones.
+#[test]
+fn a_full_disk_at_any_marker_keeps_the_earlier_aborts() {
+    for result in [TransactionResult::Commit, TransactionResult::Abort] {
+        let disk = SimDisk::new(5);
+        let mut log = Opener::sim(&disk).open();
+        append_batch(&mut log, transactional(1, 0, "aborted")).unwrap();
+        end_transaction(&mut log, 1, TransactionResult::Abort);
+        append_batch(&mut log, transactional(2, 0, "open")).unwrap();
+
+        let marker = EndTransactionMarker { result, coordinator_epoch: 1 }.batch(2, 0, NOW);
+        for room in 0..marker.len() {
+            disk.leave_room(Some(room));
+            let refused = log.append_as_leader(marker.clone(), 0, AppendOrigin::Coordinator, NOW);
+            assert!(matches!(refused, Err(AppendError::DiskFull(_))), "{result:?}, {room}: {refused:?}");
+            assert_eq!(aborted(&log), [(1, 0, 1, 2)], "{result:?}, {room}");
+        }
+    }
+}
+
 #[test]
 fn a_follower_appends_batches_as_they_are() {
     let disk = SimDisk::new(1);

@@ -71,6 +71,8 @@ struct State {
     bytes_read: u64,
     /// The next opening of this file finds no descriptor.
     lacks_descriptor: Option<PathBuf>,
+    /// Maximum bytes of all files together.
+    capacity: Option<usize>,
     stopped: bool,
     random: SmallRng,
 }
@@ -101,6 +103,7 @@ impl SimDisk {
             failing_read: None,
             bytes_read: 0,
             lacks_descriptor: None,
+            capacity: None,
             stopped: false,
             random: SmallRng::seed_from_u64(seed),
         };
@@ -155,6 +158,12 @@ impl SimDisk {
     pub fn fail_read_after(&self, after: u64) {
         let mut state = self.state.lock();
         state.failing_read = Some(state.reads + after);
+    }
+
+    /// The files can grow by only so many bytes, and by what is removed. `None` ends the limit, which outlasts a crash.
+    pub fn leave_room(&self, bytes: Option<usize>) {
+        let mut state = self.state.lock();
+        state.capacity = bytes.map(|bytes| state.bytes_below(0) + bytes);
     }
 
     /// No fault any more.
@@ -336,6 +345,19 @@ impl State {
         } else {
             meets(Fault::FullOnce).then(|| io::Error::from_raw_os_error(28))
         })
+    }
+
+    /// The bytes of a file, or of all files below a directory.
+    fn bytes_below(&self, index: usize) -> usize {
+        match &self.nodes[index] {
+            Node::File { bytes, .. } => bytes.len(),
+            Node::Dir { names, .. } => names.values().map(|child| self.bytes_below(*child)).sum(),
+        }
+    }
+
+    /// The length that a file can reach.
+    fn longest(&self, file: usize) -> usize {
+        self.capacity.map_or(usize::MAX, |it| self.bytes_below(file) + it.saturating_sub(self.bytes_below(0)))
     }
 
     fn is_full(&self) -> bool {

@@ -365,7 +365,7 @@ impl Log {
         let written = active.append_aborted_transactions(&aborted).and_then(|before| {
             active.append(records, self.config.index_interval_bytes).inspect_err(|_| {
                 // If this fails, too, the error of the append still decides about the log.
-                _ = active.cut_transaction_index(before);
+                _ = before.map(|len| active.cut_transaction_index(len));
             })
         });
         written.map_err(|error| self.failed_append(error))?;

@@ -72,10 +72,10 @@ impl Segment {
         Ok(waits)
     }
 
-    /// Add aborted transactions to `.txnindex`. Answers its length before.
-    pub(crate) fn append_aborted_transactions(&self, aborted: &[AbortedTransaction]) -> Result<u64, DiskError> {
+    /// Add aborted transactions to `.txnindex`. Returns its length before, if it has grown.
+    pub(crate) fn append_aborted_transactions(&self, aborted: &[AbortedTransaction]) -> Result<Option<u64>, DiskError> {
         if aborted.is_empty() {
-            return Ok(0);
+            return Ok(None);
         }
         let path = self.path(TRANSACTION_INDEX);
         let entries: Vec<u8> = aborted.iter().flat_map(AbortedTransaction::encode).collect();
@@ -89,7 +89,7 @@ impl Segment {
         };
         let before = append().map_err(DiskError::new("append to", &path))?;
         self.set_transaction_index(true);
-        Ok(before)
+        Ok(Some(before))
     }
 
     /// Undo [`Segment::append_aborted_transactions`].

@@ -58,8 +58,12 @@ impl DiskFile for SimFile {
                 fails = Some(io::Error::from(io::ErrorKind::StorageFull));
             }
             let written = if fails.is_some() { state.random.random_range(0..=content.len()) } else { content.len() };
-            let bytes = self.bytes(state);
             let start = usize::try_from(position).map_err(io::Error::other)?;
+            let written = written.min(state.longest(self.index).saturating_sub(start));
+            if fails.is_none() && written < content.len() {
+                fails = Some(io::Error::from(io::ErrorKind::StorageFull));
+            }
+            let bytes = self.bytes(state);
             if written > 0 {
                 let end = start + written;
                 bytes.resize(bytes.len().max(end), 0);
