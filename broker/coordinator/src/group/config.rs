@@ -59,10 +59,10 @@ impl GroupConfig {
         }
     }
 
-    /// Whether a target assignment that was `computed` at this time (0: never) is old enough for the next one.
+    /// Whether a target assignment that was `computed` at this time (0: never) is old enough for the next one. A time in the future
+    /// is that of another clock, and must not hold the group up until this one gets there.
     pub(super) fn may_assign(self, computed: Timestamp, now: Timestamp) -> bool {
-        let interval_ms = self.assignment_interval_ms;
-        computed == 0 || interval_ms == 0 || now >= computed.saturating_add(interval_ms.into())
+        computed == 0 || i128::from(now.abs_diff(computed)) >= self.assignment_interval_ms.into()
     }
 }
 

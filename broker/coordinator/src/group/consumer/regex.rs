@@ -83,7 +83,9 @@ impl Resolution {
     ) -> Option<Self> {
         let subscribed = group.subscribed_regexes();
         let last = resolved.values().next();
-        let is_older_than = |interval_ms: i64| last.is_none_or(|last| at.wall > last.timestamp + interval_ms);
+        let is_older_than = |interval_ms: i64| {
+            last.is_none_or(|last| at.wall.saturating_sub(last.timestamp).saturating_abs() > interval_ms)
+        };
         if subscribed.is_empty() || !is_older_than(REFRESH_MIN_INTERVAL_MS) {
             return None;
         }

@@ -137,6 +137,21 @@ fn changes_within_the_assignment_interval_share_one_epoch() {
     assert_eq!(consumer.beat(&mut groups).member_epoch, 4);
 }
 
+/// The clock was set back by an hour, and the partitions of a member that left had no reader for that hour.
+#[test]
+fn an_assignment_from_the_future_delays_no_other() {
+    let (mut groups, mut consumer) = (Groups::new(GroupSettings::default()), Consumer::new("1", &["a"]));
+    groups.advance(3_600_000);
+    consumer.beat(&mut groups);
+    groups.now = 0;
+    groups.set_topics(&[("a", 2)]);
+    consumer.beat(&mut groups);
+    initialize(&mut groups);
+    groups.advance(1_000);
+    consumer.beat(&mut groups);
+    assert_eq!(consumer.assigned, partitions("a", 2));
+}
+
 /// KAFKA-20742: added partitions began at `latest`, and the records before the first fetch were skipped.
 #[test]
 fn partitions_that_are_added_to_a_known_topic_start_at_zero() {
