@@ -51,8 +51,8 @@ use milena_storage::planted;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-pub use startup::StartError;
 pub use startup::moving::release;
+pub use startup::{StartError, StoppedNode};
 
 use config::{ProcessRoles, ServerConfig};
 use node::Node;

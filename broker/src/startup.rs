@@ -11,6 +11,7 @@ pub(crate) mod moving;
 mod quorum;
 mod registration;
 mod security;
+mod stopped;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -20,10 +21,10 @@ use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
 use milena_net::store::{self, Store};
+use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::log_dir::MetaProperties;
-use milena_storage::{Descriptors, LogDir};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -33,6 +34,7 @@ pub(crate) use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
 use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};
+pub use stopped::StoppedNode;
 
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
@@ -340,23 +342,6 @@ async fn begin_duties(
         duties.spawn(crate::current_acls::catch_up(Arc::clone(node), stopped.clone()));
     }
     Ok(())
-}
-
-/// Locks the log dirs of a node that does not run, and describes its controller as a start would.
-pub(crate) async fn open_stopped(
-    mut config: ServerConfig,
-    disk: &Arc<dyn Disk>,
-    env: &Env,
-) -> Result<(ControllerConfig, (Directories, Option<LogDir>)), StartError> {
-    moving::check_state(&config, &**disk).map_err(StartError::Moving)?;
-    let sasl = security::load(&mut config, &**disk)?;
-    let descriptors = Descriptors::new(1, 0);
-    let found = log_dirs::open(&mut config, disk, &descriptors).await?;
-    let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
-    let own_disk = directories.get(metadata_log_dir(&config)).id;
-    let mut of_quorum = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &**disk)?;
-    security::of_controller(&mut of_quorum, &config, &sasl)?;
-    Ok((of_quorum, (directories, found.separate_home)))
 }
 
 /// The names and addresses that a listener binds.

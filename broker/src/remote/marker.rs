@@ -12,6 +12,7 @@ use milena_client::activity::StoreState;
 use milena_metadata::image::MetadataImage;
 use milena_net::store::{Failure, StoreError};
 use milena_protocol::kafka_uuid;
+use milena_storage::planted::{self, Bug};
 use uuid::Uuid;
 
 use super::{Remote, Request};
@@ -64,6 +65,7 @@ impl Remote {
     }
 
     fn marker(&self, id: Option<Uuid>) -> String {
+        let id = id.filter(|_| !planted::is(Bug::AcceptAnyStore));
         format!("{}store{}", self.root, id.map(|id| format!("-{}", kafka_uuid::encode(id))).unwrap_or_default())
     }
 }

@@ -7,6 +7,7 @@ use milena_metadata::record::{Tier, TierRecord};
 use milena_net::store::Failure;
 use milena_protocol::Offset;
 use milena_storage::Reason;
+use milena_storage::planted::{self, Bug};
 use milena_tier::{Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
 use tokio::time::{Instant, sleep};
 
@@ -111,8 +112,9 @@ impl<'a> Manifests<'a> {
     /// Acts on a log that starts behind the tier. Returns whether it has committed something.
     async fn close_gap(&mut self, tier: &Tier, local_start: Offset) -> Result<bool, PartitionError> {
         let (led, partition) = (self.led, &self.led.partition);
+        let has_bug = planted::is(Bug::DropTierAtGap);
         // A tier begins where the leader's log does.
-        let verdict = if tier.is_on() {
+        let verdict = if tier.is_on() && !has_bug {
             gap::judge(led, &(tier.end()..local_start), self.began.elapsed())
         } else {
             Verdict::Skip
@@ -123,7 +125,7 @@ impl<'a> Manifests<'a> {
                 Ok(false)
             }
             Verdict::WaitFor(_) => Ok(false),
-            Verdict::Skip if tier.start == tier.end() => {
+            Verdict::Skip if tier.start == tier.end() || has_bug => {
                 led.raise_start(local_start, partition.epoch_at(local_start), Reason::Replication).await.map(|()| true)
             }
             Verdict::Skip => {
@@ -242,12 +244,15 @@ impl<'a> Manifests<'a> {
             return Ok(false);
         };
         let (id, mut found) = (self.id(newest.version + 1), None);
+        let continues = |found: &Catalog| {
+            own.as_ref().ok().is_none_or(|own| found.continues(own)) || planted::is(Bug::TakeNewestManifest)
+        };
         while found.is_none()
             && let Some(candidate) = newer.pop()
         {
             found = match remote.load_catalog(place, candidate).await {
                 Err(error) if error.is_lost() => None,
-                loaded => Some(loaded?).filter(|found| own.as_ref().ok().is_none_or(|own| found.continues(own))),
+                loaded => Some(loaded?).filter(continues),
             };
         }
 
@@ -277,6 +282,9 @@ impl<'a> Manifests<'a> {
 
     /// How much of `found` stays for a log that ends below it: all that the log has given up for it.
     fn end_of_agreement(&self, tier: &Tier, found: &Catalog) -> Offset {
+        if planted::is(Bug::CutTierToMetadata) {
+            return tier.end();
+        }
         let reader = self.led.partition.reader();
         let local_start = reader.log_start_offset();
         // Replicas close segments at different offsets, so the log may start inside a tiered one.

@@ -91,6 +91,20 @@ pub enum Bug {
     SkipUnreadableTier,
     /// A broker without its lease answers reads from what it knows.
     AnswerAsFormerLeader,
+    /// The logs of a disk that was away while the broker ran count as complete.
+    TrustReturnedDisk,
+    /// A replica whose log starts behind the tier gets in sync, and as the leader moves the log start there.
+    DropTierAtGap,
+    /// After a restore the tier ends where the metadata says, although the log starts behind that.
+    CutTierToMetadata,
+    /// The manifest with the highest version counts, also if it does not continue the committed one.
+    TakeNewestManifest,
+    /// Every store that some broker has marked passes for that of the cluster.
+    AcceptAnyStore,
+    /// A follower with a full disk keeps segments that the tier has.
+    KeepTieredOnFullDisk,
+    /// A replica that restarts from the tier takes the transactions at its end for open.
+    ReopenTieredTransactions,
 }
 
 /// Whether this process has this bug.
@@ -131,7 +145,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 39] = [
+const BUGS: [Bug; 46] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -171,4 +185,11 @@ const BUGS: [Bug; 39] = [
     Bug::RetainBeforeCommit,
     Bug::SkipUnreadableTier,
     Bug::AnswerAsFormerLeader,
+    Bug::TrustReturnedDisk,
+    Bug::DropTierAtGap,
+    Bug::CutTierToMetadata,
+    Bug::TakeNewestManifest,
+    Bug::AcceptAnyStore,
+    Bug::KeepTieredOnFullDisk,
+    Bug::ReopenTieredTransactions,
 ];

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -31,6 +32,13 @@ const QUICK_RETRIES: u32 = 10;
 const LONG_BACKOFF: Duration = Duration::from_millis(500);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+static RESTARTS: AtomicU32 = AtomicU32::new(0);
+
+/// Makes all clients forget their leader epochs, as the restart that follows a restore.
+pub(crate) fn restart_all() {
+    RESTARTS.fetch_add(1, Ordering::Relaxed);
+}
+
 /// What a group or a transactional id belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Coordinator {
@@ -46,8 +54,8 @@ pub(crate) struct Client {
     /// Which one is asked next for metadata.
     next: i32,
     leaders: BTreeMap<i32, i32>,
-    /// The newest leader epochs that any broker has told: older metadata is not believed.
-    epochs: BTreeMap<i32, i32>,
+    /// The newest leader epochs that any broker has told: older metadata is not believed. By restart and partition.
+    epochs: BTreeMap<(u32, i32), i32>,
     coordinator: Option<i32>,
     streams: BTreeMap<i32, PeerStream>,
     correlation_id: i32,
@@ -150,13 +158,14 @@ impl Client {
     }
 
     pub(crate) async fn find_leaders(&mut self, wanted: i32) {
+        let restart = RESTARTS.load(Ordering::Relaxed);
         let topic = MetadataRequestTopic::default().with_name(Some(self.topic_name()));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
         let answer: io::Result<MetadataResponse> = self.ask_any(ApiKey::Metadata, 12, &request).await;
         let partitions = answer.into_iter().flat_map(|answer| answer.topics).flat_map(|topic| topic.partitions);
         let led = partitions.filter(|partition| partition.error_code == 0 && partition.leader_id.0 > 0);
         for row in led {
-            let newest = self.epochs.entry(row.partition_index).or_insert(row.leader_epoch);
+            let newest = self.epochs.entry((restart, row.partition_index)).or_insert(row.leader_epoch);
             if *newest <= row.leader_epoch {
                 *newest = row.leader_epoch;
                 self.leaders.insert(row.partition_index, row.leader_id.0);

@@ -130,26 +130,32 @@ pub(crate) async fn read(
     }
 }
 
-async fn fetch(client: &mut Client, Source { partition, replica, isolation }: Source, offset: i64) -> PartitionData {
+/// Asks once; `None` without an answer.
+pub(crate) async fn try_fetch(client: &mut Client, source: Source, offset: i64) -> Option<PartitionData> {
+    let Source { partition, replica, isolation } = source;
+    let row = FetchPartition::default()
+        .with_partition(partition)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(16 * 1024);
+    let topic = FetchTopic::default().with_topic(client.topic_name()).with_partitions(vec![row]);
+    let request = FetchRequest::default()
+        .with_isolation_level(i8::from(isolation == Isolation::ReadCommitted))
+        .with_max_wait_ms(100)
+        .with_min_bytes(1)
+        .with_max_bytes(1024 * 1024)
+        .with_topics(vec![topic]);
+    let answer: FetchResponse = match replica {
+        Some(broker) => client.ask(broker, ApiKey::Fetch, 11, &request).await.ok()?,
+        None => client.ask_leader(partition, ApiKey::Fetch, 11, &request).await?,
+    };
+    Some(answer.responses.into_iter().flat_map(|topic| topic.partitions).next().expect("an answer names the partition"))
+}
+
+/// Asks until it is served.
+pub(crate) async fn fetch(client: &mut Client, source: Source, offset: i64) -> PartitionData {
+    let partition = source.partition;
     loop {
-        let row = FetchPartition::default()
-            .with_partition(partition)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(16 * 1024);
-        let topic = FetchTopic::default().with_topic(client.topic_name()).with_partitions(vec![row]);
-        let request = FetchRequest::default()
-            .with_isolation_level(i8::from(isolation == Isolation::ReadCommitted))
-            .with_max_wait_ms(100)
-            .with_min_bytes(1)
-            .with_max_bytes(1024 * 1024)
-            .with_topics(vec![topic]);
-        let answer: Option<FetchResponse> = match replica {
-            Some(broker) => client.ask(broker, ApiKey::Fetch, 11, &request).await.ok(),
-            None => client.ask_leader(partition, ApiKey::Fetch, 11, &request).await,
-        };
-        let Some(answer) = answer else { continue };
-        let row = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let row = row.expect("an answer names the partition");
+        let Some(row) = try_fetch(client, source, offset).await else { continue };
         match ResponseError::try_from_code(row.error_code) {
             None => return row,
             Some(error)

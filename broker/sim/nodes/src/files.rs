@@ -16,7 +16,9 @@ use crate::{share, tiering};
 pub(crate) const PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
 pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
-pub(crate) const LOG_DIR: &str = "/data";
+/// The first has the metadata log. Only some worlds have the second.
+const LOG_DIRS: [&str; 2] = ["/data", "/more"];
+pub(crate) const METADATA_LOG: &str = "/data/milena-metadata";
 pub(crate) const CLUSTER_ID: &str = "c2ltdWxhdGVkLW5vZGVzIQ";
 
 /// Segments, tombstones and markers live for seconds, and the cleaner's map holds about forty keys.
@@ -51,10 +53,12 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     let retention = if aging.is_empty() || id % 2 == 0 { "" } else { "log.retention.check.interval.ms=3000\n" };
     let share = if world.has(Kind::ShareGroups) { share::properties(world) } else { String::new() };
     let tiering = if world.has(Kind::Tiering) { tiering::PROPERTIES } else { "" };
+    let rolling = if world.has(Kind::RemovedFiles) { "log.roll.ms=3000\n" } else { "" };
+    let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={LOG_DIR}\n{aging}{retention}{share}{tiering}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{aging}{retention}{share}{tiering}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),
@@ -77,14 +81,31 @@ pub(crate) fn format(world: &World, id: i32, directory_id: Uuid, disk: &SimDisk)
     let directory_id = kafka_uuid::encode(directory_id);
     let text = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\ndirectory.id={directory_id}\n{beginning}");
 
-    let dir = Path::new(LOG_DIR);
+    let dir = Path::new(LOG_DIRS[0]);
     disk.create_dir_all(dir).and_then(|()| disk.sync_dir(Path::new("/"))).expect("the disk works");
     disk.set_bytes(&dir.join("meta.properties"), text.as_bytes());
 }
 
-/// The directory of a replica.
-pub(crate) fn partition_dir(topic: &str, index: i32) -> PathBuf {
-    Path::new(LOG_DIR).join(format!("{topic}-{index}"))
+pub(crate) fn log_dirs(world: &World) -> &'static [&'static str] {
+    &LOG_DIRS[..=usize::from(world.has(Kind::LogDirs))]
+}
+
+/// The directories of a replica. Only an accident makes two of them.
+pub(crate) fn partition_dirs(disk: &SimDisk, topic: &str, index: i32) -> Vec<PathBuf> {
+    let dirs = LOG_DIRS.iter().map(|log_dir| Path::new(log_dir).join(format!("{topic}-{index}")));
+    dirs.filter(|dir| disk.metadata(dir).is_ok()).collect()
+}
+
+/// The `.log` files of a replica, each with its base offset.
+pub(crate) fn segments(disk: &SimDisk, topic: &str, index: i32) -> Vec<(i64, PathBuf)> {
+    let mut found = Vec::new();
+    for dir in partition_dirs(disk, topic, index) {
+        for entry in disk.read_dir(&dir).unwrap_or_default() {
+            let base_offset = entry.name.strip_suffix(".log").map(|name| name.parse().expect("an offset"));
+            found.extend(base_offset.map(|offset| (offset, dir.join(&entry.name))));
+        }
+    }
+    found
 }
 
 fn controller(id: i32) -> String {

@@ -27,6 +27,8 @@ pub(crate) struct History {
     pub(crate) batches: Vec<Batch>,
     /// How often a fault has taken something from a disk.
     pub(crate) damages: usize,
+    /// The metadata may be older than the store, so that nobody can tell which batches are tiered.
+    pub(crate) is_restoring: bool,
     /// The records of committed transactions, with each key's in order. A producer adds its own when it ends.
     pub(crate) committed: Vec<(String, Option<String>)>,
     /// Where the logs of the transactions start.

@@ -27,12 +27,14 @@ mod produce;
 mod recreation;
 mod share;
 mod simulation;
+mod spanning;
 mod store;
 mod tiering;
 mod topics;
 mod trace;
 mod transactions;
 mod trouble;
+mod volume;
 mod wire;
 mod world;
 

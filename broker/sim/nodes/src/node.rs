@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena::config::ServerConfig;
 use milena::node::Node;
-use milena::{Broker, StartError};
+use milena::{Broker, StartError, StoppedNode};
 use milena_protocol::Timestamp;
 use milena_storage::disk::{Crash, SimDisk};
 use milena_storage::env::{Clock, DiskJob, DiskThreads, Env};
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::host::Host;
 use crate::process;
-use crate::trouble::{self, Trouble};
+use crate::trouble::{self, Lasting, Trouble};
 use crate::world::nearly;
 
 /// Until a job looks again whether its disk still hangs.
@@ -31,6 +31,7 @@ pub(crate) struct Machine {
     /// The disk was replaced, and no process has served from it yet.
     is_empty: AtomicBool,
     has_served: AtomicBool,
+    is_starting: AtomicBool,
     /// `server.properties`
     properties: Mutex<String>,
     /// How far its wall clock is off.
@@ -39,6 +40,8 @@ pub(crate) struct Machine {
     process: Mutex<Option<Host>>,
     /// Of the process, while it serves.
     node: Mutex<Weak<Node>>,
+    /// Why its last process has ended after an accident. It stays down until the operator has read that.
+    complaint: Mutex<Option<(String, Lasting)>>,
 }
 
 impl Machine {
@@ -49,11 +52,13 @@ impl Machine {
             disk: Mutex::new(SimDisk::new(rand::random())),
             is_empty: AtomicBool::new(false),
             has_served: AtomicBool::new(false),
+            is_starting: AtomicBool::new(false),
             properties: Mutex::new(properties),
             clock_error_ms: AtomicI64::new(0),
             stop: watch::Sender::new(false),
             process: Mutex::new(None),
             node: Mutex::default(),
+            complaint: Mutex::default(),
         })
     }
 
@@ -62,6 +67,7 @@ impl Machine {
         let mut process = self.process.lock();
         if process.is_none() && !Trouble::Down(self.id).is_present() {
             self.stop.send_replace(false);
+            self.is_starting.store(true, Ordering::Relaxed);
             *process = Some(Host::start(self.id, Arc::clone(self).run()));
         }
         let Some(host) = &*process else { return };
@@ -97,6 +103,11 @@ impl Machine {
         self.is_running() && !*self.stop.borrow()
     }
 
+    /// Whether its process has not served yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_running() && self.is_starting.load(Ordering::Relaxed)
+    }
+
     /// Whether the others can count on it.
     pub(crate) fn is_well(&self) -> bool {
         self.is_up() && !self.is_empty.load(Ordering::Relaxed) && trouble::of(self.id).is_empty()
@@ -116,6 +127,18 @@ impl Machine {
         self.is_empty.store(true, Ordering::Relaxed);
     }
 
+    /// Gives a machine that is down a copy of these disks.
+    pub(crate) fn restore(&self, backup: &SimDisk) {
+        let disk = backup.fork();
+        disk.crash(Crash::Process);
+        *self.disk.lock() = disk;
+    }
+
+    /// It starts again when the result is dropped.
+    pub(crate) fn take_complaint(&self) -> Option<(String, Lasting)> {
+        self.complaint.lock().take()
+    }
+
     /// For the next start.
     pub(crate) fn set_properties(&self, properties: String) {
         *self.properties.lock() = properties;
@@ -130,14 +153,33 @@ impl Machine {
         self.node.lock().upgrade()
     }
 
-    /// The life of one process. Its disk and its files are in order, so it must neither be refused nor fail.
-    async fn run(self: Arc<Self>) {
+    /// What a process on this machine is given.
+    fn setting(self: &Arc<Self>) -> (ServerConfig, Env) {
         let properties = self.properties.lock().clone();
         let config = ServerConfig::from_properties(properties.lines().filter_map(|line| line.split_once('=')));
-        let config = config.expect("valid properties");
-        let gives_up = process::now() + config.quorum.registration_timeout;
-        let parts = Arc::new(Parts(Arc::clone(&self)));
+        let parts = Arc::new(Parts(Arc::clone(self)));
         let env = Env { clock: Arc::<Parts>::clone(&parts), disk_threads: parts, seed: rand::random() };
+        (config.expect("valid properties"), env)
+    }
+
+    /// For `milena storage recover`, while it is down.
+    pub(crate) async fn open_stopped(self: &Arc<Self>) -> StoppedNode {
+        let (config, env) = self.setting();
+        let node = Box::pin(StoppedNode::open(config, Arc::new(self.disk()), &env)).await;
+        node.unwrap_or_else(|error| panic!("node {} cannot be recovered: {error}", self.id))
+    }
+
+    /// Only an accident is a reason to end.
+    fn complain(&self, reason: String) {
+        assert!(Trouble::Accident(self.id).is_present(), "healthy node {} is refused or fails: {reason}", self.id);
+        tracing::warn!("the process ends: {reason}");
+        *self.complaint.lock() = Some((reason, Trouble::Down(self.id).begin()));
+    }
+
+    /// The life of one process.
+    async fn run(self: Arc<Self>) {
+        let (config, env) = self.setting();
+        let gives_up = process::now() + config.quorum.registration_timeout;
         let mut stop = self.stop.subscribe();
 
         let broker = match Box::pin(Broker::start_in(config, Arc::new(self.disk()), env)).await {
@@ -148,14 +190,15 @@ impl Machine {
             {
                 return tracing::warn!("the start is given up: {error}");
             }
-            Err(error) => panic!("healthy node {} is refused at its start: {error}", self.id),
+            Err(error) => return self.complain(error.to_string()),
         };
         *self.node.lock() = Arc::downgrade(broker.node());
         self.is_empty.store(false, Ordering::Relaxed);
         self.has_served.store(true, Ordering::Relaxed);
+        self.is_starting.store(false, Ordering::Relaxed);
 
         tokio::select! {
-            reason = broker.failed() => panic!("healthy node {} is refused or fails: {reason}", self.id),
+            reason = broker.failed() => return self.complain(reason),
             _ = stop.wait_for(|stop| *stop) => {}
         }
         *self.node.lock() = Weak::new();

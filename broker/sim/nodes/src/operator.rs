@@ -1,6 +1,13 @@
-//! An operator who replaces disks and changes voters as `docs/cluster.md` says, while other things break.
+//! An operator who replaces disks and changes voters as the manual says, while other things break.
 //!
-//! The operator finishes one job before the next begins, and asks for an unclean election only where no disk has a log.
+//! The operator finishes one job before the next begins, and asks for an unclean election only where no disk has a log. In some
+//! worlds a job is an accident and its mending.
+
+mod accidents;
+mod backups;
+mod by_hand;
+mod disks;
+mod stores;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +21,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::kafka_uuid;
-use milena_storage::Disk;
 use rand::seq::{IndexedRandom, SliceRandom};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -39,6 +45,8 @@ struct Operator {
     voters: BTreeSet<i32>,
     /// Of each node, in order.
     directory_ids: Vec<Uuid>,
+    /// In this accident, nodes are killed and not stopped.
+    kills: bool,
 }
 
 /// Does one job after the other until the trouble is over.
@@ -49,12 +57,19 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         client: produce::client(world.brokers),
         voters: files::initial_voters(&world),
         directory_ids: (1..=world.nodes).map(files::initial_directory_id).collect(),
+        kills: false,
     };
+    if world.has(Kind::Tiering) && world.has(Kind::StoreAccidents) && rand::random() {
+        operator.begin_without_shared_store().await;
+    }
     for id in 1..=world.nodes {
         cluster.until_whole(id).await;
     }
 
     loop {
+        if Box::pin(operator.have_accident()).await {
+            continue;
+        }
         // Disks often fail when all machines go down.
         let is_outage = timeout(up_to(PAUSE_MAX).min(cluster.trouble_left()), OUTAGE.notified()).await.is_ok();
         if cluster.trouble_left().is_zero() {
@@ -62,8 +77,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         let fragile: Vec<i32> = (1..=world.nodes).filter(|id| world.may_crash(*id)).collect();
         let id = *fragile.choose(&mut rand::rng()).expect("one machine may crash");
-        // The other voters must be a majority.
-        let may_empty = world.has(Kind::EmptyDisk) && (operator.voters.len() > 2 || !operator.voters.contains(&id));
+        let may_empty = world.has(Kind::EmptyDisk) && operator.may_forget(id);
         if may_empty && (is_outage || rand::random()) {
             operator.replace_disk(id).await;
         } else if world.has(Kind::Voters) {
@@ -73,6 +87,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 impl Operator {
+    /// Whether a node may lose its metadata log: the other voters must be a majority.
+    fn may_forget(&self, id: i32) -> bool {
+        self.voters.len() > 2 || !self.voters.contains(&id)
+    }
+
     async fn replace_disk(&mut self, id: i32) {
         let cluster = Arc::clone(&self.cluster);
         let (world, machine) = (&cluster.world, cluster.machine(id));
@@ -147,10 +166,12 @@ impl Operator {
     async fn finish(&mut self, nodes: &[i32]) {
         let is_recorded = |id: i32| self.recorded(id).is_some_and(|it| it.is_some() == self.voters.contains(&id));
         while !nodes.iter().copied().all(is_recorded) {
+            self.read_complaints().await;
             sleep(LOOK_AGAIN).await;
         }
         *self.cluster.voters.lock() = Some(self.voters.clone());
         while nodes.iter().any(|id| self.cluster.shortcoming(*id).is_some()) {
+            self.read_complaints().await;
             self.elect_where_all_logs_are_lost().await;
             sleep(LOOK_AGAIN).await;
         }
@@ -164,10 +185,9 @@ impl Operator {
             for (index, partition) in
                 topic.partitions.iter().filter(|(_, it)| !it.has_leader() && it.replicas.len() > 1)
             {
-                let dir = files::partition_dir(&topic.name, *index);
                 let has_lost = |id: &i32| {
                     let machine = self.cluster.machine(*id);
-                    machine.node().is_some() && machine.disk().metadata(&dir).is_err()
+                    machine.node().is_some() && files::partition_dirs(&machine.disk(), &topic.name, *index).is_empty()
                 };
                 if !partition.replicas.iter().all(has_lost) {
                     continue;

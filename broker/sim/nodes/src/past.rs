@@ -35,7 +35,7 @@ pub(crate) async fn prepare(cluster: &Cluster) {
 
     let (down, disk, past) = (cluster.stop(1).await, cluster.machine(1).disk(), Past::draw());
     for index in 0..PARTITIONS {
-        let dir = files::partition_dir(TOPIC, index);
+        let dir = files::partition_dirs(&disk, TOPIC, index).pop().expect("the log is there");
         for entry in disk.read_dir(&dir).expect("the log is there").iter().filter(|it| it.name != "partition.metadata")
         {
             disk.remove_file(&dir.join(&entry.name)).expect("the disk works");

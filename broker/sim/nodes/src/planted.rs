@@ -19,7 +19,7 @@ struct Planted {
     words: &'static str,
 }
 
-const BUGS: [Planted; 19] = [
+const BUGS: [Planted; 26] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 6, words: "" },
     Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 5, words: "says that it could be" },
     Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 16, words: "is refused" },
@@ -64,6 +64,13 @@ const BUGS: [Planted; 19] = [
     Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 24, words: "comes again" },
     Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 12, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
+    Planted { bug: "TrustReturnedDisk", kinds: &[Kind::WrongMounts, Kind::LogDirs], seed: 3, words: "" },
+    Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 0, words: "loses its records" },
+    Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 1, words: "the last copy" },
+    Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 0, words: "the last copy" },
+    Planted { bug: "AcceptAnyStore", kinds: &[Kind::Tiering, Kind::StoreAccidents], seed: 0, words: "and gone" },
+    Planted { bug: "KeepTieredOnFullDisk", kinds: &[Kind::Tiering, Kind::FullDisks], seed: 4, words: "keeps tiered" },
+    Planted { bug: "ReopenTieredTransactions", kinds: &[Kind::Tiering, Kind::LostLogs], seed: 0, words: "stays open" },
 ];
 
 /// Whether each bug is found within so many seeds.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
+    ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, TransactionalId,
 };
 use milena_protocol::records::BatchBuilder;
 
@@ -91,17 +91,17 @@ pub(crate) async fn append(
     client: &mut Client,
     partition: i32,
     acks: Acks,
-    transaction: Option<Version>,
+    transaction: Option<(&'static str, Version)>,
     batch: Bytes,
 ) -> Result<Option<i64>, ResponseError> {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(client.topic_name()).with_partition_data(vec![data]);
     let request = ProduceRequest::default()
-        .with_transactional_id(transaction.map(Version::transactional_id))
+        .with_transactional_id(transaction.map(|(id, _)| TransactionalId(id.into())))
         .with_acks(acks as i16)
         .with_timeout_ms(3_000)
         .with_topic_data(vec![topic]);
-    let version = if transaction == Some(Version::BumpsEpoch) { 12 } else { 9 };
+    let version = if matches!(transaction, Some((_, Version::BumpsEpoch))) { 12 } else { 9 };
     loop {
         let answer: Option<ProduceResponse> = client.ask_leader(partition, ApiKey::Produce, version, &request).await;
         let Some(answer) = answer else { continue };

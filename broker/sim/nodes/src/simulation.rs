@@ -1,6 +1,7 @@
 //! One simulation, from a seed to its end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ use crate::transactions::Version;
 use crate::world::{Crashes, Kind, World};
 use crate::{
     administrator, checks, configs, consume, faults, offsets, operator, past, plain, process, produce, recreation,
-    share, store, tiering, topics, transactions,
+    share, spanning, store, tiering, topics, transactions,
 };
 
 /// Messages are delivered, and the process's clock moves, in steps of this length.
@@ -24,12 +25,15 @@ const TICK: Duration = Duration::from_millis(2);
 const TROUBLE: u32 = 3;
 /// After so many more everything works again, and all clients have ended.
 const RECOVERY: u32 = 4;
+/// The last checks read everything again, also from a slow store.
+const LAST_CHECKS: u32 = 4;
 const PRODUCERS: u32 = 2;
 
 /// The first panic, in whatever task.
 pub(crate) static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// The clients that have not ended.
 static AT_WORK: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+static HAS_RECOVERED: AtomicBool = AtomicBool::new(false);
 
 /// What a simulation did.
 #[derive(Debug)]
@@ -55,13 +59,14 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
             machine.step(TICK);
         }
         clients.step(TICK);
-        tiering::observe(&cluster);
+        tiering::observe(&cluster)?;
         process::set_now(process::now() + TICK);
 
         if let Some(panic) = PANIC.lock().take() {
             return Err(panic);
         }
-        if process::now() > cluster.calm_at + patience * RECOVERY {
+        let allowed = RECOVERY + if HAS_RECOVERED.load(Ordering::Relaxed) { LAST_CHECKS } else { 0 };
+        if process::now() > cluster.calm_at + patience * allowed {
             let shortcomings: Vec<_> = (1..=cluster.world.nodes).filter_map(|id| cluster.shortcoming(id)).collect();
             return Err(format!("no recovery after the last fault: {:?} still wait; {shortcomings:?}", AT_WORK.lock()));
         }
@@ -75,7 +80,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
 async fn outside(cluster: Arc<Cluster>) {
     let world = &cluster.world;
     let shared = || Arc::clone(&cluster);
-    let is_strict = world.crashes != Crashes::Unsynced;
+    let is_strict = world.is_strict();
     if is_strict && world.has(Kind::OldLogs) {
         past::prepare(&cluster).await;
     }
@@ -86,7 +91,9 @@ async fn outside(cluster: Arc<Cluster>) {
 
     let mut clients = Clients::default();
     clients.start("operator", operator::run(shared()));
-    clients.start("topics", topics::run(shared()));
+    if !world.has(Kind::Restores) {
+        clients.start("topics", topics::run(shared()));
+    }
     (0..PARTITIONS).for_each(|partition| clients.start("acks=1", plain::to_leader(shared(), partition)));
     if is_strict {
         (0..PRODUCERS).for_each(|id| clients.start("producer", produce::run(id, shared())));
@@ -110,6 +117,10 @@ async fn outside(cluster: Arc<Cluster>) {
     } else {
         // The other clients rely on every acknowledgement.
         (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
+        // As in Kafka, a transaction whose marker is lost stays open.
+        if world.crashes != Crashes::Unsynced {
+            clients.start("transactions", spanning::run(shared()));
+        }
     }
 
     if world.has(Kind::Tiering) {
@@ -129,6 +140,8 @@ async fn outside(cluster: Arc<Cluster>) {
     for id in 1..=world.nodes {
         cluster.until_whole(id).await;
     }
+    HAS_RECOVERED.store(true, Ordering::Relaxed);
+    checks::served::check(&cluster).await;
     if world.has(Kind::Tiering) {
         clients.start("uploads", tiering::until_tiered(shared()));
         clients.0.join_next().await;

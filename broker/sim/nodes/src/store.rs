@@ -1,6 +1,8 @@
 //! The store of tiered storage. At times it fails, damages what it sends, stalls, and completes requests long after their answer.
+//!
+//! After an accident, it also refuses uploads or removals or lacks an object, and a node may have a store of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +12,27 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, LOOK_AGAIN};
-use crate::process;
-use crate::world::up_to;
+use crate::world::{Kind, up_to};
+use crate::{host, process};
 
 const LATENCY_MAX: Duration = Duration::from_millis(100);
 const PHASE_MAX: Duration = Duration::from_secs(8);
 const LATENESS_MAX: Duration = Duration::from_secs(10);
+/// The first four are those of a world without accidents.
+const PHASES: [Phase; 7] =
+    [Phase::Works, Phase::Works, Phase::Fails, Phase::Stalls, Phase::Works, Phase::SlowsDown, Phase::RefusesRemovals];
+/// The number of the store that all nodes should have. The others have that of their node.
+const SHARED: i32 = 0;
 
-static STATE: Mutex<State> =
-    Mutex::new(State { objects: BTreeMap::new(), phase: Phase::Works, late: Vec::new(), failed_at: None });
+static STATE: Mutex<State> = Mutex::new(State {
+    stores: BTreeMap::new(),
+    astray: BTreeSet::new(),
+    home: None,
+    lost: None,
+    phase: Phase::Works,
+    late: Vec::new(),
+    failed_at: None,
+});
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -27,26 +41,44 @@ enum Phase {
     Fails,
     /// Requests wait for the next phase.
     Stalls,
+    /// Uploads get 503.
+    SlowsDown,
+    RefusesRemovals,
 }
 
+type Objects = BTreeMap<String, Bytes>;
 /// Writes an object, or removes it.
 type Change = (String, Option<Bytes>);
 
 struct State {
-    objects: BTreeMap<String, Bytes>,
+    stores: BTreeMap<i32, Objects>,
+    /// The nodes that have a store of their own.
+    astray: BTreeSet<i32>,
+    /// The store that has the first committed object, and so must have all.
+    home: Option<i32>,
+    /// An object that the store lacks, from the operator's copy.
+    lost: Option<(String, Bytes)>,
     phase: Phase,
-    /// Changes of failed requests, and when they take effect.
-    late: Vec<(Duration, Change)>,
+    /// Changes of failed requests, with their stores, and when they take effect.
+    late: Vec<(Duration, i32, Change)>,
     /// The last moment at which the store did not work.
     failed_at: Option<Duration>,
 }
 
 impl State {
-    fn apply(&mut self, (name, bytes): Change) {
+    fn objects(&mut self, store: i32) -> &mut Objects {
+        self.stores.entry(store).or_default()
+    }
+
+    fn apply(&mut self, store: i32, (name, bytes): Change) {
         match bytes {
-            Some(bytes) => self.objects.insert(name, bytes),
-            None => self.objects.remove(&name),
+            Some(bytes) => self.objects(store).insert(name, bytes),
+            None => self.objects(store).remove(&name),
         };
+    }
+
+    fn works(&self) -> bool {
+        self.phase == Phase::Works && self.astray.is_empty() && self.lost.is_none()
     }
 }
 
@@ -56,47 +88,79 @@ pub(crate) struct Simulated;
 
 /// Changes the phase until the trouble is over, and completes late requests.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let phases = if cluster.world.has(Kind::StoreAccidents) { PHASES.len() } else { 4 };
     let mut phase_ends = process::now() + PHASE_MAX;
     loop {
         sleep(LOOK_AGAIN).await;
         let (now, mut state) = (process::now(), STATE.lock());
-        if state.phase != Phase::Works {
+        if !state.works() {
             state.failed_at = Some(now);
         }
         if cluster.trouble_left().is_zero() {
             state.phase = Phase::Works;
         } else if now >= phase_ends {
-            state.phase = [Phase::Works, Phase::Works, Phase::Fails, Phase::Stalls][rand::random_range(0..4)];
+            state.phase = PHASES[rand::random_range(0..phases)];
             phase_ends = now + up_to(PHASE_MAX);
             tracing::info!("STORE {:?}", state.phase);
         }
-        for (_, change) in state.late.extract_if(.., |(due, _)| *due <= now).collect::<Vec<_>>() {
-            state.apply(change);
+        for (_, store, change) in state.late.extract_if(.., |(due, ..)| *due <= now).collect::<Vec<_>>() {
+            state.apply(store, change);
         }
     }
 }
 
 /// Whether it has an object.
 pub(crate) fn is_used() -> bool {
-    !STATE.lock().objects.is_empty()
+    STATE.lock().stores.values().any(|objects| !objects.is_empty())
 }
 
 /// Whether it may be the cause of an error that a client gets now.
 pub(crate) fn has_failed_lately() -> bool {
     let state = STATE.lock();
-    state.phase != Phase::Works || state.failed_at.is_some_and(|time| process::now() < time + REQUEST_TIMEOUT)
+    !state.works() || state.failed_at.is_some_and(|time| process::now() < time + REQUEST_TIMEOUT)
 }
 
-/// An object, for the checks.
+/// A committed object, for the checks.
 pub(crate) fn object(name: &str) -> Option<Bytes> {
-    STATE.lock().objects.get(name).cloned()
+    let state = &mut *STATE.lock();
+    let has_it = |(store, objects): (&i32, &Objects)| objects.contains_key(name).then_some(*store);
+    state.home = state.home.or_else(|| state.stores.iter().find_map(has_it));
+    let lost = state.lost.as_ref().filter(|(lost, _)| lost == name).map(|(_, bytes)| bytes);
+    lost.or(state.stores.get(&state.home?)?.get(name)).cloned()
 }
 
-/// A request that makes these changes. If it fails, each of them may still take effect.
+/// Gives a node an empty store of its own.
+pub(crate) fn separate(id: i32) {
+    STATE.lock().astray.insert(id);
+}
+
+/// Copies the own stores of all nodes into the shared one, and gives them that. No node may run.
+pub(crate) fn unite() {
+    let mut state = STATE.lock();
+    let all = std::mem::take(&mut state.stores).into_values().flatten();
+    state.objects(SHARED).extend(all);
+    state.astray.clear();
+    state.home = None;
+}
+
+/// Takes an object out of the shared store, until [`put_back`].
+pub(crate) fn lose(name: &str) {
+    let mut state = STATE.lock();
+    state.lost = state.objects(SHARED).remove_entry(name);
+}
+
+pub(crate) fn put_back() {
+    let mut state = STATE.lock();
+    let lost = state.lost.take();
+    state.objects(SHARED).extend(lost);
+}
+
+/// A request that makes these changes. If it gets no answer, each of them may still take effect.
 fn request<T: Send + 'static>(
     changes: Vec<Change>,
-    answer: impl FnOnce(&State) -> Option<T> + Send + 'static,
+    answer: impl FnOnce(&Objects, Phase) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
+    let store = STATE.lock().astray.get(&host::current()).copied().unwrap_or(SHARED);
     Box::pin(async move {
         sleep(up_to(LATENCY_MAX)).await;
         while STATE.lock().phase == Phase::Stalls {
@@ -105,15 +169,22 @@ fn request<T: Send + 'static>(
 
         let outcome = {
             let mut state = STATE.lock();
-            if state.phase == Phase::Fails && rand::random() {
-                let late = changes.into_iter().filter(|_| rand::random());
-                state.late.extend(late.map(|change| (process::now() + up_to(LATENESS_MAX), change)));
-                Err(Failure::NoAnswer.because("the simulated store fails"))
-            } else {
-                for change in changes {
-                    state.apply(change);
+            let (phase, writes) = (state.phase, changes.first().map(|(_, bytes)| bytes.is_some()));
+            match (phase, writes) {
+                (Phase::Fails, _) if rand::random() => {
+                    let late = changes.into_iter().filter(|_| rand::random());
+                    state.late.extend(late.map(|change| (process::now() + up_to(LATENESS_MAX), store, change)));
+                    Err(Failure::NoAnswer.because("the simulated store fails"))
                 }
-                answer(&state).ok_or_else(|| Failure::NotFound.because("there is no such object"))
+                (Phase::SlowsDown, Some(true)) => Err(Failure::Other.because("503 SlowDown")),
+                (Phase::RefusesRemovals, Some(false)) => Err(Failure::Denied.because("403 AccessDenied")),
+                _ => {
+                    for change in changes {
+                        state.apply(store, change);
+                    }
+                    let found = answer(state.objects(store), phase);
+                    found.ok_or_else(|| Failure::NotFound.because("there is no such object"))
+                }
             }
         };
         sleep(up_to(LATENCY_MAX)).await;
@@ -123,14 +194,14 @@ fn request<T: Send + 'static>(
 
 impl Store for Simulated {
     fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
-        request(vec![(name, Some(bytes))], |_| Some(()))
+        request(vec![(name, Some(bytes))], |_, _| Some(()))
     }
 
     fn get(&self, name: String, bytes_max: u64) -> Answer<Bytes> {
-        request(Vec::new(), move |state| {
-            let mut bytes = state.objects.get(&name)?.to_vec();
+        request(Vec::new(), move |objects, phase| {
+            let mut bytes = objects.get(&name)?.to_vec();
             bytes.truncate(bytes_max as usize);
-            if state.phase == Phase::Fails && rand::random_ratio(1, 4) {
+            if phase == Phase::Fails && rand::random_ratio(1, 4) {
                 let position = rand::random_range(0..bytes.len());
                 bytes[position] ^= 1;
             }
@@ -139,13 +210,13 @@ impl Store for Simulated {
     }
 
     fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>> {
-        request(Vec::new(), move |state| {
-            let names = state.objects.keys().filter_map(|name| name.strip_prefix(&prefix));
+        request(Vec::new(), move |objects, _| {
+            let names = objects.keys().filter_map(|name| name.strip_prefix(&prefix));
             Some(names.filter(|name| wanted(name)).take(most).map(str::to_owned).collect())
         })
     }
 
     fn delete(&self, names: Vec<String>) -> Answer<()> {
-        request(names.into_iter().map(|name| (name, None)).collect(), |_| Some(()))
+        request(names.into_iter().map(|name| (name, None)).collect(), |_, _| Some(()))
     }
 }

@@ -1,5 +1,6 @@
 //! The log of all nodes and clients: to be read, and to be compared. Two runs of a seed write the same.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Write};
 
@@ -10,9 +11,16 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::prelude::*;
 
-use crate::process;
+use crate::{host, process};
 
 static DIGEST: Mutex<Option<DefaultHasher>> = Mutex::new(None);
+/// The nodes that have logged a damaged segment.
+static DAMAGED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+
+/// Whether a node has logged a damaged segment since the last call.
+pub(crate) fn take_damage(id: i32) -> bool {
+    DAMAGED.lock().remove(&id)
+}
 
 /// Begins. The log is shown if somebody wants to read it.
 pub(crate) fn begin(is_shown: bool) {
@@ -37,6 +45,9 @@ impl Write for Trace {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(digest) = DIGEST.lock().as_mut() {
             digest.write(bytes);
+        }
+        if str::from_utf8(bytes).is_ok_and(|line| line.contains("is corrupt at byte")) {
+            DAMAGED.lock().insert(host::current());
         }
         if self.is_shown {
             io::stderr().write_all(bytes)?;

@@ -47,7 +47,7 @@ impl Version {
         if self == Self::KeepsEpoch { "keeps-epoch" } else { "bumps-epoch" }
     }
 
-    pub(crate) fn transactional_id(self) -> TransactionalId {
+    fn transactional_id(self) -> TransactionalId {
         TransactionalId(StrBytes::from_static_str(self.name()))
     }
 }
@@ -208,12 +208,12 @@ impl Producer {
                 *sequence += 1;
             }
             let batch = batch.build().expect("nothing is compressed").freeze();
-            produce::append(&mut self.client, partition, Acks::All, Some(self.version), batch).await?;
+            let transaction = Some((self.version.name(), self.version));
+            produce::append(&mut self.client, partition, Acks::All, transaction, batch).await?;
         }
         Ok(())
     }
 
-    /// Asks the coordinator until there is an answer that a client does not repeat.
     async fn ask<T: Decodable>(
         &mut self,
         key: ApiKey,
@@ -224,18 +224,28 @@ impl Producer {
         if self.is_forgetful && rand::random() {
             self.client.forget_coordinator();
         }
-        loop {
-            let answer =
-                self.client.ask_coordinator(Coordinator::Transaction, self.version.name(), key, version, request).await;
-            let Some(answer): Option<T> = answer else { continue };
-            match ResponseError::try_from_code(code(&answer)) {
-                None => return Ok(answer),
-                Some(error) if error.is_retriable() || error == ResponseError::ConcurrentTransactions => {
-                    tracing::info!("{key:?}: {error}");
-                    self.client.sent_away().await;
-                }
-                Some(error) => return Err(error),
+        ask(&mut self.client, self.version.name(), (key, version), request, code).await
+    }
+}
+
+/// Asks the coordinator of `id` until there is an answer that a client does not repeat.
+pub(crate) async fn ask<T: Decodable>(
+    client: &mut Client,
+    id: &'static str,
+    (key, version): (ApiKey, i16),
+    request: &impl Encodable,
+    code: impl Fn(&T) -> i16,
+) -> Result<T, ResponseError> {
+    loop {
+        let answer = client.ask_coordinator(Coordinator::Transaction, id, key, version, request).await;
+        let Some(answer): Option<T> = answer else { continue };
+        match ResponseError::try_from_code(code(&answer)) {
+            None => return Ok(answer),
+            Some(error) if error.is_retriable() || error == ResponseError::ConcurrentTransactions => {
+                tracing::info!("{key:?}: {error}");
+                client.sent_away().await;
             }
+            Some(error) => return Err(error),
         }
     }
 }

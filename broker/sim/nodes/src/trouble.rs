@@ -23,6 +23,8 @@ pub(crate) enum Trouble {
     Hanging(i32),
     /// The node cannot look up names.
     Nameless(i32),
+    /// The operator has made a mistake, and has not mended it yet. The node may refuse to run.
+    Accident(i32),
 }
 
 /// Ends its trouble when it is dropped.
@@ -49,7 +51,8 @@ impl Trouble {
             | Self::Jitter(node)
             | Self::Refusing(node, _)
             | Self::Hanging(node)
-            | Self::Nameless(node) => node == id,
+            | Self::Nameless(node)
+            | Self::Accident(node) => node == id,
         }
     }
 }

@@ -69,6 +69,24 @@ pub(crate) enum Kind {
     ShareGroups,
     /// Topics are tiered, and their store fails, stalls and completes requests late.
     Tiering,
+    /// Each node has two log dirs.
+    LogDirs,
+    /// A node runs for a while without one of its disks, or with that of another node.
+    WrongMounts,
+    /// An operator removes a segment, an index or a checkpoint of one replica.
+    RemovedFiles,
+    /// An operator moves or copies a partition to the other log dir.
+    MovedPartitions,
+    /// An operator puts an older copy of one node's disks back.
+    OlderCopies,
+    /// Another program fills a disk.
+    FullDisks,
+    /// The store refuses uploads or removals, loses an object, or is not shared by some nodes.
+    StoreAccidents,
+    /// An operator removes all replicas of a partition.
+    LostLogs,
+    /// An operator restores the metadata and the logs from backups of different moments, and may undo that.
+    Restores,
 }
 
 /// Overrides the kinds of trouble that a seed draws.
@@ -133,14 +151,25 @@ impl Kind {
         match self {
             Self::SlowNetwork | Self::SlowSyncs | Self::SlowNames | Self::UnsyncedPowerCuts => 0.2,
             Self::WideTransactions => 0.04,
-            Self::Voters | Self::Throttles | Self::Recreations | Self::OldLogs => 0.3,
+            Self::LostLogs | Self::Restores => 0.15,
+            Self::LogDirs => 0.7,
+            Self::Voters
+            | Self::Throttles
+            | Self::Recreations
+            | Self::OldLogs
+            | Self::MovedPartitions
+            | Self::OlderCopies
+            | Self::FullDisks => 0.3,
             Self::Compaction => 0.4,
             Self::UnevenNetwork
             | Self::Stop
             | Self::RefusingPort
             | Self::EmptyDisk
             | Self::Reassignments
-            | Self::Policies => 0.5,
+            | Self::Policies
+            | Self::WrongMounts
+            | Self::RemovedFiles
+            | Self::StoreAccidents => 0.5,
             Self::Kill | Self::PowerCut | Self::Cut => 0.7 * breadth,
             _ => 0.5 * breadth,
         }
@@ -162,16 +191,20 @@ impl World {
     pub(crate) fn draw(seed: u64, choice: &Choice) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let breadth = if random.random() { 1.0 } else { 0.3 };
+        let mut of_accidents = SmallRng::seed_from_u64(!seed);
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
-            Kind::Tiering => seed % 5 == 3,
+            Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
+            kind if *kind >= Kind::LogDirs => seed % 2 == 1 && of_accidents.random_bool(kind.share(breadth)),
             kind => random.random_bool(kind.share(breadth)),
         };
         let drawn = Kind::value_variants().iter().copied().filter(is_drawn).collect();
         let mut kinds: BTreeSet<Kind> =
             if choice.only.is_empty() { drawn } else { choice.only.iter().copied().collect() };
-        kinds.retain(|kind| !choice.without.contains(kind));
+        // A restore is judged by what its backup has, so nothing else may take records meanwhile.
+        let has_restores = kinds.contains(&Kind::Restores);
+        kinds.retain(|kind| !(choice.without.contains(kind) || has_restores && *kind == Kind::UnsyncedPowerCuts));
 
         let (nodes, brokers, voters) = match random.random_range(0..8) {
             0 => (5, 5, 5),
@@ -214,6 +247,11 @@ impl World {
 
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
+    }
+
+    /// Whether every acknowledgement holds, so that clients may rely on it.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.crashes != Crashes::Unsynced && !self.has(Kind::LostLogs) && !self.has(Kind::Restores)
     }
 
     /// Whether this node may end without closing its logs.

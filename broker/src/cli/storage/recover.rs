@@ -3,15 +3,12 @@
 use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use milena_controller::{ControllerConfig, METADATA_DIRECTORY, Recovery, set_metadata_aside};
-use milena_metadata::{
-    MetadataImage,
-    recovery::{Name, Recovered, recover},
-};
-use milena_storage::{OsDisk, disk::Disk, env::Env};
+use milena_controller::METADATA_DIRECTORY;
+use milena_metadata::recovery::{Name, Recovered, recover};
+use milena_storage::{OsDisk, env::Env};
 
 use super::{load_file, random_uuid, say};
-use crate::{replaced_metadata, startup::open_stopped};
+use crate::startup::StoppedNode;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -53,14 +50,13 @@ async fn open(arguments: &Arguments) -> Outcome {
         return Err("The file names no other controller that this node could join.".into());
     }
 
-    let (disk, env): (Arc<dyn Disk>, _) = (Arc::new(OsDisk), crate::env::system());
-    // The locks keep the node from starting meanwhile.
-    let (controller, _locked) = open_stopped(config, &disk, &env).await?;
-    if arguments.join { join(arguments, &controller, &disk) } else { found(arguments, controller, disk, &env).await }
+    let env = crate::env::system();
+    let node = StoppedNode::open(config, Arc::new(OsDisk), &env).await?;
+    if arguments.join { join(arguments, &node) } else { found(arguments, &node, &env).await }
 }
 
-fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &Arc<dyn Disk>) -> Outcome {
-    let id = controller.node_id;
+fn join(arguments: &Arguments, node: &StoppedNode) -> Outcome {
+    let id = node.controller.node_id;
     say(&format!(
         "Node {id} keeps its partitions and takes the metadata of the running controllers. Its replicas then follow \
          their leaders: records that only this node has may be removed from them. Replicas that the new metadata does \
@@ -71,24 +67,21 @@ fn join(arguments: &Arguments, controller: &ControllerConfig, disk: &Arc<dyn Dis
         return Ok(());
     }
 
-    // A damaged log is a reason for this command, too.
-    let known = Recovery::open(controller.clone(), Arc::clone(disk)).map(|log| log.image().clone());
-    note_replacement(controller, &**disk, &known.unwrap_or_else(|_| MetadataImage::empty()))?;
-    let place = set_metadata_aside(&**disk, &controller.dir)?;
+    let place = node.join()?;
     say(&format!("The metadata log is in {} now. Start node {id}.", place.display()));
     Ok(())
 }
 
-async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dyn Disk>, env: &Env) -> Outcome {
-    let id = controller.node_id;
-    if !controller.is_controller {
+async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome {
+    let id = node.controller.node_id;
+    if !node.controller.is_controller {
         return Err(format!(
             "Node {id} is no controller. Recover a controller and then use --join here. If none has survived, give this \
              node the controller role first."
         )
         .into());
     }
-    let recovery = Recovery::open(controller.clone(), Arc::clone(&disk))?;
+    let recovery = node.metadata_log()?;
     let mut gone = recovery.voters();
     if let Some(unknown) = arguments.keep.iter().find(|kept| !gone.contains(kept)) {
         return Err(format!("Node {unknown} is not among the voters {}. Brokers need no --keep.", list(&gone)).into());
@@ -113,16 +106,10 @@ async fn found(arguments: &Arguments, controller: ControllerConfig, disk: Arc<dy
         return Ok(());
     }
 
-    note_replacement(&controller, &*disk, recovery.image())?;
-    recovery.found(&recovered.image)?;
+    node.found(recovery, &recovered.image)?;
     say(&format!("Node {id} is the only voter now. Start it first, and then new nodes with empty log dirs."));
     say("On each other node that has survived, run \"milena storage recover --join\" before you start it again.");
     Ok(())
-}
-
-/// Tells the node's broker, if it has one, that its metadata may be older than the logs of the cluster from now on.
-fn note_replacement(controller: &ControllerConfig, disk: &dyn Disk, known: &MetadataImage) -> std::io::Result<()> {
-    if controller.incarnation_id.is_some() { replaced_metadata::note(disk, &controller.dir, known) } else { Ok(()) }
 }
 
 /// What the recovery does, and what it may lose.

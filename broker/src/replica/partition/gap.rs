@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use milena_metadata::record::Tier;
 use milena_partition::{FollowerFetch, FollowerLog};
 use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::planted::{self, Bug};
 
 use super::{Partition, PartitionError, Refusal};
 
@@ -20,7 +21,7 @@ impl Partition {
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
             registration.is_none_or(|it| it.elr.contains(&fetch.replica_id))
         };
-        self.tier().is_some_and(has_gap) && !is_eligible()
+        self.tier().is_some_and(has_gap) && !is_eligible() && !planted::is(Bug::DropTierAtGap)
     }
 
     /// Whether a follower with a gap must stay out of sync while this leader has one, too. It could be elected in the place of

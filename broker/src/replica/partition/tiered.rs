@@ -165,7 +165,8 @@ impl Partition {
     /// Followers follow their leader's start. One that ends below the tier may not get that far, on a full disk for example.
     pub(crate) fn apply_local_retention(&self, log: &mut Log, now: Timestamp) -> Result<(), StorageError> {
         let (Some(tier), Ok(remote)) = (self.tier(), self.remote()) else { return Ok(()) };
-        let is_behind = log.log_end_offset() < tier.end() && self.directory().health.is_full();
+        let is_full = self.directory().health.is_full() && !planted::is(Bug::KeepTieredOnFullDisk);
+        let is_behind = log.log_end_offset() < tier.end() && is_full;
         if !(self.leader_epoch().is_some() || is_behind) || remote.lacks(self.place(), &tier) {
             return Ok(());
         }

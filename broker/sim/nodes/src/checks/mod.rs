@@ -4,4 +4,5 @@ pub(crate) mod deposed;
 pub(crate) mod equal;
 pub(crate) mod offsets;
 pub(crate) mod progress;
+pub(crate) mod served;
 pub(crate) mod stored;

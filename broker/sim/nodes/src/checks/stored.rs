@@ -11,7 +11,7 @@ use milena_storage::disk::{Disk, SimDisk};
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
-use crate::files::partition_dir;
+use crate::files::segments;
 use crate::history::Batch;
 use crate::produce::{PARTITIONS, TOPIC};
 use crate::{tiering, transactions};
@@ -49,6 +49,9 @@ pub(crate) fn forgiving(cluster: &Cluster, damage: impl FnOnce()) {
 
 /// The acknowledged batches that are neither on a disk nor in an object of a committed manifest.
 fn missing(cluster: &Cluster) -> Vec<Batch> {
+    if cluster.history.lock().is_restoring {
+        return Vec::new();
+    }
     let (mut missing, tiered) = (cluster.history.lock().batches.clone(), tiering::batches_of_records());
     missing.retain(|batch| tiered.binary_search(batch).is_err());
     for machine in &cluster.machines {
@@ -68,13 +71,10 @@ pub(crate) fn log(disk: &SimDisk, topic: &str, partition: i32) -> Vec<Batch> {
 
 /// The same as headers; of each segment those up to the first damage. Each must fit into its segment, or no index can name it.
 pub(crate) fn headers(disk: &SimDisk, topic: &str, partition: i32) -> Vec<BatchHeader> {
-    let dir = partition_dir(topic, partition);
-    let paths = disk.read_dir(&dir).unwrap_or_default().into_iter().map(|entry| dir.join(entry.name));
     let mut found = Vec::new();
-    for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+    for (base_offset, path) in segments(disk, topic, partition) {
         let bytes = disk.read(&path).unwrap_or_default();
         let whole = batches(&bytes).map_while(|batch| batch.ok().filter(BatchView::crc_is_valid));
-        let base_offset: i64 = path.file_stem().and_then(|name| name.to_str()?.parse().ok()).expect("an offset");
         for header in whole.map(|batch| *batch.header()) {
             let fits = i32::try_from(header.last_offset() - base_offset).is_ok();
             assert!(fits, "offset {} overflows the index of {}", header.last_offset(), path.display());

@@ -22,7 +22,7 @@ use super::ledger::{Content, Exchange, Place};
 use super::{Group, lock_duration};
 use crate::client::{Client, Coordinator};
 use crate::world::up_to;
-use crate::{faults, process};
+use crate::{faults, process, store};
 
 const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
@@ -245,6 +245,7 @@ impl Member<'_> {
         match error {
             // A lock or a window has ended.
             ResponseError::InvalidRecordState | ResponseError::InvalidRequest => {}
+            ResponseError::UnknownServerError if store::has_failed_lately() => self.fetches.sent_away().await,
             error if error.is_retriable() => self.fetches.sent_away().await,
             error => panic!("a share consumer of {} is refused: {error}", self.group.name),
         }

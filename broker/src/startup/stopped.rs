@@ -1,0 +1,63 @@
+//! A node that does not run, and whose metadata log `milena storage recover` replaces.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_controller::{ControllerConfig, Recovery, set_metadata_aside};
+use milena_metadata::MetadataImage;
+use milena_storage::disk::Disk;
+use milena_storage::env::Env;
+use milena_storage::{Descriptors, LogDir};
+
+use super::{StartError, describe_quorum, log_dirs, metadata_log_dir, moving, security};
+use crate::config::ServerConfig;
+use crate::replaced_metadata;
+use crate::replica::directories::Directories;
+
+/// The node cannot start while this exists.
+pub struct StoppedNode {
+    /// As a start would describe it.
+    pub(crate) controller: ControllerConfig,
+    disk: Arc<dyn Disk>,
+    _locks: (Directories, Option<LogDir>),
+}
+
+impl StoppedNode {
+    /// Locks the log dirs.
+    pub async fn open(mut config: ServerConfig, disk: Arc<dyn Disk>, env: &Env) -> Result<Self, StartError> {
+        moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
+        let sasl = security::load(&mut config, &*disk)?;
+        let found = log_dirs::open(&mut config, &disk, &Descriptors::new(1, 0)).await?;
+        let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;
+        let own_disk = directories.get(metadata_log_dir(&config)).id;
+        let mut controller = describe_quorum(&config, found.cluster_id, own_disk, found.home_meta.as_ref(), &*disk)?;
+        security::of_controller(&mut controller, &config, &sasl)?;
+        Ok(Self { controller, disk, _locks: (directories, found.separate_home) })
+    }
+
+    /// Reads its metadata log.
+    pub fn metadata_log(&self) -> Result<Recovery, Box<dyn Error>> {
+        Ok(Recovery::open(self.controller.clone(), Arc::clone(&self.disk))?)
+    }
+
+    /// Sets the metadata log aside, so that the next start takes that of the running controllers. Returns where it is now.
+    pub fn join(&self) -> Result<PathBuf, Box<dyn Error>> {
+        // A damaged log is a reason to join, too.
+        self.note_replacement(&self.metadata_log().map_or_else(|_| MetadataImage::empty(), |log| log.image().clone()))?;
+        Ok(set_metadata_aside(&*self.disk, &self.controller.dir)?)
+    }
+
+    /// Makes this node the only voter of a quorum that begins with `image`.
+    pub fn found(&self, log: Recovery, image: &MetadataImage) -> Result<(), Box<dyn Error>> {
+        self.note_replacement(log.image())?;
+        Ok(log.found(image)?)
+    }
+
+    /// Tells the node's broker, if it has one, that its metadata may be older than the logs of the cluster from now on.
+    fn note_replacement(&self, known: &MetadataImage) -> io::Result<()> {
+        let has_broker = self.controller.incarnation_id.is_some();
+        if has_broker { replaced_metadata::note(&*self.disk, &self.controller.dir, known) } else { Ok(()) }
+    }
+}
