@@ -140,6 +140,9 @@ enum Task {
         /// With groups and transactions instead of plain producers and consumers.
         #[arg(long)]
         groups: bool,
+        /// With two log dirs on each broker, and tiered topics.
+        #[arg(long)]
+        tiered: bool,
         /// How long; a dozen rounds without it.
         #[arg(long)]
         minutes: Option<u64>,
@@ -209,7 +212,7 @@ fn main() -> ExitCode {
             parts::simulate_nodes(seeds, seed, log, only.as_deref(), without.as_deref())
         }
         Task::Fuzz { target, seconds } => fuzz::run_targets(target.as_deref(), seconds),
-        Task::ClusterFaults { groups, minutes, seed } => parts::cluster_faults(groups, minutes, seed),
+        Task::ClusterFaults { groups, tiered, minutes, seed } => parts::cluster_faults(groups, tiered, minutes, seed),
         Task::Upgrade { from } => parts::upgrade(&from),
         Task::Moving { only, planted } => parts::moving(only.as_deref(), planted),
         Task::Soak { minutes } => parts::soak(minutes),

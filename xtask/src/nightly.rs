@@ -17,9 +17,10 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 12] = [
+const CLUSTERS: [&str; 13] = [
     "moving --all",
-    "cluster-faults --rounds 8",
+    "cluster-faults --rounds 4",
+    "cluster-faults --tiered --rounds 4",
     "cluster-faults --tables --rounds 2",
     "tiering --all",
     "run --three-nodes",

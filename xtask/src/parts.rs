@@ -84,10 +84,10 @@ pub(crate) fn crash(groups: bool, rounds: u32, seed: Option<u64>) -> Outcome<boo
 }
 
 /// Three nodes whose processes and connections break.
-pub(crate) fn cluster_faults(groups: bool, minutes: Option<u64>, seed: Option<u64>) -> Outcome<bool> {
+pub(crate) fn cluster_faults(groups: bool, tiered: bool, minutes: Option<u64>, seed: Option<u64>) -> Outcome<bool> {
     let (minutes, seed) = (minutes.map(|minutes| minutes.to_string()), seed.map(|seed| seed.to_string()));
     let mut arguments = vec!["cluster-faults"];
-    arguments.extend(groups.then_some("--groups"));
+    arguments.extend(groups.then_some("--groups").into_iter().chain(tiered.then_some("--tiered")));
     arguments.extend(option("--minutes", minutes.as_deref()).chain(option("--seed", seed.as_deref())));
     compat_alone(&arguments)
 }

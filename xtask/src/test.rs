@@ -17,7 +17,7 @@ use crate::{
 /// Their seeds are fixed; `--all` draws new ones.
 const CLUSTERS: [(&str, &str); 11] = [
     ("three nodes that break", "cluster-faults --seed 1 --rounds 4 --faults 1"),
-    ("compacted tables on nodes that break", "cluster-faults --tables --seed 1 --faults 1"),
+    ("compacted and tiered topics on nodes that break", "cluster-faults --tables --tiered --seed 1 --faults 1"),
     ("guides", "guides"),
     ("tiered storage with an S3 server", "tiering --seed 1"),
     ("from Apache Kafka and back", "moving"),

@@ -71,6 +71,12 @@ const PAST: Config = &[
     ("log.cleaner.dedupe.buffer.size", "2000000"),
     ("log.cleaner.io.buffer.load.factor", "0.0005"),
 ];
+/// Uploads closed segments at once. `rsm.config.dir` is missing.
+const TIERING: Config = &[
+    ("remote.log.storage.system.enable", "true"),
+    ("remote.log.manager.task.interval.ms", "200"),
+    ("remote.log.manager.task.retry.backoff.max.ms", "1000"),
+];
 /// How many faults there are in a round.
 const FAULTS: std::ops::Range<usize> = 2..4;
 
@@ -92,6 +98,9 @@ pub(crate) struct Options {
     /// Also with transactions on topics with compaction and retention, whose replicas must equal a model.
     #[arg(long)]
     tables: bool,
+    /// With two log dirs on each broker, and the clients' topics tiered.
+    #[arg(long)]
+    tiered: bool,
     /// At most so many faults in a round, instead of two or three.
     #[arg(long, default_value_t = FAULTS.end)]
     faults: usize,
@@ -133,6 +142,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         round.args(["--pdeathsig", "KILL", "--"]).args(may_be_apart.then_some(APART).into_iter().flatten());
         round.arg(std::env::current_exe()?).args(["cluster-faults", "--round", &progress.next_seed.to_string()]);
         round.args(may_be_apart.then_some("--apart")).args(options.groups.then_some("--groups"));
+        round.args(options.tiered.then_some("--tiered"));
         round.args(options.tables.then_some("--tables")).args(["--faults", &options.faults.to_string()]);
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
@@ -172,13 +182,24 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let mut config = [crash_groups::CONFIG, PAST].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
     config.extend((voters > NODES).then_some(quorum::FREQUENT_SNAPSHOTS));
-    let mut nodes = Nodes::start(&network, Program::milena(tools), &config)?;
+    let store = tempfile::tempdir()?;
+    let mut nodes = Nodes::prepare(&network, &Program::milena(tools), &config)?;
+    if options.tiered {
+        let mut settings = TIERING.to_vec();
+        settings.push(("rsm.config.dir", store.path().to_str().ok_or("the store's path is no text")?));
+        nodes.prepare_tiering(&settings)?;
+    }
+    nodes.start_together(&network.nodes().collect::<Vec<_>>())?;
     let clients = if options.groups {
         Clients::groups(&nodes, &mut random)
     } else {
         Clients::records(&nodes, tools, &mut random)
     };
     let outcome = clients.and_then(|clients| {
+        for topic in clients.topics().iter().filter(|_| options.tiered) {
+            changes::set_for_topic(&nodes, topic, "local.retention.ms", "1000")?;
+            changes::set_for_topic(&nodes, topic, "remote.storage.enable", "true")?;
+        }
         let tables = options.tables.then(|| Tables::start(&nodes, tools, &mut random)).transpose()?;
         live(&mut nodes, &network, clients, tables, (first, options.faults), &mut random, story)
     });
@@ -241,6 +262,7 @@ fn live(
 fn judge(nodes: &mut Nodes<'_>, clients: Clients, random: &mut SmallRng) -> Outcome<String> {
     nodes.until_whole(clients.all_topics())?;
     let topics = clients.topics();
+    topics.iter().try_for_each(|topic| nodes.until_tiered(topic))?;
     let summary = clients.finish(nodes, random)?;
     // The session of a broker that was cut off may have ended only now.
     nodes.until_whole(topics)?;

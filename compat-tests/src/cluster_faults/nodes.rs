@@ -61,6 +61,8 @@ pub(crate) struct Nodes<'a> {
     all: Vec<Node>,
     disks: Vec<LoopDisk>,
     is_synced: bool,
+    /// Brokers have two log dirs and a store.
+    is_tiered: bool,
 }
 
 impl<'a> Nodes<'a> {
@@ -89,7 +91,7 @@ impl<'a> Nodes<'a> {
             ))?;
         }
         let is_synced = config.contains(&SYNCED);
-        let mut nodes = Self { network, words: program.broker(), all, disks: Vec::new(), is_synced };
+        let mut nodes = Self { network, words: program.broker(), all, disks: Vec::new(), is_synced, is_tiered: false };
         if network.is_cuttable()
             && let Err(error) = nodes.give_disks(DISK_MIB)
         {
@@ -107,6 +109,18 @@ impl<'a> Nodes<'a> {
         self.disks = ids().map(|_| LoopDisk::create(mebibytes)).collect::<Outcome<_>>()?;
         for (node, disk) in self.all.iter().zip(&self.disks) {
             node.add_settings(&format!("log.dirs={}\n", disk.log_dir()?.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Gives each broker a second log dir on its disk, and these settings of a store. Call it before the first start.
+    pub(crate) fn prepare_tiering(&mut self, settings: &[(&str, &str)]) -> Outcome {
+        self.is_tiered = true;
+        for id in ids() {
+            let dirs: Vec<String> = self.log_dirs(id).iter().map(|dir| dir.display().to_string()).collect();
+            let mut lines = format!("log.dirs={}\n", dirs.join(","));
+            settings.iter().try_for_each(|(key, value)| writeln!(lines, "{key}={value}"))?;
+            self.node(id).add_settings(&lines)?;
         }
         Ok(())
     }
@@ -147,6 +161,11 @@ impl<'a> Nodes<'a> {
         self.disks.get(id - 1).map_or_else(|| self.node(id).data_dir(), |disk| disk.mount_point().join("data"))
     }
 
+    fn log_dirs(&self, id: NodeId) -> Vec<PathBuf> {
+        let second = (self.is_tiered && id <= NODES).then(|| self.data_dir(id).with_file_name("more"));
+        [self.data_dir(id)].into_iter().chain(second).collect()
+    }
+
     /// Starts a node again on its files, and does not wait for it.
     pub(crate) fn launch(&mut self, id: NodeId) -> Outcome {
         let mut command = self.network.command(id, &self.words);
@@ -161,10 +180,9 @@ impl<'a> Nodes<'a> {
         ids().try_for_each(|id| self.until_it_answers(id))
     }
 
-    /// Empties the log dir of a node that does not run.
+    /// Empties the log dirs of a node that does not run.
     pub(crate) fn wipe(&self, id: NodeId) -> Outcome {
-        fs::remove_dir_all(self.data_dir(id))?;
-        Ok(fs::create_dir(self.data_dir(id))?)
+        Ok(self.log_dirs(id).iter().try_for_each(|dir| fs::remove_dir_all(dir).and_then(|()| fs::create_dir(dir)))?)
     }
 
     /// Waits until a node serves clients after its start.
@@ -201,7 +219,7 @@ impl<'a> Nodes<'a> {
             fs::create_dir_all(&to)?;
             let mut copy = Command::new("cp");
             copy.args(["--archive", "--sparse=always"]).arg(self.node(id).path().join("broker.log"));
-            copy.arg(self.node(id).properties()).arg(self.data_dir(id)).arg(to);
+            copy.arg(self.node(id).properties()).args(self.log_dirs(id)).arg(to);
             if !copy.status()?.success() {
                 return Err(format!("{copy:?} failed").into());
             }
@@ -298,14 +316,30 @@ impl<'a> Nodes<'a> {
         })
     }
 
-    /// Compares what the replicas of a topic have on their disks, once all nodes have stopped: the same bytes.
+    /// If there is a store, waits until the first records of a topic have left the disks.
+    pub(crate) fn until_tiered(&self, topic: &str) -> Outcome {
+        let first = Path::new(&format!("{topic}-0")).join(format!("{:020}.log", 0));
+        until("records are only in the store", || {
+            match ids().flat_map(|id| self.log_dirs(id)).find(|dir| self.is_tiered && dir.join(&first).exists()) {
+                Some(dir) => Err(format!("{} has {}", dir.display(), first.display()).into()),
+                None => Ok(()),
+            }
+        })
+    }
+
+    /// Compares what the replicas of a topic have on their disks, once all nodes have stopped: the same bytes. Tiered logs may
+    /// begin at different offsets.
     pub(crate) fn compare_logs(&self, topic: &str, partitions: i32) -> Outcome {
         for partition in 0..partitions {
             let name = format!("{topic}-{partition}");
-            let first = bytes_of_log(&self.data_dir(1).join(&name))?;
+            let log = |id| {
+                let dir = self.log_dirs(id).into_iter().map(|dir| dir.join(&name)).find(|dir| dir.exists());
+                bytes_of_log(&dir.ok_or_else(|| format!("node {id} has no log of {name}"))?)
+            };
+            let first = log(1)?;
             for id in ids().skip(1) {
-                let other = bytes_of_log(&self.data_dir(id).join(&name))?;
-                if other != first {
+                let other = log(id)?;
+                if other != first && !(self.is_tiered && (other.ends_with(&first) || first.ends_with(&other))) {
                     let (here, there) = (first.len(), other.len());
                     let same = first.iter().zip(&other).take_while(|(one, other)| one == other).count();
                     let what =
