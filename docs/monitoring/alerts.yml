@@ -15,7 +15,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The quorum has no leader, so no topic or partition leader can change."
-          action: "Start voters until a majority of them runs. docs/cluster.md says how to recover if their disks are lost."
+          action: "Start voters until a majority of them runs. docs/recovery.md says how to recover if their disks are lost."
       - alert: MilenaPartitionsOffline
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 1m
@@ -50,7 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A log dir of {{ $labels.instance }} has failed."
-          action: "The node's log names the error. Repair or replace the disk, and restart the node (docs/operations.md)."
+          action: "The node's log names the error. Repair or replace the disk, and restart the node (docs/recovery.md)."
       - alert: MilenaDiskAlmostFull
         expr: milena_log_dir_free_bytes / milena_log_dir_capacity_bytes < 0.1
         for: 5m

@@ -1,4 +1,4 @@
-//! The procedures of `docs/operations.md` for a damaged segment.
+//! The procedures of `docs/recovery.md` for a damaged segment.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! `compat guides`: runs the commands of the pages in `docs/guides`, of `docs/security.md` and of `docs/cluster.md`, exactly as they stand there.
+//! `compat guides`: runs the commands of the pages in `docs/guides`, of `docs/security.md` and of `docs/recovery.md`, exactly as they stand there.
 //!
 //! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
 //! it. The guides that need a container engine are not run here.
@@ -28,11 +28,11 @@ const GUIDES: [&str; 8] = [
     "see-and-steer",
     "small-disks",
     "../security",
-    "../cluster",
+    "../recovery",
 ];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] =
-    &[("cluster", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
+    &[("recovery", &["The log of orders-0 is missing"]), ("see-and-steer", &["The controller has no broker 4"])];
 const TIMEOUT_SECONDS: &str = "300";
 
 /// True if every guide does what its page says.
