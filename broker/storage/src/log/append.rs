@@ -362,15 +362,16 @@ impl Log {
         }
         let aborted = self.aborted_in(records);
         let had_transaction_index = active.has_transaction_index();
-        let written = active.append_aborted_transactions(&aborted).and_then(|before| {
-            active.append(records, self.config.index_interval_bytes).inspect_err(|_| {
-                // If this fails, too, the error of the append still decides about the log.
-                _ = before.map(|len| active.cut_transaction_index(len));
-            })
-        });
-        written.map_err(|error| self.failed_append(error))?;
+        let before = active.append_aborted_transactions(&aborted).map_err(|error| self.failed_append(error))?;
         if !had_transaction_index && active.has_transaction_index() {
             self.unsynced.add_name();
+        }
+        if let Err(error) = active.append(records, self.config.index_interval_bytes) {
+            // An abort without its marker could hide committed records. The next start makes the index again.
+            if before.is_some_and(|len| active.cut_transaction_index(len).is_err()) {
+                return Err(self.broken(error).into());
+            }
+            return Err(self.failed_append(error));
         }
         for batch in batches(records).flatten() {
             replay::apply(&mut self.producers, batch.header(), end_txn_of(&batch));
