@@ -71,12 +71,6 @@ const PAST: Config = &[
     ("log.cleaner.dedupe.buffer.size", "2000000"),
     ("log.cleaner.io.buffer.load.factor", "0.0005"),
 ];
-/// Uploads closed segments at once. `rsm.config.dir` is missing.
-const TIERING: Config = &[
-    ("remote.log.storage.system.enable", "true"),
-    ("remote.log.manager.task.interval.ms", "200"),
-    ("remote.log.manager.task.retry.backoff.max.ms", "1000"),
-];
 /// How many faults there are in a round.
 const FAULTS: std::ops::Range<usize> = 2..4;
 
@@ -182,12 +176,9 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let mut config = [crash_groups::CONFIG, PAST].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
     config.extend((voters > NODES).then_some(quorum::FREQUENT_SNAPSHOTS));
-    let store = tempfile::tempdir()?;
     let mut nodes = Nodes::prepare(&network, &Program::milena(tools), &config)?;
     if options.tiered {
-        let mut settings = TIERING.to_vec();
-        settings.push(("rsm.config.dir", store.path().to_str().ok_or("the store's path is no text")?));
-        nodes.prepare_tiering(&settings)?;
+        nodes.prepare_tiering()?;
     }
     nodes.start_together(&network.nodes().collect::<Vec<_>>())?;
     let clients = if options.groups {
@@ -262,7 +253,7 @@ fn live(
 fn judge(nodes: &mut Nodes<'_>, clients: Clients, random: &mut SmallRng) -> Outcome<String> {
     nodes.until_whole(clients.all_topics())?;
     let topics = clients.topics();
-    topics.iter().try_for_each(|topic| nodes.until_tiered(topic))?;
+    topics.iter().try_for_each(|topic| nodes.end_local_retention(topic))?;
     let summary = clients.finish(nodes, random)?;
     // The session of a broker that was cut off may have ended only now.
     nodes.until_whole(topics)?;

@@ -46,6 +46,11 @@ const SETTINGS: &str = "process.roles=broker,controller\n\
     group.initial.rebalance.delay.ms=0\n\
     log.initial.task.delay.ms=86400000\n";
 
+/// Uploads closed segments at once.
+const TIERING: &str = "remote.log.storage.system.enable=true\n\
+    remote.log.manager.task.interval.ms=200\n\
+    remote.log.manager.task.retry.backoff.max.ms=1000\n";
+
 /// Of each node's disk. The file that holds it has holes.
 const DISK_MIB: u64 = 1024;
 
@@ -113,16 +118,21 @@ impl<'a> Nodes<'a> {
         Ok(())
     }
 
-    /// Gives each broker a second log dir on its disk, and these settings of a store. Call it before the first start.
-    pub(crate) fn prepare_tiering(&mut self, settings: &[(&str, &str)]) -> Outcome {
+    /// Gives each broker a second log dir on its disk, and a store that they share. Call it before the first start.
+    pub(crate) fn prepare_tiering(&mut self) -> Outcome {
         self.is_tiered = true;
-        for id in ids() {
+        fs::create_dir(self.store())?;
+        // A controller refuses tiered topics without these settings, as Kafka's does.
+        for id in self.network.nodes() {
             let dirs: Vec<String> = self.log_dirs(id).iter().map(|dir| dir.display().to_string()).collect();
-            let mut lines = format!("log.dirs={}\n", dirs.join(","));
-            settings.iter().try_for_each(|(key, value)| writeln!(lines, "{key}={value}"))?;
-            self.node(id).add_settings(&lines)?;
+            let (dirs, store) = (dirs.join(","), self.store());
+            self.node(id).add_settings(&format!("log.dirs={dirs}\nrsm.config.dir={}\n{TIERING}", store.display()))?;
         }
         Ok(())
+    }
+
+    fn store(&self) -> PathBuf {
+        self.node(1).path().join("store")
     }
 
     /// Nodes that start from now on run this command, followed by their file.
@@ -161,7 +171,7 @@ impl<'a> Nodes<'a> {
         self.disks.get(id - 1).map_or_else(|| self.node(id).data_dir(), |disk| disk.mount_point().join("data"))
     }
 
-    fn log_dirs(&self, id: NodeId) -> Vec<PathBuf> {
+    pub(crate) fn log_dirs(&self, id: NodeId) -> Vec<PathBuf> {
         let second = (self.is_tiered && id <= NODES).then(|| self.data_dir(id).with_file_name("more"));
         [self.data_dir(id)].into_iter().chain(second).collect()
     }
@@ -219,7 +229,8 @@ impl<'a> Nodes<'a> {
             fs::create_dir_all(&to)?;
             let mut copy = Command::new("cp");
             copy.args(["--archive", "--sparse=always"]).arg(self.node(id).path().join("broker.log"));
-            copy.arg(self.node(id).properties()).args(self.log_dirs(id)).arg(to);
+            copy.arg(self.node(id).properties()).args(self.log_dirs(id));
+            copy.args((self.is_tiered && id == 1).then(|| self.store())).arg(to);
             if !copy.status()?.success() {
                 return Err(format!("{copy:?} failed").into());
             }
@@ -316,15 +327,19 @@ impl<'a> Nodes<'a> {
         })
     }
 
-    /// If there is a store, waits until the first records of a topic have left the disks.
-    pub(crate) fn until_tiered(&self, topic: &str) -> Outcome {
+    /// If there is a store, waits until the first records of a topic have left the disks. Later ones stay, to be compared.
+    pub(crate) fn end_local_retention(&self, topic: &str) -> Outcome {
+        if !self.is_tiered {
+            return Ok(());
+        }
         let first = Path::new(&format!("{topic}-0")).join(format!("{:020}.log", 0));
         until("records are only in the store", || {
-            match ids().flat_map(|id| self.log_dirs(id)).find(|dir| self.is_tiered && dir.join(&first).exists()) {
+            match ids().flat_map(|id| self.log_dirs(id)).find(|dir| dir.join(&first).exists()) {
                 Some(dir) => Err(format!("{} has {}", dir.display(), first.display()).into()),
                 None => Ok(()),
             }
-        })
+        })?;
+        super::changes::set_for_topic(self, topic, "local.retention.ms", "-2")
     }
 
     /// Compares what the replicas of a topic have on their disks, once all nodes have stopped: the same bytes. Tiered logs may

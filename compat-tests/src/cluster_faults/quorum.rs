@@ -42,8 +42,7 @@ pub(super) fn majority_wiped(nodes: &mut Nodes<'_>, survivor: NodeId) -> Outcome
     let wiped = others(survivor);
     wiped.into_iter().try_for_each(|id| nodes.kill(id))?;
     for id in wiped {
-        let data = nodes.data_dir(id);
-        fs::rename(&data, data.with_extension("aside"))?;
+        nodes.log_dirs(id).iter().try_for_each(|dir| fs::rename(dir, dir.with_extension("aside")))?;
         nodes.launch(id)?;
     }
     thread::sleep(FORMATION);
@@ -52,9 +51,10 @@ pub(super) fn majority_wiped(nodes: &mut Nodes<'_>, survivor: NodeId) -> Outcome
     }
     for id in wiped {
         nodes.kill(id)?;
-        let data = nodes.data_dir(id);
-        fs::remove_dir_all(&data)?;
-        fs::rename(data.with_extension("aside"), &data)?;
+        for dir in nodes.log_dirs(id) {
+            fs::remove_dir_all(&dir)?;
+            fs::rename(dir.with_extension("aside"), &dir)?;
+        }
     }
     nodes.start_together(&wiped)
 }
