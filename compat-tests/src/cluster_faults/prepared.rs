@@ -12,6 +12,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, Threa
 use uuid::Uuid;
 
 use super::{
+    changes,
     network::NodeId,
     nodes::{Nodes, PATIENCE, ids, others, until},
 };
@@ -50,7 +51,9 @@ pub(super) fn kill_coordinators(nodes: &mut Nodes<'_>, random: &mut SmallRng) ->
     })?;
     nodes.kill(successor)?;
     nodes.start_together(&[down, coordinator, successor])?;
-    ids().try_for_each(|id| until("the record is committed", || is_committed(nodes, &name, id)))
+    ids().try_for_each(|id| until("the record is committed", || is_committed(nodes, &name, id)))?;
+    // A later wipe would leave one of its partitions without a leader for good.
+    changes::delete_topic(nodes, &name)
 }
 
 /// Creates the topic, and writes a record to each node in a transaction that stays open.
