@@ -12,7 +12,7 @@ use milena_metadata::decide::{Operation, Response};
 use milena_metadata::image::LOG_REPORTS;
 use milena_storage::disk::Disk;
 use milena_storage::planted::{self, Bug};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::StartError;
@@ -27,6 +27,8 @@ use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// How long a controller that has stopped may take to say why.
+const FAILURE_WAIT: Duration = Duration::from_secs(1);
 
 /// Waits for something that other controllers have to do first, unless they refuse this node for too long.
 pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future<Output = T>) -> Result<T, StartError> {
@@ -133,6 +135,12 @@ pub(super) async fn register(
                 began = Instant::now();
             }
             Err(error) => {
+                // If this node's own log has failed, an earlier refusal by others is not the cause.
+                if error == SubmitError::Stopped
+                    && let Ok(failure) = timeout(FAILURE_WAIT, controller.failed()).await
+                {
+                    return Err(failed(&failure.to_string()));
+                }
                 return Err(controller.refusal().map_or_else(|| failed(&error.to_string()), StartError::Refused));
             }
         }
