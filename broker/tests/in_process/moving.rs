@@ -245,6 +245,22 @@ fn a_node_does_not_start_in_the_middle_of_its_release() {
     }
 }
 
+/// Its own metadata fits its disks. Only that of the cluster shows that a log is missing.
+#[test]
+fn a_node_that_adopts_late_is_checked_against_the_running_cluster() {
+    let of_kafka = Cluster::of_kafka(3);
+    let adopted = of_kafka.fork();
+    adopted.serve(|_| {}, |client| assert_eq!(client.try_to_create_replicated_topic("later", (3, 1), &[]), 0));
+    let cluster =
+        Cluster::on([&adopted.disks[0], &adopted.disks[1], &of_kafka.disks[2]].into_iter().map(SimDisk::fork));
+
+    let start = |runtime: &Runtime, config, disk| Ok(runtime.block_on(Box::pin(Broker::start_on(config, disk))));
+    let nodes = cluster.on_all(|_| {}, start);
+    let refusal = nodes[2].0.as_ref().unwrap_err().to_string();
+    assert!(refusal.contains("in-sync replicas are in no log dir") && refusal.contains("later-"), "{refusal}");
+    assert!(is_kafkas(&cluster.disks[2]));
+}
+
 /// Kafka's metadata log dir was not mounted. The first start waited, and the second began an empty cluster.
 #[test]
 fn nodes_with_partitions_and_without_metadata_never_begin_a_cluster() {

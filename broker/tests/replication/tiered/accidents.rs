@@ -153,6 +153,32 @@ fn a_restore_can_be_undone() {
     cluster.expect(0, &["a", "b", "c", "d", "e"]);
 }
 
+/// The metadata names a tier whose objects the switch-off has removed.
+#[test]
+fn metadata_from_before_a_switch_off_costs_no_local_record() {
+    let switch_off =
+        "configs --alter --topic t --add-config remote.storage.enable=false,remote.log.delete.on.disable=true";
+    let mut cluster = Cluster::tiered(&[1, 2, 3]);
+    cluster.tier(&["a"]);
+    cluster.copy_folders("node-ID/milena-metadata", "metadata-ID");
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.run(switch_off);
+    until("the store is empty", || {
+        (cluster.chunks().is_empty() && cluster.objects("manifest").is_empty()).then_some(())
+    });
+    assert_eq!(cluster.produce_with(-1, "b"), 1);
+
+    cluster.copy_folders("metadata-ID", "node-ID/milena-metadata");
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.until_doctor_says("t-0 lacks its manifest");
+    assert_eq!(cluster.produce_with(-1, "c"), 2);
+    cluster.expect(1, &["b", "c"]);
+
+    cluster.run(switch_off);
+    until("the log starts on the disks", || (cluster.offset(0, EARLIEST) == 1).then_some(()));
+    cluster.expect(1, &["b", "c"]);
+}
+
 /// A store that an earlier, failed upload has marked passed for the cluster's.
 #[test]
 fn a_broker_with_another_marked_store_commits_nothing() {
