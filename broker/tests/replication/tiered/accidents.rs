@@ -160,6 +160,9 @@ fn metadata_from_before_a_switch_off_costs_no_local_record() {
         "configs --alter --topic t --add-config remote.storage.enable=false,remote.log.delete.on.disable=true";
     let mut cluster = Cluster::tiered(&[1, 2, 3]);
     cluster.tier(&["a"]);
+    until("no disk has it", || {
+        (1..=3).all(|id| cluster.segment(id, 1).exists() && !cluster.segment(id, 0).exists()).then_some(())
+    });
     cluster.copy_folders("node-ID/milena-metadata", "metadata-ID");
     cluster.until_in_sync(&[1, 2, 3]);
     cluster.run(switch_off);
