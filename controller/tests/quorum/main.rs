@@ -325,7 +325,7 @@ async fn a_voter_that_loses_the_controller_role_observes() {
     let observer = fewer.start_observer(3, &nodes.disks[2]).await;
     create_topic(&observer, "new").await;
     wait_for(|| controllers.iter().any(|controller| observers(controller) == [3])).await;
-    assert_eq!(controllers[0].quorum().voters.len(), 2);
+    wait_for(|| controllers.iter().all(|controller| controller.quorum().voters.len() == 2)).await;
 }
 
 #[tokio::test]
