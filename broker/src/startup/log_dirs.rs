@@ -76,7 +76,7 @@ pub(super) async fn open(
             Ok((has_lost_metadata, check_identity(config, &dirs)?))
         });
     let (has_lost_metadata, known) = checked?;
-    check_quorum(config, &dirs)?;
+    check_quorum(config, &**disk, &dirs, has_lost_metadata)?;
     // Version 0 was left by a Kafka with ZooKeeper.
     let is_formatted = dirs.iter().filter_map(LogDir::meta_properties).any(|meta| meta.version > 0);
     let meeting = Meeting::find(config, disk, is_formatted).await?;
@@ -151,10 +151,10 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
         }
     }
     take_generated_id(config, &dirs);
-    check_places(config, &**disk, &dirs)?;
+    let has_lost_metadata = check_places(config, &**disk, &dirs)?;
     check_identity(config, &dirs)?;
     // A script may check the file before it formats.
-    if let Err(error) = check_quorum(config, &dirs) {
+    if let Err(error) = check_quorum(config, &**disk, &dirs, has_lost_metadata) {
         tracing::warn!("{error}");
     }
     Ok(())
@@ -172,9 +172,18 @@ fn take_generated_id(config: &mut ServerConfig, dirs: &[LogDir]) {
 }
 
 /// Three new nodes that find each other by `controller.quorum.bootstrap.servers` would each begin a cluster of its own.
-fn check_quorum(config: &ServerConfig, dirs: &[LogDir]) -> Result<(), StartError> {
+/// So would a controller without partitions whose metadata disk is not mounted, and that with the id of the running cluster.
+fn check_quorum(
+    config: &ServerConfig,
+    disk: &dyn Disk,
+    dirs: &[LogDir],
+    has_lost_metadata: bool,
+) -> Result<(), StartError> {
     let names_several = config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.len() > 1;
-    if names_several && config.process_roles.controller && dirs.iter().all(|dir| dir.meta_properties().is_none()) {
+    let lacks = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_err();
+    let has_empty_home = !has_lost_metadata && lacks("meta.properties") && lacks(METADATA_DIRECTORY);
+    let is_unformatted = has_empty_home || dirs.iter().all(|dir| dir.meta_properties().is_none());
+    if names_several && config.process_roles.controller && is_unformatted {
         return Err(StartError::Unformatted);
     }
     Ok(())
