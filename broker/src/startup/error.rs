@@ -120,7 +120,7 @@ pub enum StartError {
     },
     /// A new controller of a dynamic quorum does not know how that begins.
     #[error(
-        "controller.quorum.bootstrap.servers names several controllers and no log dir is formatted; nothing was touched. Run \"milena storage format -t <cluster id> -c <this file>\" with --initial-controllers, --standalone or --no-initial-controllers first"
+        "controller.quorum.bootstrap.servers names several controllers and the metadata log dir is not formatted; nothing was touched. Mount its disk, or run \"milena storage format -t <cluster id> -c <this file>\" with --initial-controllers, --standalone or --no-initial-controllers first"
     )]
     Unformatted,
     /// `milena storage format` wrote something else.
