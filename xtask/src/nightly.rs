@@ -9,10 +9,12 @@ use std::{
 use crate::{
     built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
-    parts::{UPGRADES_FROM, container_tests, dist_broker, earlier_broker, earlier_build},
+    parts::{UPGRADES_FROM, container_tests, dist_broker, dist_build, earlier_broker, earlier_build},
     shell::{Outcome, cargo},
     side_by_side::{Background, Job},
-    test::{compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs},
+    test::{
+        compat_command, job, lints_and_documentation, nothing_may_be_skipped, run_gate, test_jobs, tools_and_programs,
+    },
     tools::Tools,
 };
 
@@ -39,25 +41,37 @@ const SIMULATIONS: [(&str, u64); 2] = [("simulate", 1_000), ("simulate-nodes", 4
 
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
-    if let Some(built) = run_gate(&mut gate)? {
+    if let Some(mut built) = tools_and_programs(&mut gate)? {
+        // They run one after the other for an hour, and mostly wait.
+        let kafka_tests = Background::with_usual_priority(vec![kafka_tests(&built)?]);
+        run_gate(&mut gate, &mut built)?;
         // Before the builds: the benchmark's test calls cargo, and would wait for their lock.
         gate.section("all unit and property tests, with new seeds");
         gate.tests_side_by_side(test_jobs(&built, Some(&built.program("milena")?), &[], None), 3, Entry::Program);
-        let background = Background::start(computations(&built)?);
-        gate.section("the build of the release");
-        let dist = dist_broker()?;
-        long_runs(&mut gate, &built, &dist)?;
-        release(&mut gate, &built, &dist)?;
-        gate.section("the rest of the long simulations, the documentation and the other builds");
-        gate.join(background, |_, _| true);
+
+        let builds = Background::start(other_builds()?);
+        long_runs(&mut gate, &built)?;
+        gate.section("the rest of the build of the release, the documentation and the other builds");
+        gate.join(builds, |_, _| true);
+        release(&mut gate, &built, &dist_broker()?)?;
+        gate.section("the rest of Apache Kafka's own tests");
+        gate.join(kafka_tests, |_, _| true);
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
-/// The long simulations, and the code that the gate does not compile.
-fn computations(built: &Built) -> Outcome<Vec<Job>> {
-    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
-    let mut jobs = Vec::from(lints_and_documentation());
+fn kafka_tests(built: &Built) -> Outcome<Job> {
+    // Here, because the gate's lint of the Java code would download the same jars at the same time.
+    Tools::at_default().install_kafka_tests()?;
+    let mut command = Command::new(built.program("xtask")?);
+    command.arg("kafka-tests").env("MILENA_BIN", built.program("milena")?);
+    Ok(job("Apache Kafka's own tests", command))
+}
+
+/// The code that the gate does not compile.
+fn other_builds() -> Outcome<Vec<Job>> {
+    let mut jobs = vec![job("build of the release", dist_build())];
+    jobs.extend(lints_and_documentation());
     for commit in UPGRADES_FROM {
         jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));
     }
@@ -72,28 +86,27 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
         job("lints of the tests with Testcontainers", lints),
         job("build of broker/fuzz", fuzz),
     ]);
-    for (program, seeds) in SIMULATIONS {
-        let mut command = Command::new(built.program(program)?);
-        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
-        jobs.push(job(&format!("{program} from the seed {seed}"), command));
-    }
     Ok(jobs)
 }
 
-/// Our own tests run on the test build, whose assertions notice more than a client does.
-fn long_runs(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
+/// They run on the test build, whose assertions notice more than a client does.
+fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()
     };
-    let mut kafka_tests = Command::new(built.program("xtask")?);
-    kafka_tests.arg("kafka-tests").env("MILENA_BIN", dist);
+    let seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
+    let mut runs = Vec::new();
+    for (program, seeds) in SIMULATIONS {
+        let mut command = Command::new(built.program(program)?);
+        command.args(["--seeds", &seeds.to_string(), "--seed", &seed]);
+        runs.push(job(&format!("{program} from the seed {seed}"), command));
+    }
+    runs.extend(jobs(&CLUSTERS));
 
-    gate.section("Apache Kafka's own tests, and long runs on clusters");
-    let mut on_clusters = vec![job("Apache Kafka's own tests", kafka_tests)];
-    on_clusters.extend(jobs(&CLUSTERS));
-    gate.tests_side_by_side(on_clusters, 4, Entry::Test);
+    gate.section("long simulations, and long runs on clusters");
+    gate.tests_side_by_side(runs, 3, Entry::Test);
     gate.section("long runs with crashes and disk trouble");
     gate.tests_side_by_side(jobs(&DISKS), 3, Entry::Test);
     Ok(())

@@ -20,8 +20,12 @@ pub(crate) const UPGRADES_FROM: [&str; 2] = ["c856783", "79ed68f"];
 
 /// Builds the binary of the package and the image, and returns its path.
 pub(crate) fn dist_broker() -> Outcome<PathBuf> {
-    run(&mut cargo(["build", "--locked", "--profile=dist", "--package=milena"]))?;
+    run(&mut dist_build())?;
     Ok(workspace().join("target/dist/milena"))
+}
+
+pub(crate) fn dist_build() -> Command {
+    cargo(["build", "--locked", "--profile=dist", "--package=milena"])
 }
 
 /// The binary in `MILENA_BIN`, or the test build with its assertions.

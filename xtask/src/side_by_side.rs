@@ -72,15 +72,22 @@ pub(crate) fn run(jobs: Vec<Job>, at_once: usize, mut on_end: impl FnMut(Ended))
     });
 }
 
-/// Jobs that run one after the other on the CPU time that other programs leave.
+/// Jobs that run one after the other, beside the sections of a gate.
 pub(crate) struct Background(mpsc::Receiver<Event>);
 
 impl Background {
+    /// For jobs that only compute: they take the CPU time that other programs leave.
     pub(crate) fn start(jobs: Vec<Job>) -> Self {
+        let lowered = |Job { name, command }| Job { name, command: with_lowest_priority(&command) };
+        Self::with_usual_priority(jobs.into_iter().map(lowered).collect())
+    }
+
+    /// For jobs that have timeouts.
+    pub(crate) fn with_usual_priority(jobs: Vec<Job>) -> Self {
         let (sender, events) = mpsc::channel();
         thread::spawn(move || {
-            for Job { name, command } in jobs {
-                run_one(Job { name, command: with_lowest_priority(&command) }, &sender);
+            for job in jobs {
+                run_one(job, &sender);
             }
         });
         Self(events)

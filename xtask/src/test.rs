@@ -103,21 +103,21 @@ pub(crate) fn test_fast() -> bool {
 /// The gate.
 pub(crate) fn test() -> Outcome<bool> {
     let mut gate = Gate::default();
-    if let Some(built) = run_gate(&mut gate)? {
+    if let Some(mut built) = tools_and_programs(&mut gate)? {
+        run_gate(&mut gate, &mut built)?;
         unit_tests(&mut gate, &built, Some(&built.program("milena")?));
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
 
-/// Runs the sections of the gate before the unit tests, and returns its programs; `None` if they could not be built.
-pub(crate) fn run_gate(gate: &mut Gate) -> Outcome<Option<Built>> {
-    let Some(mut built) = tools_and_programs(gate)? else { return Ok(None) };
+/// Runs the sections of the gate between the first build and the unit tests, and adds the test programs to `built`.
+pub(crate) fn run_gate(gate: &mut Gate, built: &mut Built) -> Outcome {
     let (broker, runner) = (built.program("milena")?, built.program("compat")?);
     let compat = |arguments: &str| compat_command(&runner, &broker, arguments.split(' '));
     let jobs = |list: &[(&str, &str)]| list.iter().map(|(name, arguments)| job(name, compat(arguments))).collect();
 
     // These only compute, and the tests below often wait.
-    let background = Background::start(computations(&built)?);
+    let background = Background::start(computations(built)?);
     gate.section("compatibility tests: the answers of Apache Kafka");
     gate.tests(&mut compat("run"))?;
     gate.section("compatibility tests: Milena's command line tools print what Kafka's do");
@@ -133,10 +133,11 @@ pub(crate) fn run_gate(gate: &mut Gate) -> Outcome<Option<Built>> {
     gate.section("the rest of the build of the tests and of the simulations");
     gate.join(background, |name, line| name != BUILD_OF_TESTS || !built.read(line));
     gate.count(LINTS, !built.has_warnings());
-    Ok(Some(built))
+    Ok(())
 }
 
-fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
+/// The first section of the gate. Returns its programs; `None` if they could not be built.
+pub(crate) fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
     gate.section("tools and programs");
     install_debian_packages()?;
     gate.check(FORMAT, &mut format());
