@@ -147,14 +147,14 @@ async fn gather(
     deadline: Instant,
 ) -> Vec<Row> {
     let mut left = max_bytes.max(0) as usize;
-    let mut throttled = Vec::new();
     session.recall(Instant::now());
     loop {
         while left > 0
             && let Some(waiting) = session.next_ready()
         {
             if is_throttled(node, &waiting) {
-                throttled.push(waiting);
+                // At once: the follower may name the partition again, and only its newest fetch must be answered.
+                session.put_back(waiting, Instant::now());
                 continue;
             }
             // Each at least one batch: a large one would never arrive behind a busy partition.
@@ -166,9 +166,6 @@ async fn gather(
         if is_due || timeout_at(deadline, session.changed()).await.is_err() {
             break;
         }
-    }
-    for waiting in throttled {
-        session.put_back(waiting, Instant::now());
     }
     for waiting in session.committed() {
         let mut row = read(node, &waiting, 0, false).await;
