@@ -39,6 +39,11 @@ pub trait Schema: Clone + Debug + PartialEq {
     type Target: Content;
     /// A member's epoch, and what it has now.
     type Current: Content;
+
+    /// A stored value of [`Schema::Epoch`] in today's layout, if it has an earlier one.
+    fn upgrade_epoch(_value: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// A record's content with its weight. Copies share it.
@@ -153,7 +158,7 @@ impl<K: Schema> Entry<K> {
             Ok(read_value(value, 0, T::read)?.map(Value::from))
         }
         Ok(match K::TYPES.iter().position(|known| *known == record_type) {
-            Some(0) => Self::Epoch(read(value)?),
+            Some(0) => Self::Epoch(read(value.and_then(K::upgrade_epoch).as_deref().or(value))?),
             Some(1) => Self::Topics(read(value)?),
             Some(2) => Self::TargetEpoch(read(value)?),
             Some(3) => Self::Member(key.string()?, read(value)?),

@@ -18,6 +18,12 @@ impl Schema for Share {
     type Metadata = Metadata;
     type Target = Target;
     type Current = Current;
+
+    /// Kafka 4.0 wrote no `metadata_hash` under the same version. Its record stays until compaction, also after its group is deleted.
+    fn upgrade_epoch(value: &[u8]) -> Option<Vec<u8>> {
+        let [version_and_epoch @ .., 0] = <[u8; 7]>::try_from(value).ok()? else { return None };
+        Some([&version_and_epoch[..], &0_i64.to_be_bytes(), &[0]].concat())
+    }
 }
 
 flexible_structs! {
@@ -69,5 +75,20 @@ flexible_structs! {
     pub struct Partitions {
         topic_id: Uuid,
         partitions: Vec<i32>,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::wire::{Encoding, Reader};
+
+    use super::super::modern::Entry;
+    use super::*;
+
+    /// The record kept all groups of its partition of `__consumer_offsets` from loading.
+    #[test]
+    fn the_epoch_of_kafka_4_0_has_no_hash() {
+        let entry = Entry::<Share>::read(11, &mut Reader::new(&[], Encoding::Flexible), Some(&[0, 0, 0, 0, 0, 3, 0]));
+        assert!(matches!(entry, Ok(Entry::Epoch(Some(value))) if (value.epoch, value.metadata_hash) == (3, 0)));
     }
 }

@@ -33,6 +33,26 @@ fn new_topics_that_match_are_found_ten_seconds_after_the_last_search() {
     assert_eq!(consumer.owned.len(), 2);
 }
 
+/// The clock was set back by an hour, and the group found no new topic for that hour.
+#[test]
+fn a_search_from_the_future_delays_no_other() {
+    let mut groups = groups(&[("a-1", 1)]);
+    let mut consumer = Consumer::new("1", &[]).with_regex("a-.*");
+    groups.advance(3_600_000);
+    consumer.join(&mut groups);
+    groups.advance(5_000);
+    consumer.beat(&mut groups);
+    assert_eq!(consumer.owned.len(), 1);
+
+    groups.now = 0;
+    groups.set_topics(&[("a-1", 1), ("a-2", 1)]);
+    for _ in 0..2 {
+        consumer.beat(&mut groups);
+        groups.advance(0);
+    }
+    assert_eq!(consumer.owned.len(), 2);
+}
+
 #[test]
 fn an_expression_is_forgotten_with_its_last_subscriber() {
     let mut groups = groups(&[("a", 1), ("b", 1)]);
