@@ -109,7 +109,7 @@ impl Replicas {
             // A log that cannot be read may still have the most records.
             Some(partition) if partition.is_offline() || partition.is_retired() => return None,
             Some(partition) if partition.published().leader_epoch != leader_epoch => return None,
-            Some(partition) => log_tail(partition.reader()),
+            Some(partition) => log_tail(partition.reader()).with_high_watermark(partition.high_watermark()),
             None if loss.is_some() => LogTail::default(),
             None => return None,
         };

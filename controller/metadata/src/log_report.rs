@@ -15,6 +15,8 @@ use crate::image::MetadataImage;
 
 /// The tag of the reports. Kafka has no such field.
 const TAG: i32 = 0x4D4C;
+/// The tag of their high watermarks, in the same order. Release 0.6.0 sends none.
+const TAG_OF_HIGH_WATERMARKS: i32 = TAG + 1;
 /// Maximum leader epochs in one report.
 const EPOCHS_MAX: usize = 8;
 
@@ -48,6 +50,8 @@ pub enum Loss {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogTail {
     end_offset: Offset,
+    /// The records below were committed, as far as the replica remembers.
+    high_watermark: Offset,
     /// The last leader epochs with their start offsets, newest first. Only an empty log has an epoch that starts at its end.
     epochs: Vec<(LeaderEpoch, Offset)>,
 }
@@ -60,7 +64,13 @@ impl LogTail {
         if epochs.iter().any(|(_, start_offset)| *start_offset < end_offset) || end_offset == 0 {
             epochs.retain(|(_, start_offset)| *start_offset < end_offset);
         }
-        Self { end_offset, epochs }
+        Self { end_offset, high_watermark: 0, epochs }
+    }
+
+    /// Adds the replica's high watermark.
+    #[must_use]
+    pub fn with_high_watermark(self, high_watermark: Offset) -> Self {
+        Self { high_watermark, ..self }
     }
 
     /// The end of the log, exclusive.
@@ -79,6 +89,14 @@ impl LogTail {
         self.end_offset >= other.end_offset && epochs.is_none_or(|(own, others)| own == others)
     }
 
+    /// Whether this log shows that `of_leader` is not the log with which the last leader has led in `leader_epoch`, but an older
+    /// copy. That leader had all committed records, and all that a follower had before a record of that epoch.
+    pub(crate) fn disproves(&self, of_leader: &LogTail, leader_epoch: LeaderEpoch) -> bool {
+        let shared_end = if self.last_epoch() >= Some(leader_epoch) { self.end_offset } else { self.high_watermark };
+        let offset = shared_end.min(self.end_offset).min(of_leader.end_offset);
+        self.epoch_before(offset).zip(of_leader.epoch_before(offset)).is_some_and(|(own, leaders)| own != leaders)
+    }
+
     /// The leader epoch of the record just below `offset`.
     fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.iter().find(|(_, start_offset)| *start_offset < offset).map(|(leader_epoch, _)| *leader_epoch)
@@ -88,19 +106,27 @@ impl LogTail {
 impl LogReport {
     /// The request that carries a broker's reports.
     pub fn request(broker_id: i32, broker_epoch: i64, reports: &[LogReport]) -> AssignReplicasToDirsRequest {
-        let mut bytes = BytesMut::new();
+        let (mut bytes, mut high_watermarks) = (BytesMut::new(), BytesMut::new());
         for report in reports {
             report.encode(&mut bytes);
+            high_watermarks.put_i64(report.tail.high_watermark);
         }
 
         let request = AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(broker_id));
-        request.with_broker_epoch(broker_epoch).with_unknown_tagged_field(TAG, bytes.freeze())
+        let request = request.with_broker_epoch(broker_epoch).with_unknown_tagged_field(TAG, bytes.freeze());
+        request.with_unknown_tagged_field(TAG_OF_HIGH_WATERMARKS, high_watermarks.freeze())
     }
 
     /// The reports in a request, up to the first one that cannot be read. `None` if the request assigns replicas instead.
     pub(crate) fn all_in(request: &AssignReplicasToDirsRequest) -> Option<impl Iterator<Item = LogReport> + use<>> {
         let mut bytes = request.unknown_tagged_fields.get(&TAG)?.clone();
-        Some(std::iter::from_fn(move || LogReport::decode(&mut bytes)))
+        let mut high_watermarks =
+            request.unknown_tagged_fields.get(&TAG_OF_HIGH_WATERMARKS).cloned().unwrap_or_default();
+        Some(std::iter::from_fn(move || {
+            let mut report = LogReport::decode(&mut bytes)?;
+            report.tail.high_watermark = high_watermarks.try_get_i64().unwrap_or(0);
+            Some(report)
+        }))
     }
 
     fn encode(&self, bytes: &mut BytesMut) {
@@ -129,7 +155,7 @@ impl LogReport {
         let end_offset = bytes.try_get_i64().ok()?;
         let count = bytes.try_get_u8().ok()?;
         let epochs = (0..count).map(|_| Some((bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?)));
-        let tail = LogTail { end_offset, epochs: epochs.collect::<Option<_>>()? };
+        let tail = LogTail { end_offset, high_watermark: 0, epochs: epochs.collect::<Option<_>>()? };
         Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail })
     }
 
@@ -169,6 +195,18 @@ mod tests {
         }
     }
 
+    /// The last leader, of the epoch 3, came back with an older copy of its disk, and the complete logs were cut to that.
+    #[test]
+    fn committed_records_or_those_of_the_last_epoch_disprove_an_older_copy() {
+        let (older, complete) = (tail(4, &[(0, 0)]), tail(22, &[(0, 0), (2, 2)]));
+        assert!(complete.clone().with_high_watermark(3).disproves(&older, 3));
+        assert!(complete.disproves(&older, 2));
+
+        // The leader of the epoch 2 may have committed nothing, and the last one all of its own log.
+        assert!(!complete.clone().with_high_watermark(2).disproves(&older, 3));
+        assert!(!complete.with_high_watermark(22).disproves(&tail(2, &[(0, 0)]), 2), "a lost tail is no other log");
+    }
+
     proptest! {
         #[test]
         fn reports_arrive_as_they_were_sent(end_offset: i64, epochs: Vec<(i32, i64)>, leader_epoch: i32) {
@@ -177,7 +215,7 @@ mod tests {
                 partition_id: 3,
                 leader_epoch,
                 loss,
-                tail: tail(end_offset, &epochs),
+                tail: tail(end_offset, &epochs).with_high_watermark(end_offset / 2),
             };
             let sent = [None, Some(Loss::Log), Some(Loss::LogDir), Some(Loss::Metadata)].map(report);
             let arrived: Vec<_> = LogReport::all_in(&LogReport::request(1, 2, &sent)).unwrap().collect();

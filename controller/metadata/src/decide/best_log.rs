@@ -74,11 +74,17 @@ impl<'a> Candidates<'a> {
             |id: &i32| [&partition.isr, &partition.elr, &partition.last_known_elr].iter().any(|it| it.contains(id));
         let is_awaited =
             |id: &&i32| is_trusted(id) || !image.brokers.get(**id).is_some_and(|it| image.is_left_by_kafka(it));
-        Self {
-            replicas: partition.replicas.iter().filter(is_awaited).map(candidate).collect(),
-            last_leader: partition.last_known_elr.first().copied(),
-            all_can_report: all_can_report(image, partition),
-        }
+        let replicas: Vec<Candidate<'a>> = partition.replicas.iter().filter(is_awaited).map(candidate).collect();
+
+        // The partition's epoch has grown with the loss of its leader.
+        let has_older_copy = |id: &i32| {
+            let of_leader = replicas.iter().find(|replica| replica.id == *id).and_then(|leader| leader.report);
+            let mut reports = replicas.iter().filter_map(|replica| replica.report);
+            of_leader
+                .is_some_and(|it| reports.any(|report| report.tail.disproves(&it.tail, partition.leader_epoch - 1)))
+        };
+        let last_leader = partition.last_known_elr.first().copied().filter(|id| !has_older_copy(id));
+        Self { replicas, last_leader, all_can_report: all_can_report(image, partition) }
     }
 
     /// The choices for an election.
