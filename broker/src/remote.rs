@@ -303,6 +303,18 @@ impl Remote {
         catalog
     }
 
+    /// Checks that the store still has a committed manifest. The cached catalog would hide its loss until the next start.
+    pub(crate) async fn verify_manifest(&self, place: Place, id: ObjectId) -> Result<(), TierError> {
+        let found = self.get(place, id.object(Kind::Manifest), MANIFEST_BYTES_MAX).await;
+        match found.map_err(TierError::from) {
+            Err(error) if error.is_lost() => {
+                self.catalogs.remove((place, ObjectId::default())..=(place, id));
+                self.catalog(place, id).await.map(drop)
+            }
+            found => found.map(drop),
+        }
+    }
+
     /// Whether the manifest of a tier that has records, or one of its pages, was found lost.
     pub(crate) fn has_lost(&self, place: Place, tier: &Tier) -> bool {
         tier.start < tier.end()

@@ -168,6 +168,13 @@ impl Led {
         }
     }
 
+    /// Notices a store that has gone back to an older state, while the disks may still have its records.
+    pub(super) async fn verify_manifest(&self, tier: &Tier) -> Result<(), TierError> {
+        let Some(id) = ObjectId::of_manifest(tier).filter(|_| tier.start < tier.end()) else { return Ok(()) };
+        self.duties.check_store().await?;
+        self.duties.remote.verify_manifest(self.partition.place(), id).await
+    }
+
     pub(super) async fn raise_start(
         &self,
         start: Offset,

@@ -26,6 +26,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
 /// How often a manifest is read again before it is rebuilt. Damage on the way does not repeat itself.
 const READS_OF_A_LOST_MANIFEST: usize = 5;
+/// After so many steps without a commit, a leader with local copies of its tier looks whether the store still has the manifest.
+const STEPS_BETWEEN_CHECKS: u32 = 10;
 
 struct Manifests<'a> {
     led: &'a Led,
@@ -33,6 +35,7 @@ struct Manifests<'a> {
     surveyed: Option<i64>,
     garbage: Garbage<'a>,
     began: Instant,
+    idle_steps: u32,
 }
 
 /// The last tier whose manifest could not be rebuilt, and when.
@@ -70,7 +73,7 @@ pub(super) async fn find_newest(led: &Led, rebuilds: &mut Rebuilds) -> Result<()
 
 impl<'a> Manifests<'a> {
     fn new(led: &'a Led) -> Self {
-        Self { led, surveyed: None, garbage: Garbage::new(led), began: Instant::now() }
+        Self { led, surveyed: None, garbage: Garbage::new(led), began: Instant::now(), idle_steps: 0 }
     }
 
     /// A new leader with a gap waits for the first fetches of its followers.
@@ -152,11 +155,18 @@ impl<'a> Manifests<'a> {
         let closed = if may_copy { led.read(move |reader| reader.closed_segment(base, stable)).await? } else { None };
         let has_expired = tier.manifest.is_some_and(|it| it.segments > 0 && it.oldest.end <= tier.start);
         if closed.is_none() && !has_expired && !self.garbage.awaits_version(tier.version + 1) {
+            self.idle_steps = (self.idle_steps + 1) % STEPS_BETWEEN_CHECKS;
+            if self.idle_steps == 0 && partition.reader().log_start_offset() < base {
+                led.verify_manifest(tier).await?;
+            }
             return Ok(false);
         }
 
         let _copier =
             led.duties.copiers.enter(|| led.duties.node.settings().remote_log_manager_copier_thread_pool_size).await;
+        if closed.is_some() {
+            led.verify_manifest(tier).await?;
+        }
         let (catalog, id) = (led.catalog(tier).await?, self.id(tier.version + 1));
         self.garbage.add(catalog.objects_below(tier.start).collect());
         led.duties.check_store().await?;

@@ -244,6 +244,20 @@ fn the_disks_keep_their_copies_of_a_tier_that_is_lost() {
     cluster.tier(&["c"]);
 }
 
+/// The leader had the catalog in its cache. It went on committing, and local retention removed the last copies.
+#[test]
+fn a_running_leader_notices_that_the_store_has_lost_its_tier() {
+    let cluster = Cluster::tiered(&[1]);
+    cluster.alter_config(ConfigResourceType::Topic, "local.retention.ms", Some("-1"));
+    cluster.close_segments(&[1], &["a", "b"]);
+    until("the first is tiered", || (cluster.offset(0, LATEST_TIERED) == 0).then_some(()));
+    for path in [cluster.chunks(), cluster.objects("index"), cluster.objects("manifest")].concat() {
+        // The leader removes older manifests.
+        _ = fs::remove_file(path);
+    }
+    cluster.until_doctor_says("lacks its manifest");
+}
+
 /// The elected replica waited for ever for the producers in that index.
 #[test]
 fn a_damaged_index_keeps_no_replica_from_starting() {
