@@ -96,11 +96,13 @@ impl Replicas {
                 "{} has logs that the metadata assigns to another disk. They may be outdated, so a longer log of another broker leads",
                 self.directories.path(log_dir).display()
             );
-            self.directories.set_doubted(log_dir, true);
         }
 
         let is_doubted = |log_dir: &usize| returned.contains(log_dir) || self.directories.is_doubted(*log_dir);
         let doubted: Vec<usize> = (0..self.directories.len()).filter(is_doubted).collect();
+        for &log_dir in &doubted {
+            self.directories.set_doubted(log_dir, true);
+        }
         for ((topic_id, index), _) in shared().filter(|(_, log_dir)| doubted.contains(log_dir)) {
             // Not `Loss::LogDir`: a partition that is empty on all replicas would wait for a disk.
             self.losses.add(*topic_id, *index, Some(Loss::Log));

@@ -42,6 +42,8 @@ pub struct Directory {
     /// The number and the bytes of what lies aside, as last counted.
     aside: Mutex<(usize, u64)>,
     has_new_aside: AtomicBool,
+    /// Its disk has returned, and not all its replicas have been in sync since.
+    is_doubted: AtomicBool,
     /// Takes no new partitions (KIP-1066).
     cordoned: AtomicBool,
     /// What lies there and could not be opened: nobody knows its state, so no stop is a clean one.
@@ -51,6 +53,11 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// Whether its logs may have acknowledged records that the other replicas lack, or lack some.
+    pub fn is_doubted(&self) -> bool {
+        self.is_doubted.load(Ordering::Relaxed)
+    }
+
     /// The next checkpoint of the high watermarks is worth writing.
     pub fn note_moved(&self) {
         // Most calls only read, so processors do not compete for the flag.
@@ -155,6 +162,7 @@ impl Directories {
                     has_moved: AtomicBool::new(true),
                     has_unlisted_holes: AtomicBool::new(false),
                     aside: Mutex::default(),
+                    is_doubted: AtomicBool::new(false),
                     has_new_aside: AtomicBool::new(true),
                     cordoned: AtomicBool::new(false),
                     unopened: Mutex::default(),
@@ -360,11 +368,12 @@ impl Directories {
 
     /// Whether a log dir has the note that its logs may be outdated.
     pub fn is_doubted(&self, log_dir: usize) -> bool {
-        self.with(log_dir, |dir| dir.disk().metadata(&dir.path().join(DOUBTED)).is_ok()) == Some(true)
+        self.with(log_dir, |dir| dir.disk().exists(&dir.path().join(DOUBTED)).unwrap_or(true)) == Some(true)
     }
 
     /// Writes or removes that note. Without it, only this run of the broker knows.
     pub fn set_doubted(&self, log_dir: usize, is_doubted: bool) {
+        self.all[log_dir].is_doubted.store(is_doubted, Ordering::Relaxed);
         self.with(log_dir, |dir| {
             let (disk, note) = (&**dir.disk(), dir.path().join(DOUBTED));
             let changed = if is_doubted { disk.replace(&note, b"") } else { disk.remove_file(&note) };

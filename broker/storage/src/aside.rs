@@ -2,20 +2,24 @@
 //!
 //! ```text
 //! <topic>-<partition>.<id>-stray/                        a whole log
-//! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery has cut from a log
+//! <base offset>.<topic>-<partition>.<time>.aside.log     batches that a recovery or a truncation has cut from a log
 //! ```
 //!
 //! Kafka ignores the files, and `kafka-dump-log.sh` reads them. They are outside of the partition's directory, so they outlive
 //! its move and its deletion.
 
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use milena_protocol::types::{Offset, Timestamp, TopicPartition};
+use milena_protocol::types::{Timestamp, TopicPartition};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Open};
 use crate::error::DiskError;
 use crate::partition_dir::{PartitionDirKind, parse_dir_name};
-use crate::segment::LOG;
+use crate::removal::{self, Reason};
+use crate::repair::append_range;
+use crate::segment::{LOG, Segment};
 
 const SUFFIX: &str = ".aside.log";
 /// With the other parts, a name stays within 255 bytes.
@@ -51,8 +55,62 @@ pub fn list(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Aside>, DiskError> {
     Ok(found)
 }
 
-/// The name for batches of the segment at `base_offset`.
-pub(crate) fn file_name(partition: &TopicPartition, base_offset: Offset, now: Timestamp) -> String {
-    let topic = &partition.topic[..partition.topic.floor_char_boundary(TOPIC_BYTES_MAX)];
-    format!("{base_offset:020}.{topic}-{}.{now}{SUFFIX}", partition.partition)
+/// Where the batches that one cut takes from a log go.
+pub(crate) struct Shelf<'a> {
+    /// The directory of the partition.
+    pub(crate) dir: &'a Path,
+    pub(crate) partition: &'a TopicPartition,
+    pub(crate) now: Timestamp,
+}
+
+impl Shelf<'_> {
+    /// Takes the `.log` of a segment, durably. A rename needs no room.
+    pub(crate) fn take(&self, segment: &Segment) -> Result<(), DiskError> {
+        let path = segment.path(LOG);
+        match segment.disk().rename(&path, &self.path(segment)) {
+            // The partition's directory is a link to another disk.
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                self.copy(segment, std::slice::from_ref(&(0..segment.size())))
+            }
+            renamed => renamed.map_err(DiskError::new("rename", &path)).and_then(|()| self.sync(segment)),
+        }
+    }
+
+    /// Copies these bytes of a segment, durably.
+    pub(crate) fn copy(&self, segment: &Segment, ranges: &[Range<u64>]) -> Result<(), DiskError> {
+        let (disk, from, path) = (segment.disk(), segment.log_file()?, self.path(segment));
+        let copy = || {
+            // A copy that cannot fit would take the last room from producers.
+            let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+            if disk.space(self.log_dir()).is_ok_and(|space| space.usable_bytes < bytes) {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            let to = disk.open(&path, Open::Create)?;
+            let len = to.len()?;
+            let copied = ranges.iter().try_for_each(|range| append_range(&*from, range.clone(), &*to));
+            copied.and_then(|()| to.sync_data()).inspect_err(|_| {
+                _ = if len == 0 {
+                    removal::remove_file(disk, &path, Reason::SpareCopy)
+                } else {
+                    removal::shorten(&*to, len, Reason::SpareCopy)
+                };
+            })
+        };
+        copy().map_err(DiskError::new("write", &path))?;
+        self.sync(segment)
+    }
+
+    fn log_dir(&self) -> &Path {
+        self.dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    }
+
+    fn path(&self, segment: &Segment) -> PathBuf {
+        let Self { partition: TopicPartition { topic, partition }, now, .. } = self;
+        let topic = &topic[..topic.floor_char_boundary(TOPIC_BYTES_MAX)];
+        self.log_dir().join(format!("{:020}.{topic}-{partition}.{now}{SUFFIX}", segment.base_offset()))
+    }
+
+    fn sync(&self, segment: &Segment) -> Result<(), DiskError> {
+        segment.disk().sync_dir(self.log_dir()).map_err(DiskError::new("sync", self.log_dir()))
+    }
 }

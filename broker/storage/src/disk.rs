@@ -91,6 +91,15 @@ pub trait Disk: Send + Sync + Debug {
     /// Room on the disk that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
+    /// Whether a file or directory is there. Only "no such file" means that it is not; any other error names the path.
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        match self.metadata(path) {
+            Ok(_) => Ok(true),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(false),
+            Err(error) => Err(io::Error::new(error.kind(), format!("cannot look for {}: {error}", path.display()))),
+        }
+    }
+
     /// All bytes of a small file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, Open::Read)?;

@@ -199,7 +199,8 @@ impl Loader<'_> {
             }
         };
         if log_end_offset < open.log_start_offset {
-            // Everything that is left lies below the log start; who wrote it is remembered.
+            // Everything that is left lies below the log start; who wrote it is remembered. The segments lie aside, because the
+            // checkpoint may be that of another log with this name.
             if !producers.is_empty() {
                 self.write_snapshot(&producers, open.log_start_offset)?;
             }
@@ -208,7 +209,7 @@ impl Loader<'_> {
             }
             snapshots.extend((!producers.is_empty()).then_some(open.log_start_offset));
             while let Some(segment) = segments.pop() {
-                self.remove_segment(&segment, Reason::Decided)?;
+                self.cut_segment(&segment)?;
             }
             unsynced.clear();
             leader_epochs_changed |= leader_epochs.clear();

@@ -21,7 +21,7 @@ impl Directory {
         self.has_new_aside.load(Ordering::Relaxed)
     }
 
-    pub(super) fn note_aside(&self) {
+    pub(in crate::replica) fn note_aside(&self) {
         self.has_new_aside.store(true, Ordering::Relaxed);
     }
 }

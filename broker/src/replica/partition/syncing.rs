@@ -50,7 +50,25 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.cut(log, offset, write_checkpoints, |log| log.truncate_to(offset, now, Reason::Replication).map(drop))
+        // Replication alone cuts only uncommitted records. Others go after an unclean election or an accident with a disk.
+        let (end, directory) = (log.log_end_offset(), self.directory());
+        if offset >= end || (offset >= self.high_watermark() && !directory.is_doubted()) {
+            return self.cut(log, offset, write_checkpoints, |log| {
+                log.truncate_to(offset, now, Reason::Replication).map(drop)
+            });
+        }
+
+        self.cut(log, offset, write_checkpoints, |log| {
+            log.truncate_keeping(offset, now, Reason::Replication).map(drop)
+        })?;
+        directory.note_aside();
+        tracing::warn!(
+            target: "kafka.log.LogManager",
+            "The leader of {} lacks the offsets {offset} to {}, which may have been acknowledged. They lie aside in {}: see \
+             \"milena storage aside\"",
+            self.topic_partition, end - 1, directory.path.display()
+        );
+        Ok(())
     }
 
     /// Removes all records; the log starts and ends at `offset` from now on.

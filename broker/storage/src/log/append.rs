@@ -438,6 +438,7 @@ impl Log {
         let active = self.active();
         let rolls = active.should_roll(&self.config, segment_ms, bytes, max_timestamp, last_offset, now);
         if !rolls.map_err(|error| self.refused(error))? {
+            self.write_missing_snapshot().map_err(|error| self.refused(error))?;
             return Ok(false);
         }
         self.roll_active(now).map_err(|error| self.refused(error))?;

@@ -11,6 +11,7 @@ use milena_protocol::types::{Offset, Timestamp};
 use uuid::Uuid;
 
 use super::Log;
+use crate::aside::Shelf;
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
 use crate::error::{DiskError, OffsetOutOfRange, StorageError};
@@ -184,7 +185,7 @@ impl Log {
     }
 
     /// Closes an active segment that is about to leave the disk. On a full disk it needs only empty files: the segment does without the
-    /// end of its indexes, and the producers, whose records have all expired, without a snapshot.
+    /// end of its indexes, and the producers without a snapshot. A tiered log writes that later.
     pub(super) fn roll_expired(&mut self, now: Timestamp) -> Result<(), DiskError> {
         match self.roll_active(now) {
             Err(error) if error.is_full() && !self.is_offline => self.begin_segment(self.log_end_offset, now),
@@ -233,6 +234,38 @@ impl Log {
         }
         self.check_room_for_cut()?;
         self.cutting(|log| log.cut(offset, now, reason)).map(|()| true)
+    }
+
+    /// As [`Log::truncate_to`], for records that no other replica may have: they are [set aside](crate::aside).
+    ///
+    /// # Errors
+    /// Those of the disk. A full one leaves the log as it is.
+    pub fn truncate_keeping(&mut self, offset: Offset, now: Timestamp, reason: Reason) -> Result<bool, StorageError> {
+        if offset >= self.log_end_offset {
+            return self.truncate_to(offset, now, reason);
+        }
+        self.check_online()?;
+        let (dir, partition) = (self.place.dir(), self.topic_partition.clone());
+        let shelf = Shelf { dir: &dir, partition: &partition, now };
+        let kept = self.segments.partition_point(|segment| segment.base_offset() <= offset);
+        if let Some(holding) = self.segments[..kept].last().map(Arc::clone) {
+            self.check_room_for_cut()?;
+            if let Some(found) = holding.find(offset, holding.size())? {
+                let copied = shelf.copy(&holding, std::slice::from_ref(&(found.position..holding.size())));
+                copied.map_err(|error| self.broken_unless_full(error))?;
+            }
+        } else {
+            self.check_room_for_empty_file()?;
+        }
+
+        self.cutting(|log| {
+            for segment in log.segments[kept..].iter().rev().filter(|segment| segment.size() > 0) {
+                shelf.take(segment)?;
+                log.sync_dir()?;
+            }
+            if kept > 0 { log.cut(offset, now, reason) } else { log.restart_at(offset, None, now, reason) }
+        })?;
+        Ok(true)
     }
 
     /// Runs a truncation. Readers can tell that it ran, and an error takes the log offline.

@@ -25,6 +25,10 @@ impl Log {
         tiered_end: Offset,
     ) -> Result<(), StorageError> {
         self.check_online()?;
+        match self.write_missing_snapshot() {
+            Err(error) if error.is_full() => {}
+            written => written.map_err(|error| self.broken(error))?,
+        }
         let or_total = |local, total| if local == -2 { total } else { local };
         let limits = LogConfig {
             retention_ms: or_total(self.config.local_retention_ms, self.config.retention_ms),
@@ -47,6 +51,16 @@ impl Log {
                 Err(error) if error.is_full() && !self.is_offline => {}
                 rolled => rolled.map_err(|error| self.broken(error))?,
             }
+        }
+        Ok(())
+    }
+
+    /// Writes the producer snapshot for which a full disk had no room when it closed a segment. Local retention removes that segment,
+    /// and after a crash the log would then take a producer's retry for a new batch.
+    pub(super) fn write_missing_snapshot(&mut self) -> Result<(), DiskError> {
+        let is_at_start = self.active().base_offset() == self.log_end_offset;
+        if self.config.remote_storage_enable && is_at_start && !self.producers.is_empty() {
+            self.write_snapshot()?;
         }
         Ok(())
     }
