@@ -4,6 +4,7 @@
 //! only sets keys that the user has not set. The outcome is more `KAFKA_*` variables: no file has to be writable.
 
 mod bitnami;
+mod forms;
 mod listeners;
 mod log_dirs;
 mod secrets;
@@ -82,6 +83,10 @@ pub(super) fn run(arguments: Arguments, environment: Vec<(String, String)>) -> E
 fn translate(variables: impl Iterator<Item = (String, String)>, root: &Path) -> Result<Setup, String> {
     let mut setup = Setup::new(variables.collect(), root)?;
     bitnami::read_files(&mut setup)?;
+    forms::rename(&mut setup)?;
+    forms::unescape(&mut setup)?;
+    forms::check(&setup)?;
+    bitnami::find_copied_files(&mut setup)?;
     wurstmeister::run_commands(&mut setup)?;
     wurstmeister::host_and_port(&mut setup);
     listeners::complete(&mut setup);
@@ -110,6 +115,13 @@ fn replicate_internal_topics(setup: &mut Setup) {
                 setup.set(factor, "3");
                 setup.set_default(min_isr, "2");
             }
+        }
+    }
+    // Kafka's default, which the file of bitnami's image does not have.
+    for (factor, min_isr) in STATE_TOPICS {
+        let has_three = setup.key(factor).and_then(|factor| factor.parse::<i16>().ok()) >= Some(3);
+        if has_three && setup.file.is_none() && !setup.is_for_bitnami() {
+            setup.set_default(min_isr, "2");
         }
     }
     if let Some(factor) =
@@ -159,5 +171,7 @@ fn storage(setup: &Setup, words: &[String]) -> Result<ExitStatus, String> {
     run().map_err(|error| format!("cannot run milena storage: {error}"))
 }
 
+#[cfg(test)]
+mod originals_tests;
 #[cfg(test)]
 mod tests;

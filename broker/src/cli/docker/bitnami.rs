@@ -7,7 +7,7 @@ use milena_metadata::scram::ScramMechanism;
 use super::{listeners, setup::Setup};
 use crate::{
     cli::provision::User,
-    config::{broker_keys::broker_key, environment},
+    config::{broker_keys::broker_key, environment, given},
 };
 
 /// Where users mount certificates and JAAS files.
@@ -40,6 +40,28 @@ pub(super) fn read_files(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
+/// That image copies its mounted folder into Kafka's, so a path may name the copy of a file.
+pub(super) fn find_copied_files(setup: &mut Setup) -> Result<(), String> {
+    let [mounted, copy] = CONFIG_DIRS;
+    let original = |path: &str| -> Result<Option<String>, String> {
+        let Some(original) = path.strip_prefix(copy).map(|below| format!("{mounted}{below}")) else { return Ok(None) };
+        Ok((setup.find(path)?.is_none() && setup.find(&original)?.is_some()).then_some(original))
+    };
+    let mut moved = Vec::new();
+    for (key, value) in given(&setup.sources()).map_err(|error| error.to_string())? {
+        moved.extend(original(value.trim())?.map(|path| (key, path)));
+    }
+    let jaas_file = named_jaas_file(setup).map(original).transpose()?.flatten();
+
+    for (key, path) in moved {
+        setup.set(&key, &path);
+    }
+    if jaas_file.is_some() {
+        name_jaas_file(setup, jaas_file.as_deref());
+    }
+    Ok(())
+}
+
 /// Takes `kafka.keystore.*` and `kafka.truststore.*` from the folder `certs`.
 pub(super) fn certificates(setup: &mut Setup) -> Result<(), String> {
     let secured = listeners::with(setup, "SSL");
@@ -49,8 +71,8 @@ pub(super) fn certificates(setup: &mut Setup) -> Result<(), String> {
     let kind =
         setup.variable("KAFKA_TLS_TYPE").or(setup.variable("KAFKA_CFG_TLS_TYPE")).unwrap_or("JKS").to_uppercase();
     let store = |name: &str| mounted(setup, &format!("certs/kafka.{name}.{}", kind.to_lowercase()));
-    let keystore = store("keystore");
-    let truststore = setup.variable("KAFKA_TLS_TRUSTSTORE_FILE").map(str::to_owned).or_else(|| store("truststore"));
+    let keystore = store("keystore")?;
+    let truststore = setup.variable("KAFKA_TLS_TRUSTSTORE_FILE").map(str::to_owned).or(store("truststore")?);
     let password = setup.variable("KAFKA_CERTIFICATE_PASSWORD").map(str::to_owned);
     let client_auth = setup.variable("KAFKA_TLS_CLIENT_AUTH").or(keystore.is_some().then_some("required"));
     let mut keys = vec![("ssl.client.auth", client_auth.map(str::to_owned)), ("ssl.key.password", password.clone())];
@@ -87,13 +109,28 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     if secured.is_empty() {
         return Ok(());
     }
-    let has_jaas_file = name_the_jaas_file(setup);
-    // The image's default user must not appear beside users that were configured in Kafka's way.
-    let has_own_users = has_jaas_file || setup.has_key_ending("sasl.jaas.config");
-    if !setup.is_for_bitnami() || has_own_users && setup.variable(CLIENTS.0).is_none() {
+    let has_jaas_file = choose_jaas_file(setup)?;
+    if setup.file_of_bitnami().is_some() {
+        if setup.variable(CLIENTS.0).or(setup.variable(CLIENTS.1)).is_some() {
+            setup
+                .extras
+                .warnings
+                .push(format!("{} has no effect beside a server.properties, as in bitnami's image", CLIENTS.0));
+        }
         return Ok(());
     }
-    setup.set_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    if !setup.is_for_bitnami() {
+        return Ok(());
+    }
+    // The image's default user must not appear beside users that were configured in Kafka's way.
+    let has_own_users = has_jaas_file || setup.has_key_ending("sasl.jaas.config");
+    let has_only_own_users = has_own_users && setup.variable(CLIENTS.0).is_none();
+    if has_jaas_file || !has_only_own_users {
+        setup.set_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    }
+    if has_only_own_users {
+        return Ok(());
+    }
     complete_broker_login(setup, &secured)?;
     for listener in secured {
         let is_named = |key: &str| setup.list(key).iter().any(|name| name.eq_ignore_ascii_case(&listener));
@@ -127,24 +164,25 @@ pub(super) fn users(setup: &mut Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// If there is only one listener, brokers log in there as the first of `KAFKA_CLIENT_USERS`. If the inter-broker user is
+/// If no listener has the name for brokers, they log in as the first of `KAFKA_CLIENT_USERS`. If the inter-broker user is
 /// also a client, it gets that client's password instead of the default.
 fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), String> {
     if setup.variable(CLIENTS.1).is_none() {
         return Ok(());
     }
     let clients = accounts(setup, CLIENTS)?;
-    let is_unnamed = setup.key("inter.broker.listener.name").or(setup.key("security.inter.broker.protocol")).is_none();
-    if let ([listener], Some(first)) = (secured, clients.first())
-        && is_unnamed
-        && listener != "PLAINTEXT"
-        && setup.list("listeners").len() == 1
-        && setup.key("controller.listener.names").is_none()
-    {
+    let has_name = setup.key("inter.broker.listener.name").is_some();
+    let has_protocol = setup.key("security.inter.broker.protocol").is_some();
+    let is_alone = setup.list("listeners").len() == 1 && setup.key("controller.listener.names").is_none();
+    let only = secured.first().filter(|listener| is_alone && !has_name && !has_protocol && *listener != "PLAINTEXT");
+    if let Some(listener) = only {
         setup.set("inter.broker.listener.name", listener);
-        if setup.variable(BROKER.1).is_none() {
-            setup.variables.entry(BROKER.0.to_owned()).or_insert_with(|| first.name.clone());
-        }
+    }
+    if let Some(first) = clients.first()
+        && (only.is_some() || (has_protocol && !has_name))
+        && setup.variable(BROKER.1).is_none()
+    {
+        setup.variables.insert(BROKER.0.to_owned(), first.name.clone());
     }
     let name = setup.variable(BROKER.0).unwrap_or(BROKER.2);
     if let Some(client) = clients.iter().find(|client| client.name == name)
@@ -155,15 +193,41 @@ fn complete_broker_login(setup: &mut Setup, secured: &[String]) -> Result<(), St
     Ok(())
 }
 
-/// Adds a mounted `kafka_jaas.conf` to `KAFKA_OPTS`. Returns whether these name a JAAS file.
-fn name_the_jaas_file(setup: &mut Setup) -> bool {
-    let options = setup.variable("KAFKA_OPTS").unwrap_or_default();
-    if options.contains(JAAS_OPTION) {
-        return true;
+/// Puts the JAAS file that the original image would read into `KAFKA_OPTS`. Returns whether there is one.
+fn choose_jaas_file(setup: &mut Setup) -> Result<bool, String> {
+    let named = named_jaas_file(setup).map(str::to_owned);
+    let is_of_bitnami = setup.is_for_bitnami() || setup.file_of_bitnami().is_some();
+    if named.is_some() && !is_of_bitnami {
+        return Ok(true);
     }
-    let Some(file) = mounted(setup, "kafka_jaas.conf") else { return false };
-    setup.variables.insert("KAFKA_OPTS".to_owned(), format!("{options} {JAAS_OPTION}={file}"));
-    true
+    if let Some(file) = mounted(setup, "kafka_jaas.conf")? {
+        name_jaas_file(setup, Some(&file));
+        return Ok(true);
+    }
+    match named {
+        // That image writes the text of each listener, so Kafka never opens the file. A forgotten mount gives no default password.
+        Some(file) if setup.variable(CLIENTS.1).is_some() && setup.find(&file)?.is_none() => {
+            setup
+                .extras
+                .warnings
+                .push(format!("KAFKA_OPTS names {file}, which does not exist. The users are {}", CLIENTS.0));
+            name_jaas_file(setup, None);
+            Ok(false)
+        }
+        named => Ok(named.is_some()),
+    }
+}
+
+pub(super) fn named_jaas_file(setup: &Setup) -> Option<&str> {
+    let mut words = setup.variable("KAFKA_OPTS")?.split_whitespace();
+    Some(words.rfind(|word| word.contains(JAAS_OPTION))?.rsplit('=').next()?.trim_matches(['"', '\'']))
+}
+
+fn name_jaas_file(setup: &mut Setup, file: Option<&str>) {
+    let words = setup.variable("KAFKA_OPTS").unwrap_or_default().split_whitespace();
+    let others = words.filter(|word| !word.contains(JAAS_OPTION)).map(str::to_owned);
+    let options: Vec<String> = others.chain(file.map(|file| format!("{JAAS_OPTION}={file}"))).collect();
+    setup.variables.insert("KAFKA_OPTS".to_owned(), options.join(" "));
 }
 
 fn accounts(setup: &mut Setup, account: Account) -> Result<Vec<User>, String> {
@@ -198,6 +262,11 @@ fn of_listener(listener: &str, key: &str) -> String {
     format!("listener.name.{listener}.{key}").to_lowercase()
 }
 
-fn mounted(setup: &Setup, file: &str) -> Option<String> {
-    CONFIG_DIRS.iter().map(|dir| format!("{dir}/{file}")).find(|file| setup.path(file).is_file())
+fn mounted(setup: &Setup, file: &str) -> Result<Option<String>, String> {
+    for path in CONFIG_DIRS.map(|dir| format!("{dir}/{file}")) {
+        if setup.find(&path)?.is_some() {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
 }

@@ -10,7 +10,11 @@ pub(super) fn complete(setup: &mut Setup) {
         && setup.key_of_variables("listeners").or(setup.key("controller.listener.names")).is_none();
     if replaces_file || setup.key("listeners").is_none() {
         let advertised = setup.list("advertised.listeners");
-        if !advertised.is_empty() {
+        // bitnami's image keeps port 9092, whatever it advertises.
+        let keeps_port = setup.is_for_bitnami() && matches!(&*advertised, [only] if only.starts_with("PLAINTEXT://"));
+        if keeps_port {
+            setup.set_default("listeners", "PLAINTEXT://:9092");
+        } else if !advertised.is_empty() {
             let listeners: Vec<String> = advertised.into_iter().map(on_all_interfaces).collect();
             setup.set("listeners", &listeners.join(","));
         } else if setup.file.is_none() {

@@ -23,7 +23,7 @@ const VOLUMES: [(&str, &str); 5] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
 ];
 
-const REMEDY: &str = "Set KAFKA_LOG_DIRS to the directory of this node";
+pub(super) const REMEDY: &str = "Set KAFKA_LOG_DIRS to the directory of this node";
 
 /// The cluster id that Apache's image falls back to.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -38,6 +38,9 @@ pub(super) fn choose(setup: &mut Setup) -> Result<(), String> {
     let is_ours = |dir: &String| Formatted::read(setup, dir).is_some_and(|found| found.kind != Kind::OfKafka);
     let found = if usual.as_ref().is_some_and(is_ours) { None } else { search(setup, usual.is_none())? };
     if let Some(dir) = found.or(usual) {
+        if let Some(named) = setup.key_of_variables("log.dirs").filter(|named| *named != dir) {
+            setup.extras.warnings.push(format!("The log dir is {dir}, which has this node's data, and not {named}"));
+        }
         setup.set("log.dirs", &dir);
     }
     Ok(())
@@ -84,7 +87,8 @@ fn formatted(setup: &Setup) -> Vec<Formatted> {
 }
 
 fn is_formatted(setup: &Setup, dir: &str) -> bool {
-    setup.path(dir).join("meta.properties").exists()
+    // A directory that cannot be read may have data. The start then says why it cannot use it.
+    Formatted::read(setup, dir).is_some()
 }
 
 /// The log dir of a node that began on Milena. `None` stands for the configured ones.
@@ -106,13 +110,19 @@ fn on_a_volume(setup: &Setup) -> Option<String> {
         let name = setup.key("broker.id").filter(|id| *id != "-1").or(setup.variable("HOSTNAME"));
         return Some(format!("/kafka/kafka-logs-{}", name.unwrap_or_default()));
     }
-    VOLUMES.iter().find(|(point, _)| is_mounted(point)).map(|(_, dir)| (*dir).to_owned())
+    let of_host = format!("/kafka/kafka-logs-{}", setup.variable("HOSTNAME").unwrap_or_default());
+    let known = VOLUMES.iter().find(|(point, _)| is_mounted(point)).map(|(_, dir)| (*dir).to_owned());
+    known.or_else(|| is_mounted(&of_host).then_some(of_host))
+}
+
+/// The log dirs of the images, beside those in `/kafka`.
+pub(super) fn places() -> BTreeSet<&'static str> {
+    VOLUMES.iter().map(|(_, dir)| *dir).chain([DEFAULT]).collect()
 }
 
 /// The one place of an image that has data. With `is_configured`, the user has named new log dirs, and data elsewhere is refused.
 fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> {
-    let places: BTreeSet<&str> = VOLUMES.iter().map(|(_, dir)| *dir).chain([DEFAULT]).collect();
-    let mut found: Vec<Formatted> = places.into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
+    let mut found: Vec<Formatted> = places().into_iter().filter_map(|dir| Formatted::read(setup, dir)).collect();
     found.extend(of_wurstmeister(setup)?);
     found.retain(|found| !is_configured || found.kind != Kind::Other);
 
@@ -129,14 +139,13 @@ fn search(setup: &Setup, is_configured: bool) -> Result<Option<String>, String> 
 /// The directories in `/kafka` that may be this node's. That image names them by the host, which changes with the container.
 fn of_wurstmeister(setup: &Setup) -> Result<Vec<Formatted>, String> {
     let entries = match fs::read_dir(setup.path("/kafka")) {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            return Err(format!(
-                "Cannot look for data in /kafka: {error}. Run the container as the owner of that volume"
-            ));
-        }
-        entries => entries.into_iter().flatten().flatten(),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries.and_then(Iterator::collect),
     };
-    let names: BTreeSet<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let entries: Vec<fs::DirEntry> = entries.map_err(|error| {
+        format!("Cannot look for data in /kafka: {error}. Run the container as the owner of that volume")
+    })?;
+    let names: BTreeSet<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     let dirs = names.iter().filter(|name| name.starts_with("kafka-logs-")).map(|name| format!("/kafka/{name}"));
     // Other nodes of Milena may share the volume.
     let mut found: Vec<Formatted> =

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -12,11 +13,24 @@ use crate::{
 };
 
 /// Where the images take a properties file from. The first one that has content counts.
-const FILES: [&str; 4] = [
-    "/etc/kafka/kafka.properties",
-    "/mnt/shared/config/server.properties",
-    "/bitnami/kafka/config/server.properties",
-    "/opt/kafka/config/server.properties",
+const FILES: [&str; 4] =
+    ["/etc/kafka/kafka.properties", "/mnt/shared/config/server.properties", OF_BITNAMI, IN_KAFKAS_FOLDER];
+const OF_BITNAMI: &str = "/bitnami/kafka/config/server.properties";
+/// `/opt/bitnami/kafka` is a link to that folder.
+const IN_KAFKAS_FOLDER: &str = "/opt/kafka/config/server.properties";
+/// Apache's image reads it if nothing else sets a key.
+const DEFAULT_OF_APACHE: &str = "/etc/kafka/docker/server.properties";
+
+/// Every set-up for bitnami's image that uses `KAFKA_CFG_*` has one of these keys in that form.
+const TELLING_KEYS: [&str; 8] = [
+    "advertised.listeners",
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "listeners",
+    "node.id",
+    "process.roles",
+    "zookeeper.connect",
 ];
 
 /// No `Debug`: it holds passwords.
@@ -26,19 +40,41 @@ pub(super) struct Setup {
     pub(super) extras: Extras,
     of_file: BTreeMap<String, String>,
     root: PathBuf,
+    is_for_bitnami: bool,
 }
 
 impl Setup {
     pub(super) fn new(variables: BTreeMap<String, String>, root: &Path) -> Result<Self, String> {
+        let (is_for_bitnami, extras) = (is_for_bitnami(&variables), Extras::default());
         let mut setup =
-            Self { variables, file: None, extras: Extras::default(), of_file: BTreeMap::new(), root: root.into() };
-        let has_content = |file: &PathBuf| fs::metadata(file).is_ok_and(|file| file.len() > 0);
-        setup.file = FILES.iter().map(|file| setup.path(file)).find(has_content);
+            Self { variables, file: None, extras, of_file: BTreeMap::new(), root: root.into(), is_for_bitnami };
+        for file in FILES {
+            if setup.file.is_none() && setup.has_content(file)? {
+                setup.file = Some(setup.path(file));
+            }
+        }
+        setup.refuse_unread_places()?;
         if setup.file.is_some() {
             let alone = Sources { file: setup.file.clone(), ..Sources::default() };
             setup.of_file = given(&alone).map_err(|error| error.to_string())?;
         }
         Ok(setup)
+    }
+
+    /// The node would otherwise start with the open defaults.
+    fn refuse_unread_places(&self) -> Result<(), String> {
+        let refusal = |place: &str, instead: &str| Err(format!("Milena does not read {place}. Mount it as {instead}"));
+        let usual = "/bitnami/kafka/config";
+        if let Some(dir) = self.variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| Path::new(dir) != Path::new(usual)) {
+            return refusal(&format!("the folder {dir} of KAFKA_MOUNTED_CONF_DIR"), usual);
+        }
+        if self.find("/opt/bitnami/kafka/conf")?.is_some() {
+            return refusal("/opt/bitnami/kafka/conf", usual);
+        }
+        if self.sources().is_empty() && self.has_content(DEFAULT_OF_APACHE)? {
+            return refusal(DEFAULT_OF_APACHE, FILES[1]);
+        }
+        Ok(())
     }
 
     /// What the broker starts with.
@@ -59,6 +95,17 @@ impl Setup {
     pub(super) fn key_of_variables(&self, key: &str) -> Option<&str> {
         let variables = self.variables.iter().filter(|(name, value)| sets(name, value, key));
         variables.max_by_key(|(name, _)| environment::is_of_bitnami(name)).map(|(_, value)| value.as_str())
+    }
+
+    /// The value that the file gives a key.
+    pub(super) fn key_of_file(&self, key: &str) -> Option<&str> {
+        self.of_file.get(key).map(|value| value.trim())
+    }
+
+    /// The file, if bitnami's image would take it and skip all variables.
+    pub(super) fn file_of_bitnami(&self) -> Option<&Path> {
+        let is_at = |place: &str| self.file == Some(self.path(place));
+        self.file.as_deref().filter(|_| is_at(OF_BITNAMI) || (is_at(IN_KAFKAS_FOLDER) && self.is_for_bitnami()))
     }
 
     /// The value that a variable or the file gives a key, unless it is empty.
@@ -95,9 +142,24 @@ impl Setup {
         self.variables.retain(|name, value| !sets(name, value, key));
     }
 
-    /// Whether a variable has a name that only bitnami's image knows.
+    /// Whether the user's variables were written for bitnami's image.
     pub(super) fn is_for_bitnami(&self) -> bool {
-        self.variables.keys().any(|name| environment::is_of_bitnami(name))
+        self.is_for_bitnami
+    }
+
+    /// About a file of the container. Only "no such file" means that there is none.
+    pub(super) fn find(&self, file: &str) -> Result<Option<fs::Metadata>, String> {
+        match fs::metadata(self.path(file)) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(format!(
+                "Cannot look for {file}: {error}. Run the container as the owner of that folder, with user: in a compose file"
+            )),
+            found => found.map(Some).map_err(|error| format!("Cannot look for {file}: {error}")),
+        }
+    }
+
+    fn has_content(&self, file: &str) -> Result<bool, String> {
+        Ok(self.find(file)?.is_some_and(|file| file.len() > 0))
     }
 
     /// Where a file of the container is. Tests have a root of their own.
@@ -119,6 +181,16 @@ impl Setup {
         };
         self.read("/proc/self/mountinfo").unwrap_or_default().lines().filter_map(mount).collect()
     }
+}
+
+/// One stray `KAFKA_CFG_*` among those of another image does not count.
+fn is_for_bitnami(variables: &BTreeMap<String, String>) -> bool {
+    let is_telling = |key: &String| TELLING_KEYS.contains(&key.as_str());
+    let keys = variables.iter().map(|(name, value)| (environment::is_of_bitnami(name), environment::key(name, value)));
+    let (own, others): (Vec<_>, Vec<_>) = keys.partition(|(is_of_bitnami, _)| *is_of_bitnami);
+    variables.contains_key("ALLOW_PLAINTEXT_LISTENER")
+        || own.iter().any(|(_, key)| key.as_ref().is_none_or(is_telling))
+        || !(own.is_empty() || others.iter().any(|(_, key)| key.as_ref().is_some_and(is_telling)))
 }
 
 fn sets(name: &str, value: &str, key: &str) -> bool {

@@ -206,8 +206,9 @@ fn bitnamis_users_become_jaas_text_and_scram_users() {
 fn bitnamis_default_user_is_not_added_to_other_users() {
     for variables in [
         "KAFKA_LISTENERS=SASL_SSL://:1",
+        "KAFKA_LISTENERS=SASL_SSL://:1 & KAFKA_CFG_NUM_PARTITIONS=2",
         "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_OPTS=-Djava.security.auth.login.config=/jaas",
-        "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_LISTENER_NAME_SASL__SSL_SCRAM-SHA-256_SASL_JAAS_CONFIG=x",
+        "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_CFG_LISTENER_NAME_SASL_SSL_SCRAM-SHA-256_SASL_JAAS_CONFIG=x",
     ] {
         let setup = check(variables, &[], &["listener.name.sasl_ssl.plain.sasl.jaas.config="]);
         assert!(setup.extras.scram_users.is_empty());
@@ -226,7 +227,7 @@ fn bitnamis_default_password_replaces_no_configured_one() {
             "KAFKA_CFG_LISTENERS=SASL_SSL://:1 & KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256 & \
              KAFKA_CLIENT_PASSWORDS=x & {more}"
         );
-        let setup = check(&variables, &[], &["inter.broker.listener.name=SASL_SSL"]);
+        let setup = check(&variables, &[("jaas", "")], &["inter.broker.listener.name=SASL_SSL"]);
         assert!(!setup.key("listener.name.sasl_ssl.plain.sasl.jaas.config").unwrap_or_default().contains("bitnami"));
         assert!(setup.extras.scram_users.iter().all(|(_, user)| user.password == "x"), "{more}");
     }
@@ -242,4 +243,62 @@ fn transactions_and_share_groups_get_as_many_replicas_as_offsets() {
     );
     let both = format!("{offsets} & KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=1");
     check(&both, &[], &["transaction.state.log.replication.factor=1"]);
+}
+
+#[test]
+fn three_replicas_of_transactions_need_two_in_sync() {
+    check("KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3", &[], &["transaction.state.log.min.isr=2"]);
+}
+
+/// The node started with the open defaults. A link to itself gives an error also to root.
+#[test]
+fn a_folder_that_cannot_be_entered_is_not_empty() {
+    for folder in
+        ["bitnami/kafka/config", "bitnami/kafka/config/certs", "opt/bitnami/kafka/config", "mnt/shared", "kafka"]
+    {
+        let root = tempfile::tempdir().unwrap();
+        let link = root.path().join(folder);
+        fs::create_dir_all(link.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&link, &link).unwrap();
+        let variables = property("KAFKA_CFG_LISTENERS=SASL_SSL://:1").into_iter();
+        let refusal = translate(variables, root.path()).err().expect(folder);
+        assert!(refusal.contains("Cannot look for") && refusal.contains(folder), "{refusal}");
+    }
+}
+
+#[test]
+fn values_have_the_escapes_of_a_properties_file() {
+    let variables = "KAFKA_SASL_JAAS_CONFIG=M required \\\n  a=\"ü\"\n b=c;\n & KAFKA_SSL_KEYSTORE_KEY=a\\nb & \
+                     KAFKA_SSL_PRINCIPAL_MAPPING_RULES=\\\\w & KAFKA_LOG_DIRS=/a\\b";
+    let expected = [
+        "sasl.jaas.config=M required a=\"ü\"\n b=c;",
+        "ssl.keystore.key=a\nb",
+        "ssl.principal.mapping.rules=\\w",
+        "log.dirs=/a\\b",
+    ];
+    check(variables, &[], &expected);
+}
+
+#[test]
+fn bitnamis_older_name_moves_no_node_that_has_run() {
+    let (variables, of_kafka) = ("KAFKA_CFG_NODE_ID=1 & KAFKA_LOGS_DIRS=/data", ("data/meta.properties", OF_ZOOKEEPER));
+    check(variables, &[of_kafka], &["log.dirs=/data"]);
+    let metadata = ("var/lib/kafka/data/milena-metadata/starts", "");
+    check_refused(variables, &[of_kafka, FORMATTED, metadata], "/var/lib/kafka/data has this node's data");
+}
+
+#[test]
+fn a_path_may_name_bitnamis_copy_of_a_mounted_file() {
+    let variables = "KAFKA_CFG_NODE_ID=1 & KAFKA_CFG_SSL_KEYSTORE_LOCATION=/opt/bitnami/kafka/config/k & \
+                     KAFKA_OPTS=-Da=b -Djava.security.auth.login.config=/opt/bitnami/kafka/config/j";
+    let expected = [
+        "ssl.keystore.location=/bitnami/kafka/config/k",
+        "KAFKA_OPTS=-Da=b -Djava.security.auth.login.config=/bitnami/kafka/config/j",
+    ];
+    check(variables, &[("bitnami/kafka/config/k", ""), ("bitnami/kafka/config/j", "")], &expected);
+}
+
+#[test]
+fn new_data_goes_to_the_mounted_directory_of_the_host() {
+    check("HOSTNAME=h", &[(MOUNTS, "1 2 8:1 /volume /kafka/kafka-logs-h rw")], &["log.dirs=/kafka/kafka-logs-h"]);
 }

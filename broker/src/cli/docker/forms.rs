@@ -1,0 +1,136 @@
+//! The forms of a variable, and what the original images make of each.
+//!
+//! bitnami's image reads `KAFKA_CFG_X`, a few `KAFKA_X`, and no variable at all beside its file. The others read only `KAFKA_X`.
+//! Milena reads both. So it refuses a variable that had no effect before and would now let clients in or remove records.
+
+use milena_controller::METADATA_DIRECTORY;
+
+use super::{log_dirs, setup::Setup};
+use crate::config::{environment, properties};
+
+const CFG: &str = "KAFKA_CFG_";
+
+/// Older names of bitnami's, and the variables that they replace.
+const OLDER_NAMES: [(&str, &str); 6] = [
+    ("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"),
+    ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS"),
+    ("KAFKA_LOGS_DIRS", "KAFKA_CFG_LOG_DIRS"),
+    ("KAFKA_MAX_MESSAGE_BYTES", "KAFKA_CFG_MESSAGE_MAX_BYTES"),
+    ("KAFKA_SEGMENT_BYTES", "KAFKA_CFG_LOG_SEGMENT_BYTES"),
+    ("KAFKA_ZOOKEEPER_CONNECT_TIMEOUT_MS", "KAFKA_CFG_ZOOKEEPER_CONNECTION_TIMEOUT_MS"),
+];
+
+/// The keys among those that [`is_delicate`] for which bitnami's image also reads `KAFKA_X`.
+const READ_IN_BOTH_FORMS: [&str; 5] =
+    ["listeners", "listener.security.protocol.map", "log.dirs", "log.retention.bytes", "log.retention.hours"];
+
+/// Whether a key decides who gets in, where the records are, or how long they stay.
+fn is_delicate(key: &str) -> bool {
+    const ENDINGS: [&str; 8] = [
+        "allow.everyone.if.no.acl.found",
+        "authorizer.class.name",
+        "cleanup.policy",
+        "principal.mapping.rules",
+        "principal.to.local.rules",
+        "sasl.jaas.config",
+        "ssl.client.auth",
+        "super.users",
+    ];
+    let is_retention = ["ms", "minutes", "hours"].iter().any(|unit| key.strip_prefix("log.retention.") == Some(unit));
+    is_retention
+        || READ_IN_BOTH_FORMS.contains(&key)
+        || key == "metadata.log.dir"
+        || key.contains("ssl.truststore.")
+        || ENDINGS.iter().any(|ending| key.ends_with(ending))
+}
+
+/// Gives bitnami's older names today's.
+pub(super) fn rename(setup: &mut Setup) -> Result<(), String> {
+    if !setup.is_for_bitnami() {
+        return Ok(());
+    }
+    for (older, name) in OLDER_NAMES {
+        let Some(value) = setup.variable(older).map(str::to_owned) else { continue };
+        if name == "KAFKA_CFG_LOG_DIRS" && setup.variable("KAFKA_LOG_DIRS").is_none() {
+            check_leaves_no_data(setup, older, &value)?;
+        }
+        setup.variables.remove(older);
+        setup.variables.insert(name.to_owned(), value);
+    }
+    Ok(())
+}
+
+/// Release 0.6.0 did not know the older name, and has kept the node's data elsewhere.
+fn check_leaves_no_data(setup: &Setup, name: &str, dirs: &str) -> Result<(), String> {
+    let earlier = log_dirs::places().into_iter().chain(setup.list("log.dirs"));
+    for place in earlier.filter(|place| !dirs.split(',').any(|dir| dir.trim() == *place)) {
+        if setup.find(&format!("{place}/{METADATA_DIRECTORY}"))?.is_some() {
+            return Err(format!("{place} has this node's data, and {name} names {dirs}. {}", log_dirs::REMEDY));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the values as a properties file would: the images write them into one.
+pub(super) fn unescape(setup: &mut Setup) -> Result<(), String> {
+    for (name, value) in setup.variables.iter_mut().filter(|(_, value)| value.contains('\\')) {
+        // A node of release 0.6.0 has its data under the name as it is written.
+        if environment::key(name, value).is_none_or(|key| key.ends_with("log.dirs") || key.ends_with("log.dir")) {
+            continue;
+        }
+        // A line end without a backslash stays in the value. Kafka would lose what follows.
+        let is_continued = |line: &str| (line.len() - line.trim_end_matches('\\').len()) % 2 == 1;
+        let line = |line: &str| format!("{line}{}", if is_continued(line) { "\n" } else { "\\n" });
+        let text = format!("key={}", value.lines().map(line).collect::<String>());
+        let entries = properties::entries(&text.encode_utf16().collect::<Vec<_>>());
+        let entry = entries.map_err(|_| format!("{name} has a malformed \\u. Write \\\\ for a backslash"))?.pop();
+        entry.map_or(String::new(), |entry| entry.value).trim_end_matches('\n').clone_into(value);
+    }
+    Ok(())
+}
+
+/// Refuses a delicate key if the original image would have given it another value.
+pub(super) fn check(setup: &Setup) -> Result<(), String> {
+    let keys =
+        setup.variables.iter().filter_map(|(name, value)| Some((name, environment::key(name, value)?, value.trim())));
+    let keys: Vec<_> = keys.collect();
+    let has_plain_form = keys.iter().any(|(name, ..)| !name.starts_with(CFG));
+
+    for (name, key, value) in keys.iter().filter(|(_, key, _)| is_delicate(key)) {
+        if let Some(file) = setup.file_of_bitnami() {
+            if setup.key_of_file(key).unwrap_or_default() == *value {
+                continue;
+            }
+            return Err(format!(
+                "{name} differs from {key} in {}. bitnami's image follows only that file. Remove the variable, or change the file",
+                file.display()
+            ));
+        }
+
+        if let Some((other, _, others)) = keys.iter().find(|(other, it, _)| other != name && it == key) {
+            if others == value {
+                continue;
+            }
+            return Err(format!(
+                "{name} and {other} give {key} different values, and the images follow different ones. Remove one"
+            ));
+        }
+
+        let rest = name.strip_prefix(CFG).or(name.strip_prefix("KAFKA_")).unwrap_or(name);
+        let (was_ignored, image, meant) = if setup.is_for_bitnami() {
+            (!name.starts_with(CFG) && !READ_IN_BOTH_FORMS.contains(&&**key), "bitnami's image ignores", CFG)
+        } else {
+            (name.starts_with(CFG) && has_plain_form, "the images other than bitnami's ignore", "KAFKA_")
+        };
+        // The search for data decides about the log dirs.
+        if was_ignored && key != "log.dirs" && !is_harmless(key, value) {
+            return Err(format!("{name} sets {key} in a form that {image}. Remove it, or write {meant}{rest}"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a value lets no client in and removes no record.
+fn is_harmless(key: &str, value: &str) -> bool {
+    matches!(value, "" | "-1" | "false" | "required") || key == "authorizer.class.name"
+}
