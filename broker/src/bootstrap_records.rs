@@ -19,20 +19,20 @@ pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<R
         |error: &dyn std::fmt::Display| io::Error::other(format!("cannot read {}: {error}", path.display()));
     match disk.read(&path) {
         Ok(bytes) => decode_all(&bytes).map_err(|error| unreadable(&error)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(users_of_kafka(disk, metadata_log_dir)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => users_of_kafka(disk, metadata_log_dir),
         Err(error) => Err(unreadable(&error)),
     }
 }
 
-fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> Vec<Record> {
-    let has = |name: &str| disk.metadata(&metadata_log_dir.join(name)).is_ok();
-    if !has(kraft::BOOTSTRAP) || has(kraft::DIRECTORY) {
-        return Vec::new();
+fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {
+    let has = |name: &str| disk.exists(&metadata_log_dir.join(name));
+    if !has(kraft::BOOTSTRAP)? || has(kraft::DIRECTORY)? {
+        return Ok(Vec::new());
     }
     let log = kraft::read(disk, metadata_log_dir);
     let log = log.inspect_err(|error| tracing::warn!("The users in {} are ignored: {error}", kraft::BOOTSTRAP));
     let records = log.into_iter().flat_map(|log| log.image.records());
-    records.filter(|record| matches!(record, Record::UserScramCredential(_))).collect()
+    Ok(records.filter(|record| matches!(record, Record::UserScramCredential(_))).collect())
 }
 
 /// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written

@@ -247,7 +247,11 @@ fn is_storage(arguments: &[OsString]) -> bool {
 fn fail(message: &str) -> ExitCode {
     use std::io::Write as _;
     let line = message.split('\n').map(str::trim).collect::<Vec<_>>().join(" ");
-    let _ = writeln!(std::io::stderr(), "{line}");
+    // EACCES does not say which user was refused.
+    let user = line
+        .contains("(os error 13)")
+        .then(|| format!(". Milena runs as user {}", rustix::process::geteuid().as_raw()));
+    let _ = writeln!(std::io::stderr(), "{line}{}", user.unwrap_or_default());
     ExitCode::FAILURE
 }
 

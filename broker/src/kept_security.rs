@@ -20,18 +20,22 @@ const LOGGER: &str = "kafka.server.DynamicBrokerConfig";
 
 type Keys = BTreeMap<String, String>;
 
-/// Puts the copy in force. The node's file alone counts if the copy cannot be read.
-pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) {
-    let Some(path) = path(config) else { return };
-    match read(disk, &path) {
-        Ok(kept) if kept.is_empty() => {}
-        Ok(kept) => {
-            let names = kept.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-            tracing::info!(target: LOGGER, "Starting with the dynamic configs in {}: {names}", path.display());
-            config.begin_with(&kept);
-        }
-        Err(error) => tracing::warn!(target: LOGGER, "Cannot read {}: {error}", path.display()),
+/// Puts the copy in force.
+///
+/// # Errors
+/// It cannot be read. It may withdraw an authority that the node's file still trusts, so the file does not stand in for it.
+pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
+    let Some(path) = path(config) else { return Ok(()) };
+    let kept = read(disk, &path).map_err(|error| {
+        let remedy = "It has this node's dynamic configs for TLS and SASL. Make it readable, or remove it to begin with those of the file";
+        io::Error::new(error.kind(), format!("cannot read {}: {error}. {remedy}", path.display()))
+    })?;
+    if !kept.is_empty() {
+        let names = kept.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        tracing::info!(target: LOGGER, "Starting with the dynamic configs in {}: {names}", path.display());
+        config.begin_with(&kept);
     }
+    Ok(())
 }
 
 /// Puts the configs in `image` in force, on a node that has no copy yet.

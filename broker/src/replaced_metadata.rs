@@ -25,7 +25,7 @@ type Topics = BTreeMap<String, String>;
 
 /// Notes what a broker knows before its metadata is replaced. An earlier note that is still there has the newer knowledge.
 pub(crate) fn note(disk: &dyn Disk, dir: &Path, image: &MetadataImage) -> io::Result<()> {
-    if is_noted(disk, dir) {
+    if is_noted(disk, dir)? {
         return Ok(());
     }
     let topics = image.topics.iter().filter_map(|topic| Some((topic.name.to_string(), settings(image, &topic.name)?)));
@@ -33,13 +33,13 @@ pub(crate) fn note(disk: &dyn Disk, dir: &Path, image: &MetadataImage) -> io::Re
 }
 
 /// Whether this broker has not registered since its metadata was replaced.
-pub(crate) fn is_noted(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.metadata(&dir.join(REPLACED)).is_ok()
+pub(crate) fn is_noted(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    disk.exists(&dir.join(REPLACED))
 }
 
 /// Whether retention is paused on this broker, or may be at its next start.
 pub(crate) fn protects_records(disk: &dyn Disk, dir: &Path) -> bool {
-    is_noted(disk, dir) || read(disk, &dir.join(PAUSED)).is_ok_and(|topics| !topics.is_empty())
+    is_noted(disk, dir).unwrap_or(true) || !read(disk, &dir.join(PAUSED)).is_ok_and(|topics| topics.is_empty())
 }
 
 /// Topics from which no record is removed until their settings change.
@@ -76,7 +76,7 @@ impl Paused {
             // A paused topic may have filled the disk. A line that stays can only pause it again.
             _ = write(disk, &file, &paused);
         }
-        if is_noted(disk, dir) {
+        if is_noted(disk, dir)? {
             disk.remove_file(&note)?;
             disk.sync_dir(dir)?;
         }
@@ -202,7 +202,7 @@ mod tests {
 
         for _ in 0..2 {
             let paused = start("1000");
-            assert!(!is_noted(&disk, dir));
+            assert!(!is_noted(&disk, dir).unwrap());
             assert!(is_paused(&paused, "changed", "1000") && !is_paused(&paused, "same", "1000"));
             assert!(!is_paused(&paused, "changed", "2000"));
         }

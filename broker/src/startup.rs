@@ -40,7 +40,7 @@ use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
 use crate::config::jvm::ONLY_IPV4;
-use crate::config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter};
+use crate::config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, stored_listeners};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
 use crate::fetch::convert::Conversions;
@@ -78,13 +78,13 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if let Some(source) = moving::source_at_start(&config, &*disk) {
+    if let Some(source) = moving::source_at_start(&config, &*disk)? {
         let dir = config.metadata_log_dir.display().to_string();
         Box::pin(moving::adopt(config.clone(), source, &disk, &env))
             .await
             .map_err(|reason| StartError::Adoption { dir, reason })?;
     }
-    Box::pin(moving::await_adoption_by_others(&config, &*disk)).await;
+    Box::pin(moving::await_adoption_by_others(&config, &*disk)).await?;
     let sasl = security::load(&mut config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {
@@ -114,7 +114,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let mut duties = JoinSet::new();
     let opened = Opened { config, disk: Arc::clone(&disk), directories, env, store };
     let joined = opened.join(&of_quorum, presence.as_ref(), &listeners, &mut duties, &stopped).await?;
-    let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir);
+    let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
     let home = Arc::new(Home::new(&disk, &node.config.metadata_log_dir, found.separate_home));
@@ -194,7 +194,7 @@ impl Opened {
                 break (controller, cluster_id, NO_BROKER);
             }
 
-            let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home);
+            let is_replaced = of_quorum.has_lost_log || replaced_metadata::is_noted(&**disk, home)?;
             let previous_epoch = directories.previous_broker_epoch().filter(|_| !is_replaced);
             let registering = register(config, &controller, &cluster_id, &directory_ids, previous_epoch, listeners);
             if let Some(broker_epoch) = unless_contradicted(&controller, registering).await? {
@@ -228,6 +228,12 @@ impl Opened {
         let (is_broker, home) = (config.process_roles.broker, &config.metadata_log_dir);
         let live = Arc::new(LiveConfig::new(&config));
         let image = joined.changes.start();
+        if let Some(reason) = stored_listeners::opened(&config, &image) {
+            return Err(StartError::OtherListeners(reason));
+        }
+        if let Some(warning) = stored_listeners::closed(&config, &image) {
+            tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
+        }
         live.on_image(&image);
         kept_security::update(&*disk, &config, &image);
         // Not earlier: the metadata may name newer stores than the file.
@@ -244,7 +250,7 @@ impl Opened {
             directories.cordon(&live.settings().cordoned_log_dirs);
         }
 
-        let is_replaced = replaced_metadata::is_noted(&*disk, home);
+        let is_replaced = replaced_metadata::is_noted(&*disk, home)?;
         let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, home, &image)?));
         let now = env.clock.now();
         let replicas = {

@@ -21,7 +21,10 @@ use crate::{
     config::{ControllerConfig, VoterAddress},
     joining::{admission, participation::PartError},
     leader_requests::Leader,
-    log::{SET_ASIDE_DIRECTORY, segments::MetadataLogError},
+    log::{
+        SET_ASIDE_DIRECTORY,
+        segments::{MetadataLogError, exists},
+    },
     membership::{
         quorum::QuorumStatus,
         voters::{VoterRefusal, VoterRequest},
@@ -133,7 +136,7 @@ impl Controller {
     ///
     /// [`Controller::image`] is then what this node last knew to be committed; it is complete once a [`Controller::submit`] was answered.
     pub async fn start(mut config: ControllerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Self, StartError> {
-        config.has_lost_log |= disk.metadata(&config.dir.join(SET_ASIDE_DIRECTORY)).is_ok();
+        config.has_lost_log |= exists(&*disk, &config.dir.join(SET_ASIDE_DIRECTORY))?;
         let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
         let starts = Starts::open(&config, Arc::clone(&disk), &env)?;
         if starts.is_refused() {

@@ -108,11 +108,11 @@ impl Recovery {
 
     /// Describes this log for a release, which awaits no broker yet.
     pub fn copy(&self, env: &Env) -> Result<MetadataCopy, RecoveryError> {
-        let has = |name: &str| self.disk.metadata(&self.config.dir.join(METADATA_DIRECTORY).join(name)).is_ok();
+        let has = |name: &str| segments::exists(&*self.disk, &self.config.dir.join(METADATA_DIRECTORY).join(name));
         let members = self.membership.members().voters;
         let me = NodeId { id: self.config.node_id, directory_id: self.config.directory_id };
-        let is_founder = members.contains(&NodeId { directory_id: uuid::Uuid::nil(), ..me }) && !has(JOINED);
-        let is_outdated = has(crate::past::catching_up::FILE)
+        let is_founder = members.contains(&NodeId { directory_id: uuid::Uuid::nil(), ..me }) && !has(JOINED)?;
+        let is_outdated = has(crate::past::catching_up::FILE)?
             || Starts::open(&self.config, Arc::clone(&self.disk), env)?.is_refused();
 
         let notes = self.membership.nodes.iter().map(|(node, member)| (*node, MemberNote::parse(&member.note)));

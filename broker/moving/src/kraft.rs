@@ -91,7 +91,7 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
     };
 
     let bootstrap = metadata_log_dir.join(BOOTSTRAP);
-    if log.image.records().is_empty() && disk.metadata(&bootstrap).is_ok() {
+    if log.image.records().is_empty() && disk.exists(&bootstrap).map_err(ReadError::of_disk(&bootstrap))? {
         let mut replay = Replay::new();
         read_snapshot(disk, &bootstrap, &mut replay)?;
         log.image = replay.finish(log.end_offset, log.epoch)?.image;

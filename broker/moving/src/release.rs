@@ -79,6 +79,13 @@ pub fn check(image: &MetadataImage) -> Findings {
         "These topics may have records only in remote storage, and Kafka cannot read Milena's objects",
         "Start Milena, and copy the old records that you need into other topics. Then set remote.storage.enable=false,remote.log.delete.on.disable=true",
     );
+    if !image.tiers.is_empty() {
+        findings.warnings.push(
+            "The remote store may still have objects of this cluster, and Kafka will not remove them. Remove the folder that has \
+             the cluster's id as its name after the release, or deleted records return when Milena tiers their topic again"
+                .to_owned(),
+        );
+    }
 
     // Kafka 3 took values at which the brokers of Kafka 4 end.
     let oldest = oldest_level(image, false);

@@ -93,6 +93,13 @@ impl ServerConfig {
             Err(error) => tracing::warn!("All listeners begin with the TLS of the file: {error}"),
         }
     }
+
+    /// Why [`ServerConfig::begin_with`] would keep the TLS of the file in the place of these dynamic configs.
+    pub(crate) fn check_dynamic_tls(&self, own: &ConfigMap) -> Result<(), String> {
+        let set = overlay(&self.static_config, &ConfigMap::default(), &readable(own));
+        let resolved = self.providers.resolve_dynamic(&set, &self.static_config).map_err(|error| error.to_string())?;
+        self.tls.check_usable(&resolved).map_err(|error| error.to_string())
+    }
 }
 
 fn read(set: &BTreeMap<String, String>) -> Result<BrokerSettings, ConfigError> {

@@ -232,7 +232,7 @@ fn normalize(name: &str) -> String {
     name.trim().to_uppercase()
 }
 
-fn is_wildcard(host: &str) -> bool {
+pub(super) fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 

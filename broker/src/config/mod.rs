@@ -38,6 +38,7 @@ mod server_config;
 mod session;
 mod settings;
 mod shipped;
+pub(crate) mod stored_listeners;
 mod tls;
 mod values;
 mod zookeeper;

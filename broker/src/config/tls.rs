@@ -141,6 +141,14 @@ impl TlsListeners {
         }
     }
 
+    /// Checks that each listener can use these keys.
+    pub(super) fn check_usable(&self, set: &Keys) -> Result<(), ConfigError> {
+        self.0.iter().try_for_each(|(name, listener)| {
+            let configs = listener.settings(name, set).and_then(|settings| Configs::load(&settings));
+            configs.map(drop).map_err(|error| refused(name, &error))
+        })
+    }
+
     /// Takes over the keys in force.
     pub(super) fn reconfigure(&self, set: &Keys) {
         for (name, listener) in &self.0 {

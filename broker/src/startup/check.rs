@@ -10,13 +10,19 @@ use uuid::Uuid;
 
 use super::{StartError, log_dirs, moving, security, warn_of_missing_brokers};
 use crate::config::ServerConfig;
+use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
 pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     check_security(config.clone())?;
+    if disk.read_dir(&config.metadata_log_dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+        let dir = config.metadata_log_dir.display();
+        tracing::warn!("The log dirs are not checked, since this user may not read {dir}");
+        return Ok(());
+    }
     moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if moving::source_at_start(&config, &*disk).is_some() {
+    if moving::source_at_start(&config, &*disk)?.is_some() {
         tracing::warn!(
             "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"
         );
@@ -33,7 +39,12 @@ pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
 
 /// The checks of keystores, JAAS texts and the ways to other nodes.
 pub(crate) fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
-    let sasl = security::load(&mut config, &ReadOnly)?;
+    match kept_security::apply(&ReadOnly, &mut config) {
+        // The broker may run as another user.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => tracing::warn!("{error}"),
+        applied => applied?,
+    }
+    let sasl = security::load_secrets(&config)?;
     security::to_brokers(&config)?;
     let mut controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
     security::of_controller(&mut controller, &config, &sasl)?;

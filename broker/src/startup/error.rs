@@ -70,6 +70,9 @@ pub enum StartError {
         /// Why, with a remedy.
         reason: milena_controller::moving::Error,
     },
+    /// Dynamic configs have closed a listener of the file.
+    #[error("{0}. {remedy}", remedy = crate::config::stored_listeners::REMEDY)]
+    OtherListeners(String),
     /// A move is unfinished.
     #[error("{0}")]
     Moving(milena_controller::moving::Error),

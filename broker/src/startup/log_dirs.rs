@@ -52,7 +52,7 @@ pub(super) async fn open(
     let mut unusable = Vec::new();
     let paths = config.log_dirs.clone();
     let opened = paths.iter().try_for_each(|path| {
-        match LogDir::open(Arc::clone(disk), Arc::clone(descriptors), path) {
+        match open_readable(disk, Arc::clone(descriptors), path) {
             Ok(dir) => dirs.push(dir),
             Err(error) if may_be_left_out(config, path, &error) => unusable.push((path, error)),
             Err(error) => return Err(StartError::from(error)),
@@ -61,7 +61,7 @@ pub(super) async fn open(
     });
     let open_home = || LogDir::open(Arc::clone(disk), Arc::clone(descriptors), &config.metadata_log_dir);
     let is_home_separate = !config.log_dirs.contains(&config.metadata_log_dir);
-    let has_home = opened.is_ok() && disk.metadata(&config.metadata_log_dir).is_ok();
+    let has_home = opened.is_ok() && disk.exists(&config.metadata_log_dir)?;
     let mut separate_home = (is_home_separate && has_home).then(open_home).transpose()?;
     take_generated_id(config, &dirs);
     let checked = opened
@@ -82,6 +82,7 @@ pub(super) async fn open(
     let meeting = Meeting::find(config, disk, is_formatted).await?;
     let is_alone = !config.is_one_of_several() && meeting.is_none();
     let cluster_id = known.or_else(|| is_alone.then(|| kafka_uuid::encode(random_uuid())));
+    let has_run = disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
     let mut found = Vec::with_capacity(config.log_dirs.len());
     let mut usable = dirs.into_iter().peekable();
     for path in &config.log_dirs {
@@ -89,7 +90,7 @@ pub(super) async fn open(
             found.push(FoundDir { path: path.clone(), dir: None });
             continue;
         };
-        if is_formatted && dir.meta_properties().is_none() {
+        if (is_formatted || has_run) && dir.meta_properties().is_none() {
             tracing::warn!(
                 target: "kafka.log.LogManager",
                 "{} has no meta.properties, and becomes a new log dir. If a disk should be mounted there, stop the broker and mount it",
@@ -142,7 +143,7 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
             tracing::warn!("The log dirs are not checked, since this user may not read {}", path.display());
             return Ok(());
         }
-        match LogDir::open(Arc::clone(disk), Descriptors::new(1, 0), path) {
+        match open_readable(disk, Descriptors::new(1, 0), path) {
             Ok(dir) => dirs.push(dir),
             Err(error) if may_be_left_out(config, path, &error) => {
                 tracing::warn!("The log dir {} will be offline: {error}", path.display());
@@ -158,6 +159,13 @@ pub(super) fn inspect(config: &mut ServerConfig, disk: &Arc<dyn Disk>) -> Result
         tracing::warn!("{error}");
     }
     Ok(())
+}
+
+/// Opens a log dir and lists its partitions, so that one unreadable file costs only this log dir, and not the start.
+fn open_readable(disk: &Arc<dyn Disk>, descriptors: Arc<Descriptors>, path: &Path) -> Result<LogDir, LogDirError> {
+    let dir = LogDir::open(Arc::clone(disk), descriptors, path)?;
+    dir.partitions()?;
+    Ok(dir)
 }
 
 /// A node without `node.id` keeps the id that it got from ZooKeeper, or that an adopted Kafka had.
@@ -180,8 +188,8 @@ fn check_quorum(
     has_lost_metadata: bool,
 ) -> Result<(), StartError> {
     let names_several = config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.len() > 1;
-    let lacks = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_err();
-    let has_empty_home = !has_lost_metadata && lacks("meta.properties") && lacks(METADATA_DIRECTORY);
+    let has = |name: &str| disk.exists(&config.metadata_log_dir.join(name));
+    let has_empty_home = !(has_lost_metadata || has("meta.properties")? || has(METADATA_DIRECTORY)?);
     let is_unformatted = has_empty_home || dirs.iter().all(|dir| dir.meta_properties().is_none());
     if names_several && config.process_roles.controller && is_unformatted {
         return Err(StartError::Unformatted);
@@ -201,12 +209,12 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
     let expected = config.metadata_log_dir.join(METADATA_DIRECTORY);
     for dir in dirs {
         let here = dir.path().join(METADATA_DIRECTORY);
-        if here != expected && disk.metadata(&here).is_ok() {
+        if here != expected && disk.exists(&here)? {
             let (found, expected) = (dir.path().display().to_string(), config.metadata_log_dir.display().to_string());
             return Err(StartError::MetadataElsewhere { found, expected });
         }
     }
-    let home = disk.metadata(&expected).is_ok().then_some(&*config.metadata_log_dir);
+    let home = disk.exists(&expected)?.then_some(&*config.metadata_log_dir);
     for dir in dirs {
         let Some(of_kafka) = dir.partitions()?.into_iter().find(|dir| dir.kind == PartitionDirKind::ClusterMetadata)
         else {
@@ -221,8 +229,8 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             of_kafka.path.display()
         );
     }
-    if disk.metadata(&expected).is_ok() {
-        return Ok(disk.metadata(&config.metadata_log_dir.join(LOST)).is_ok());
+    if home.is_some() {
+        return Ok(disk.exists(&config.metadata_log_dir.join(LOST))?);
     }
     let mut has_lost_metadata = false;
     for dir in dirs {
@@ -234,7 +242,7 @@ fn check_places(config: &ServerConfig, disk: &dyn Disk, dirs: &[LogDir]) -> Resu
             if meta.version == 0 {
                 return Err(StartError::OfZooKeeper(dir));
             }
-            if config.is_one_of_several() || disk.metadata(&config.metadata_log_dir.join(SET_ASIDE_DIRECTORY)).is_ok() {
+            if config.is_one_of_several() || disk.exists(&config.metadata_log_dir.join(SET_ASIDE_DIRECTORY))? {
                 has_lost_metadata = true;
                 continue;
             }

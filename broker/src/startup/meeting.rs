@@ -55,7 +55,7 @@ impl Meeting {
             return Ok(None);
         }
         let file = NoteFile::new(Arc::clone(disk), &config.metadata_log_dir);
-        let has_log = disk.metadata(&config.metadata_log_dir.join(METADATA_DIRECTORY)).is_ok();
+        let has_log = disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
         let zookeeper = config.quorum.zookeeper.as_ref();
         if is_formatted || has_log {
             // A node may have left a meeting unfinished and begun with another configuration.

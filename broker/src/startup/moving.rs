@@ -14,15 +14,19 @@
 mod adoption;
 mod dirs;
 mod release;
+mod security;
 mod survey;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use milena_controller::moving::{Choice, Error};
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
+use milena_metadata::MetadataImage;
 use milena_moving::{Findings, Refusal, kraft};
 use milena_storage::disk::Disk;
+use milena_storage::error::DiskError;
 
 pub(super) use adoption::{adopt, tidy};
 pub(crate) use dirs::owner_below_root;
@@ -53,17 +57,18 @@ pub(super) enum Source {
 }
 
 /// The source of the metadata, if the directories are a Kafka's. A node that has Milena's metadata keeps it.
-fn source(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
-    let has = |name: &str| disk.metadata(&config.metadata_log_dir.join(name)).is_ok();
+fn source(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Option<Source>> {
+    let has = |name: &str| disk.exists(&config.metadata_log_dir.join(name));
+    // Another log dir that cannot be read goes offline at a start, and stops a move.
     let is_elsewhere = config.log_dirs.iter().any(|dir| disk.metadata(&dir.join(METADATA_DIRECTORY)).is_ok());
-    if has(METADATA_DIRECTORY) || has(SET_ASIDE_DIRECTORY) || is_elsewhere {
-        return None;
+    if has(METADATA_DIRECTORY)? || has(SET_ASIDE_DIRECTORY)? || is_elsewhere {
+        return Ok(None);
     }
     let is_of_zookeeper = |dir: &Path| dirs::read_meta(disk, dir).is_some_and(|meta| meta.version == 0);
     if config.log_dirs.iter().any(|dir| is_of_zookeeper(dir)) && config.quorum.zookeeper.is_some() {
-        return Some(Source::ZooKeeper);
+        return Ok(Some(Source::ZooKeeper));
     }
-    has(kraft::DIRECTORY).then_some(Source::Kraft)
+    Ok(has(kraft::DIRECTORY)?.then_some(Source::Kraft))
 }
 
 fn has_consent(config: &ServerConfig) -> bool {
@@ -71,22 +76,25 @@ fn has_consent(config: &ServerConfig) -> bool {
 }
 
 /// The source from which a start adopts the directories. Without consent, the check of the log dirs asks for it.
-pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> Option<Source> {
-    source(config, disk).filter(|source| *source == Source::Kraft || has_consent(config))
+pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> io::Result<Option<Source>> {
+    Ok(source(config, disk)?.filter(|source| *source == Source::Kraft || has_consent(config)))
 }
 
 /// Refuses the start of a node whose release has begun, or that has an empty log from a start without Kafka's metadata.
 pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
     let home = &config.metadata_log_dir;
-    let has = |name: &str| disk.metadata(&home.join(name)).is_ok();
-    if has(RELEASING) || (has(crate::guard::RELEASED) && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded)) {
+    let has = |name: &str| disk.exists(&home.join(name));
+    if has(RELEASING)? || (has(crate::guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
+    {
         let reason = format!("The release of {} to Apache Kafka has begun", home.display());
         let remedy = "Run \"milena storage release\" on all nodes until it ends. Kafka or Milena may start afterwards";
         return Err(Refusal::new(reason, remedy).into());
     }
 
     let has_waited = |dir: &&PathBuf| disk.metadata(&dir.join(LOST)).is_ok();
-    if let Some(dir) = config.log_dirs.iter().chain([home]).find(has_waited).filter(|_| has(kraft::DIRECTORY)) {
+    if let Some(dir) = config.log_dirs.iter().chain([home]).find(has_waited)
+        && has(kraft::DIRECTORY)?
+    {
         let reason =
             format!("An earlier start did not find the metadata of Apache Kafka, and left files in {}", dir.display());
         return Err(Refusal::new(reason, format!("Remove {METADATA_DIRECTORY} and {LOST} there")).into());
@@ -102,8 +110,18 @@ fn gone_nodes(config: &ServerConfig) -> Result<BTreeSet<i32>, Error> {
 }
 
 /// The choice in a mark; `None` if there is none, or it is damaged.
-fn read_mark(disk: &dyn Disk, path: &Path) -> Option<Choice> {
-    Choice::decode(disk.read(path).ok()?.into())
+fn read_mark(disk: &dyn Disk, path: &Path) -> Result<Option<Choice>, DiskError> {
+    match disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => Ok(Choice::decode(bytes.map_err(DiskError::new("read", path))?.into())),
+    }
+}
+
+/// Checks this node's directories and listeners against the metadata that it is to adopt.
+fn check_node(config: &ServerConfig, dirs: &dirs::Dirs, image: &MetadataImage) -> Findings {
+    let mut findings = milena_moving::adopt::check_dirs(image, config.node_id, dirs.log_dirs());
+    findings.refusals.extend(security::of_adoption(config, image));
+    findings
 }
 
 /// Returns the warnings, unless something forbids the move.

@@ -33,7 +33,7 @@ pub(super) fn describe(
     controller.joins_by_itself = config.quorum.joins_by_itself;
     let Some(controllers) = meta.and_then(|meta| meta.other.get(INITIAL_CONTROLLERS)) else {
         // Kafka's own tool leaves only this file with --no-initial-controllers.
-        let is_formatted_by_kafka = disk.metadata(&config.metadata_log_dir.join(kraft::BOOTSTRAP)).is_ok();
+        let is_formatted_by_kafka = disk.exists(&config.metadata_log_dir.join(kraft::BOOTSTRAP))?;
         let is_own = |port: u16| config.controller_listeners.iter().any(|listener| listener.port == port);
         let servers = &config.quorum.bootstrap_servers;
         if is_formatted_by_kafka && (servers.len() > 1 || servers.iter().any(|server| !is_own(server.port))) {

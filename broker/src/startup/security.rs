@@ -24,7 +24,12 @@ const WAITING_CLIENTS_MAX: usize = 64;
 
 /// Reads the stores, the JAAS file and the keys of identity providers.
 pub(super) fn load(config: &mut ServerConfig, disk: &dyn Disk) -> Result<Sasl, StartError> {
-    kept_security::apply(disk, config);
+    kept_security::apply(disk, config)?;
+    load_secrets(config)
+}
+
+/// As [`load`], without the node's copy of its dynamic configs.
+pub(super) fn load_secrets(config: &ServerConfig) -> Result<Sasl, StartError> {
     let sasl = Sasl::load(config)?;
     config.tls.load()?;
     Ok(sasl)

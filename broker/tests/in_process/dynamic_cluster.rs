@@ -91,6 +91,21 @@ fn rename_the_third(nodes: &Nodes, broker: &Broker) {
     assert_eq!(&*describe_quorum(broker).nodes[2].listeners[0].host, "localhost");
 }
 
+/// The node took its empty mount point for a new disk, and began a second quorum with the cluster's id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_begins_no_quorum_on_an_empty_metadata_disk() {
+    let mut nodes = four_nodes();
+    let home = nodes.dir().join("metadata-disk");
+    nodes.set(1, &format!("metadata.log.dir={}", home.display()));
+    nodes.format(1, CLUSTER_ID, &["--no-initial-controllers"]);
+    std::fs::rename(&home, nodes.dir().join("unmounted")).unwrap();
+    std::fs::create_dir(&home).unwrap();
+
+    let refused = start(&nodes, 1).await.expect_err("its disk is missing").to_string();
+    assert!(refused.contains("Mount its disk"), "{refused}");
+    assert!(!home.join("meta.properties").exists());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
     let nodes = four_nodes();

@@ -79,3 +79,82 @@ fn a_metadata_disk_whose_place_another_has_taken_names_its_cure() {
     cluster.start(3);
     cluster.until_in_sync(&[1, 2, 3]);
 }
+
+/// Returns the text of all that lies aside in a log dir.
+fn aside(log_dir: &Path) -> String {
+    let files =
+        milena_storage::aside::list(&milena_storage::OsDisk, log_dir).unwrap().into_iter().flat_map(|it| it.segments);
+    files.map(|file| String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()).collect()
+}
+
+/// The copy had the id of the disk, so it counted as the last leader's log, and the others truncated all newer records.
+#[test]
+fn an_older_copy_of_the_last_leaders_disk_does_not_outvote_newer_logs() {
+    let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
+    let (disk, copy) = (cluster.dir().join("node-1-second"), cluster.dir().join("copy"));
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.produce("a");
+    cluster.until_in_sync(&[1, 2, 3]);
+    cluster.signal_all("STOP", &[2, 3]);
+    let lonely = produce_request(BatchBuilder::new(), 1, "only in the copy");
+    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &lonely).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    (1..=3).for_each(|id| cluster.kill(id));
+    assert!(Command::new("cp").arg("-a").args([&disk, &copy]).status().unwrap().success());
+
+    fs::remove_dir_all(disk.join(format!("{TOPIC}-0"))).unwrap();
+    cluster.start_all();
+    cluster.until_in_sync(&[1, 2, 3]);
+    let acknowledged = ["b", "c", "d"].map(|value| (cluster.produce(value), value));
+    cluster.stop(2);
+    cluster.stop(3);
+    cluster.kill(1);
+
+    fs::remove_dir_all(&disk).unwrap();
+    fs::rename(&copy, &disk).unwrap();
+    cluster.start_all();
+    cluster.until_in_sync(&[1, 2, 3]);
+    let values = cluster.read_all();
+    for (offset, value) in acknowledged {
+        assert_eq!(values.get(&offset).map(String::as_str), Some(value), "{values:?}");
+    }
+}
+
+/// A replica that lagged was elected while the disk was away, and the log that returned was cut to its end.
+#[test]
+fn the_last_copies_on_a_disk_that_returns_lie_aside() {
+    let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
+    let disk = cluster.dir().join("node-1-second");
+    cluster.create_topic(&[1, 3]);
+    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
+    cluster.produce("a");
+    cluster.stop(3);
+    cluster.until_in_sync(&[1]);
+    cluster.produce("the last copy");
+    cluster.kill(1);
+
+    swap(&disk);
+    cluster.start_all();
+    cluster.until_in_sync(&[1, 3]);
+    cluster.stop(1);
+    swap(&disk);
+    cluster.start(1);
+    cluster.until_in_sync(&[1, 3]);
+    assert!(aside(&disk).contains("the last copy"));
+    cluster.until_printed(1, "lacks the offsets 1 to 1");
+}
+
+/// The whole node ended, also with its other log dir and its controller.
+#[test]
+fn an_unreadable_file_costs_only_its_log_dir() {
+    let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
+    cluster.create_topic(&[1, 2, 3]);
+    cluster.produce("a");
+    cluster.stop(1);
+    let file = cluster.dir().join(format!("node-1-second/{TOPIC}-0/partition.metadata"));
+    fs::remove_file(&file).unwrap();
+    std::os::unix::fs::symlink(&file, &file).unwrap();
+    cluster.start(1);
+    cluster.until_printed(1, "it is offline until the next start");
+}

@@ -434,3 +434,8 @@ fn remove(disk: &dyn Disk, dir: &Path, path: &Path) -> Result<(), MetadataLogErr
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> MetadataLogError {
     move |source| MetadataLogError::Io { action, path: path.to_owned(), source }
 }
+
+/// Whether a file is there. A marker that cannot be looked for does not count as absent.
+pub(crate) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, MetadataLogError> {
+    disk.exists(path).map_err(failed("read", path.parent().unwrap_or(path)))
+}

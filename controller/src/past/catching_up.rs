@@ -14,7 +14,10 @@ use std::{
 
 use milena_storage::disk::Disk;
 
-use crate::log::frame::LogId;
+use crate::log::{
+    frame::LogId,
+    segments::{MetadataLogError, exists},
+};
 
 pub(crate) const FILE: &str = "catching-up";
 
@@ -27,10 +30,10 @@ pub(crate) struct CatchingUp {
 }
 
 impl CatchingUp {
-    pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Self {
+    pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, MetadataLogError> {
         let file = dir.join(FILE);
-        let is_on = AtomicBool::new(disk.metadata(&file).is_ok());
-        Self { disk, file, is_on }
+        let is_on = AtomicBool::new(exists(&*disk, &file)?);
+        Ok(Self { disk, file, is_on })
     }
 
     /// From now on this node may not vote.
@@ -75,7 +78,7 @@ mod tests {
     fn a_voter_with_an_empty_log_votes_once_it_has_what_was_committed() {
         let disk = SimDisk::new(0);
         disk.create_dir_all(Path::new("/log")).and_then(|()| disk.sync_dir(Path::new("/"))).unwrap();
-        let open = || CatchingUp::open(Arc::new(disk.clone()), Path::new("/log"));
+        let open = || CatchingUp::open(Arc::new(disk.clone()), Path::new("/log")).unwrap();
         assert!(!open().is_on());
         open().begin().unwrap();
         let catching_up = open();
@@ -90,7 +93,7 @@ mod tests {
         for seed in 0..20 {
             let disk = disk.fork();
             disk.crash(Crash::Power(seed));
-            assert!(!CatchingUp::open(Arc::new(disk), Path::new("/log")).is_on(), "also after a power cut");
+            assert!(!CatchingUp::open(Arc::new(disk), Path::new("/log")).unwrap().is_on(), "also after a power cut");
         }
     }
 }

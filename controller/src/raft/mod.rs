@@ -47,7 +47,7 @@ use crate::{
         METADATA_DIRECTORY,
         frame::{LogId, Payload},
         queue::LogQueue,
-        segments::{MetadataLogError, Segments, View},
+        segments::{MetadataLogError, Segments, View, exists},
     },
     membership::{Members, quorum::QuorumStatus, voters::Introductions},
     node::NodeId,
@@ -130,8 +130,8 @@ impl RaftNode {
         let (segments, view) = Segments::open(Arc::clone(&disk), &dir, config.segment_bytes)?;
         let queue = LogQueue::new(segments, Arc::clone(&env.disk_threads), config.log_dir);
         let joined = dir.join(JOINED);
-        let has_joined = disk.metadata(&joined).is_ok();
-        let catching_up = Arc::new(CatchingUp::open(Arc::clone(&disk), &dir));
+        let has_joined = exists(&*disk, &joined)?;
+        let catching_up = Arc::new(CatchingUp::open(Arc::clone(&disk), &dir)?);
         let store = SnapshotStore::open(Arc::clone(&disk), dir, Arc::clone(&env.disk_threads), config.log_dir)?;
         let members = recorded_members(&view, &store).await?.map(|membership| {
             learn_addresses(&peers, &membership);
@@ -487,8 +487,7 @@ pub(crate) enum OpenError {
 
 /// A directory with Kafka's metadata log and without ours is another cluster's memory.
 fn refuse_kafka(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
-    if disk.metadata(&dir.join("__cluster_metadata-0")).is_ok() && disk.metadata(&dir.join(METADATA_DIRECTORY)).is_err()
-    {
+    if exists(disk, &dir.join("__cluster_metadata-0"))? && !exists(disk, &dir.join(METADATA_DIRECTORY))? {
         Err(OpenError::KafkaMetadata(dir.to_owned()))
     } else {
         Ok(())

@@ -52,7 +52,8 @@ fn check_names(image: &MetadataImage, survey: &Survey<'_>, findings: &mut Findin
 
     // Milena begins such a copy anew, and Kafka would trust it.
     let futures = of_kind(PartitionDirKind::Future);
-    let unfinished = futures.filter(|(dir, found)| dir.disk().metadata(&found.path.join(UNFINISHED_MOVE)).is_ok());
+    let unfinished =
+        futures.filter(|(dir, found)| dir.disk().exists(&found.path.join(UNFINISHED_MOVE)).unwrap_or(true));
     unfinished.map(|(_, found)| found.path.display()).collect::<Names>().refuse(
         findings,
         "These copies of partitions that move between log dirs are not complete",

@@ -8,14 +8,14 @@ use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, M
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::bootstrap_records;
-use milena_moving::{adopt, kraft, leave_out, zookeeper};
+use milena_moving::{kraft, leave_out, zookeeper};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::planted::{self, Bug};
 use tokio::runtime::Handle;
 
 use super::dirs::{Dirs, warning_of_root};
-use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, gone_nodes, read_mark, survey};
+use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, check_node, gone_nodes, read_mark, survey};
 use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::startup::log_dirs::random_uuid;
 use crate::startup::meeting::{self, Meeting};
@@ -56,7 +56,7 @@ pub(in crate::startup) async fn adopt(
         let cluster = survey::znodes_of_stopped(&config, &dirs).await?;
         facts = survey::topic_ids(&dirs)?;
         let image = survey::image_of(&cluster, &[(config.node_id, facts.clone())].into())?;
-        accept(adopt::check_dirs(&image, config.node_id, dirs.log_dirs()))?;
+        accept(check_node(&config, &dirs, &image))?;
         for meta in &mut dirs.metas {
             meta.cluster_id = cluster.cluster_id();
             meta.directory_id.get_or_insert_with(random_uuid);
@@ -103,7 +103,7 @@ pub(in crate::startup) async fn adopt(
     if !gone.is_empty() {
         tracing::warn!(target: LOG, "{GONE_NODES} names the nodes {:?}, so they are not awaited. Remove the key after the move", Vec::from_iter(&gone));
     }
-    let marked = read_mark(&**disk, &dirs.path(ADOPTING));
+    let marked = read_mark(&**disk, &dirs.path(ADOPTING))?;
     let mover = Mover {
         config: controller.clone(),
         direction: Direction::Adoption,
@@ -169,7 +169,7 @@ impl Party for Adoption {
 
     fn check_late(&mut self, image: Option<&MetadataImage>) -> Result<(), Error> {
         let image = image.ok_or("the active controller has sent no metadata")?;
-        for warning in accept(adopt::check_dirs(image, self.config.node_id, self.dirs.log_dirs()))? {
+        for warning in accept(check_node(&self.config, &self.dirs, image))? {
             tracing::warn!(target: LOG, "{warning}");
         }
         Ok(())
@@ -221,11 +221,14 @@ impl Party for Adoption {
 /// The last step of an adoption, which a start repeats: Kafka's log moves out of the way, and the mark goes.
 pub(in crate::startup) fn tidy(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
     let (home, ours) = (&config.metadata_log_dir, config.metadata_log_dir.join(METADATA_DIRECTORY));
-    if disk.metadata(&home.join(ADOPTING)).is_err() || disk.metadata(&ours).is_err() {
+    if !disk.exists(&home.join(ADOPTING))? || !disk.exists(&ours)? {
         return Ok(());
     }
     disk.sync_dir(home)?;
-    for name in KAFKAS_FILES.into_iter().filter(|name| disk.metadata(&home.join(name)).is_ok()) {
+    for name in KAFKAS_FILES {
+        if !disk.exists(&home.join(name))? {
+            continue;
+        }
         // After a power cut it may have both names.
         let numbered = (1_u32..).map(|number| ours.join(format!("{name}.{number}")));
         let free = [ours.join(name)].into_iter().chain(numbered).find(|path| disk.metadata(path).is_err());

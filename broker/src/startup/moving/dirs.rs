@@ -1,6 +1,6 @@
 //! The locked directories of a moving node, and their guards.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,8 +116,8 @@ impl Dirs {
         self.all[0].path().join(name)
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.disk.metadata(&self.path(name)).is_ok()
+    pub(super) fn has(&self, name: &str) -> io::Result<bool> {
+        self.disk.exists(&self.path(name))
     }
 
     /// Whether the metadata log dir is guarded. It is the first to get the guard, and the last to lose it.

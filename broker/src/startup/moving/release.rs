@@ -53,7 +53,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
     let (direction, facts) = (Direction::Release, Facts::new());
     let mut mover = Mover { config: controller, direction, own: None, facts, marked: None, gone: gone.clone() };
 
-    if dirs.has(RELEASED) && !dirs.has(ADOPTING) && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)) {
+    if dirs.has(RELEASED)? && !dirs.has(ADOPTING)? && (dirs.is_guarded() || !dirs.has(METADATA_DIRECTORY)?) {
         let bytes = disk.read(&dirs.path(RELEASED))?;
         let damaged = || format!("{} is damaged. Copy it from another node", dirs.path(RELEASED).display());
         let choice = (!bytes.is_empty()).then(|| Choice::decode(bytes.into()).ok_or_else(damaged)).transpose()?;
@@ -65,7 +65,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         mover.marked = choice;
         return crate::env::blocking(|| mover.tell(&env));
     }
-    if super::source(&config, &*disk).is_some() && !dirs.has(RELEASING) {
+    if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         abandon_adoption(&mut dirs)?;
         say("Released. This node has not finished an adoption, so Apache Kafka finds its own metadata.");
         return crate::env::blocking(|| mover.tell(&env));
@@ -78,7 +78,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         accept(check_image(copy, image))?;
     }
     mover.facts = self::facts(&config, &mover.config, &dirs)?;
-    mover.marked = read_mark(&*disk, &dirs.path(RELEASING));
+    mover.marked = read_mark(&*disk, &dirs.path(RELEASING))?;
     if !gone.is_empty() {
         say(&format!("The nodes {:?} are named as gone, and are not awaited.", Vec::from_iter(&gone)));
     }
@@ -91,7 +91,7 @@ pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Re
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
-    if super::source(&config, &*disk).is_some() && !dirs.has(RELEASING) {
+    if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         let report = vec!["Its own metadata: this node was released, or has not finished an adoption".to_owned()];
         return Ok(Rehearsal { report, findings: Findings::default() });
     }
@@ -115,7 +115,7 @@ pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Re
 /// Describes the controller. A node that met the others in ZooKeeper has its address from there.
 async fn describe(config: &mut ServerConfig, dirs: &Dirs) -> Result<ControllerConfig, Error> {
     let controller = dirs.controller(config)?;
-    let has_met = dirs.has(meeting::NOTE_FILE) && super::source(config, &*dirs.disk) != Some(Source::ZooKeeper);
+    let has_met = dirs.has(meeting::NOTE_FILE)? && super::source(config, &*dirs.disk)? != Some(Source::ZooKeeper);
     let found = if has_met { Meeting::find(config, &dirs.disk, true).await? } else { None };
     let Some(meeting) = found else { return Ok(controller) };
 
@@ -168,6 +168,11 @@ fn check_image(copy: &MetadataCopy, image: &MetadataImage) -> Findings {
 
 fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Findings {
     let mut findings = release::check_dirs(image, dirs.log_dirs());
+    findings.refusals.extend(super::security::of_both_moves(config, image));
+    if config.remote.is_some() && !config.static_config.contains_key("remote.log.storage.manager.class.name") {
+        let warning = "Kafka does not start with tiered storage and no plug-in. Remove remote.log.storage.system.enable from its file";
+        findings.warnings.push(warning.to_owned());
+    }
     if replaced_metadata::protects_records(&*dirs.disk, &config.metadata_log_dir) {
         findings.refusals.push(Refusal::new(
             "This node's metadata was replaced, and its retention settings may remove records that you need",

@@ -1,6 +1,7 @@
 //! Reads what a Kafka has left on this node or in ZooKeeper, and checks it. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::dirs::{Dirs, warning_of_root};
-use super::{FROM_ZOOKEEPER, LOG, Source, gone_nodes, has_consent, refuse, source};
+use super::{FROM_ZOOKEEPER, LOG, Source, check_node, gone_nodes, has_consent, refuse, source};
 use crate::config::ServerConfig;
 use crate::startup::check::ReadOnly;
 
@@ -117,9 +118,11 @@ pub(super) async fn znodes_of_stopped(config: &ServerConfig, dirs: &Dirs) -> Res
 }
 
 /// Keeps a node without data from founding an empty cluster, if the others are to adopt a Kafka from ZooKeeper.
-pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, disk: &dyn Disk) {
-    let is_new = disk.metadata(&config.metadata_log_dir.join(METADATA_DIRECTORY)).is_err();
-    let Some(ensemble) = config.quorum.zookeeper.as_ref().filter(|_| is_new && has_consent(config)) else { return };
+pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, disk: &dyn Disk) -> io::Result<()> {
+    let is_new = !disk.exists(&config.metadata_log_dir.join(METADATA_DIRECTORY))?;
+    let Some(ensemble) = config.quorum.zookeeper.as_ref().filter(|_| is_new && has_consent(config)) else {
+        return Ok(());
+    };
     let (connect, timeout) = (&ensemble.connect, ensemble.connection_timeout);
     // The meeting reports a ZooKeeper that does not answer.
     while let Ok(cluster) = milena_zookeeper::read_kafka(connect, timeout).await
@@ -129,6 +132,7 @@ pub(in crate::startup) async fn await_adoption_by_others(config: &ServerConfig, 
         tracing::info!(target: LOG, "Waiting for a node with the data of Apache Kafka to begin the adoption. This one has none");
         sleep(EXPIRY_DELAY).await;
     }
+    Ok(())
 }
 
 /// The topic ids on this node's disks, which may differ from ZooKeeper's.
@@ -159,7 +163,7 @@ pub(crate) struct Rehearsal {
 pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;
-    let source = source(&config, &*disk).ok_or_else(|| nothing_to_adopt(&config, &*disk))?;
+    let source = source(&config, &*disk)?.ok_or_else(|| nothing_to_adopt(&config, &*disk))?;
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
 
@@ -181,7 +185,7 @@ pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) 
 
     let mut report = adopt::report(&image, config.node_id, dirs.log_dirs(), &config.static_config, now);
     report.push(format!("The move waits for the nodes {:?}", Vec::from_iter(&nodes - &gone_nodes(&config)?)));
-    let mut findings = adopt::check_dirs(&image, config.node_id, dirs.log_dirs());
+    let mut findings = check_node(&config, &dirs, &image);
     findings.warnings.extend(warnings);
     Ok(Rehearsal { report, findings })
 }
