@@ -54,7 +54,8 @@ impl Operator {
             is_reported |= trace::take_damage(id);
             let image = self.cluster.image();
             let partition = image.as_ref().and_then(|image| image.topics.partition(TOPIC, index));
-            if is_reported && partition.is_some_and(|it| it.has_leader() && it.leader != id) {
+            // Without a leader, the best of the other logs leads once this one is gone.
+            if is_reported && partition.is_some_and(|it| it.leader != id) {
                 let _down = self.take_down(&[id]).await;
                 forgiving(&self.cluster, || remove_replica(&disk, index));
             }
