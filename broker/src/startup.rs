@@ -267,6 +267,7 @@ impl Opened {
         if is_replaced {
             replicas.doubt_all_logs();
         }
+        replicas.doubt_logs_with_losses();
 
         let fetch_sessions =
             FetchSessions::new(config.settings.max_incremental_fetch_session_cache_slots.max(0) as usize, env.seed);

@@ -103,7 +103,7 @@ pub(crate) struct Follower {
     pub(crate) leader_log_start_offset: Offset,
     /// Whether the two logs were found to have a record in common: then they are equal up to the end of this one.
     has_common_record: bool,
-    /// The replica is being added, and its log is older than this leader epoch.
+    /// The replica is being added and its log is older than this leader epoch, or the log is in doubt.
     pub(crate) may_have_earlier_log: bool,
     planted: Planted,
 }

@@ -53,6 +53,8 @@ pub struct PartitionCore {
     cleaned_everywhere: Offset,
     /// The leadership has ended, though the metadata that says so has not been acted on.
     has_resigned: bool,
+    /// The log may be an older copy, and has not been in sync or empty since.
+    is_doubted: bool,
     planted: Planted,
 }
 
@@ -70,6 +72,7 @@ impl PartitionCore {
             high_watermark: high_watermark.clamp(log.log_start_offset, log.log_end_offset),
             cleaned_everywhere: 0,
             has_resigned: false,
+            is_doubted: false,
             planted: Planted::none(),
         }
     }
@@ -154,6 +157,7 @@ impl PartitionCore {
         let is_next_epoch = registration.leader_epoch == self.leader_epoch + 1;
         self.partition_epoch = registration.partition_epoch;
         self.leader_epoch = registration.leader_epoch;
+        self.is_doubted &= !registration.isr.contains(&self.local);
         let mut effects = Effects::default();
         if registration.leader == self.local {
             if let Role::Led(leader) = &mut self.role
@@ -512,6 +516,12 @@ impl PartitionCore {
         (follower.leader_high_watermark - self.log.log_end_offset).max(0)
     }
 
+    /// The log may be older than what this replica has reported. The others may then have removed tombstones that it lacks, so it
+    /// starts anew when it meets a gap. Not for a replica that is in sync or eligible.
+    pub fn doubt(&mut self) {
+        self.is_doubted = true;
+    }
+
     /// The leader says that every replica has compacted everything below `offset`.
     pub fn on_cleaned_everywhere(&mut self, offset: Offset) {
         self.cleaned_everywhere = offset.min(self.log.log_end_offset);
@@ -533,6 +543,8 @@ impl PartitionCore {
         if !is_present {
             return (FollowerAction::None, effects);
         }
+        self.is_doubted &= fetch.log_start_offset < fetch.fetch_offset;
+        follower.may_have_earlier_log |= self.is_doubted;
         let action = follower.on_answer(fetch, answer, epoch_end);
         if action == FollowerAction::None {
             self.advance(context, &mut effects);

@@ -61,6 +61,18 @@ impl Replicas {
         }
     }
 
+    /// Tells each replica with a loss that its log may be an older copy. A deleted key would otherwise return in a compacted one.
+    pub(crate) fn doubt_logs_with_losses(&self) {
+        for partition in self.all() {
+            let is_trusted = |it: &PartitionRegistration| it.isr.iter().chain(&it.elr).any(|id| *id == self.host.id);
+            if self.losses.contains(partition.topic_id, partition.topic_partition.partition)
+                && self.registration(&partition).is_some_and(|registration| !is_trusted(&registration))
+            {
+                partition.doubt();
+            }
+        }
+    }
+
     /// Whether a replica whose log is missing gets an empty one now: it copies from others, or the controller has elected it
     /// in spite of its loss.
     pub(super) fn may_replace_log(&self, topic: &TopicImage, index: i32, partition: &PartitionRegistration) -> bool {

@@ -288,6 +288,21 @@ fn a_truncation_takes_the_flushed_end_and_the_high_watermark_back() {
     assert_eq!((published.flushed, published.high_watermark), (4, 4));
 }
 
+/// An older copy of a disk went on behind a gap where a tombstone had been, and kept the deleted key.
+#[test]
+fn a_doubted_log_starts_anew_at_a_gap_unless_it_was_in_sync_since() {
+    for (isr, expected) in [([2, 3], FollowerAction::StartAt(0)), ([1, 2], FollowerAction::Append)] {
+        let mut test = Test::new(i64::MAX);
+        test.core.doubt();
+        _ = test.metadata(&registration(2, 3, 7, &isr));
+        _ = test.metadata(&registration(3, 4, 8, &[2, 3]));
+        let (_, fetch) = test.run(|core, context| core.next_fetch(context)).expect("3 leads");
+        let batches = Some(FetchedBatches { first_offset: 11, newest_epoch: 3, has_gap: false });
+        let answer = FetchAnswer::Records { batches, high_watermark: 12, log_start_offset: 0 };
+        assert_eq!(test.run(|core, context| core.on_fetch_answer(&fetch, &answer, |_| None, context)).0, expected);
+    }
+}
+
 #[test]
 fn a_follower_fetches_from_its_log_end_and_follows_the_leaders_bounds() {
     let mut test = Test::new(i64::MAX);

@@ -39,6 +39,11 @@ impl Partition {
         self.core.lock().lags()
     }
 
+    /// See [`milena_partition::PartitionCore::doubt`].
+    pub(in crate::replica) fn doubt(&self) {
+        self.core.lock().doubt();
+    }
+
     /// How many committed records this follower lacks.
     pub fn lag(&self) -> i64 {
         self.core.lock().lag()
