@@ -48,19 +48,28 @@ fn a_partition_that_moved_away_and_back_while_its_broker_was_down_is_replicated_
 /// The leader held back the replica's old fetch and its new one, and then kept the old one. The follower ignored that answer.
 #[test]
 fn a_replica_that_leaves_and_returns_under_a_throttle_is_served_afterwards() {
-    let cluster = Cluster::start_with("replica.fetch.wait.max.ms=3000\nreplication.quota.window.size.seconds=3600\n");
+    let cluster = Cluster::start_with("replica.fetch.wait.max.ms=1000\nreplication.quota.window.size.seconds=3600\n");
     cluster.create_topic(&[1, 2]);
+    // It keeps the follower's session open.
+    cluster.run("topics --create --topic other --replica-assignment 1:2");
     cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
-    cluster.alter_config(ConfigResourceType::Topic, "leader.replication.throttled.replicas", Some("*"));
     cluster.alter_config(ConfigResourceType::Broker, "leader.replication.throttled.rate", Some("0"));
-    cluster.produce("a");
-    cluster.reassign(&[1]);
-    until("broker 2 gives up its log", || (!cluster.log_of(2, 0).exists()).then_some(()));
-    cluster.reassign(&[1, 2]);
-    until("broker 2 has a new log", || cluster.log_of(2, 0).exists().then_some(()));
+    // The old fetch is held back only if the leader sees the new ISR in time.
+    for _ in 0..5 {
+        cluster.alter_config(ConfigResourceType::Topic, "leader.replication.throttled.replicas", Some("*"));
+        cluster.produce("a");
+        cluster.reassign(&[1]);
+        until("broker 2 gives up its log", || (!cluster.log_of(2, 0).exists()).then_some(()));
+        cluster.reassign(&[1, 2]);
+        until("broker 2 has a new log", || cluster.log_of(2, 0).exists().then_some(()));
+        // The new fetch reaches the leader meanwhile.
+        for _ in 0..30 {
+            cluster.produce("b");
+        }
 
-    cluster.alter_config(ConfigResourceType::Topic, "leader.replication.throttled.replicas", None);
-    cluster.until_in_sync(&[1, 2]);
+        cluster.alter_config(ConfigResourceType::Topic, "leader.replication.throttled.replicas", None);
+        cluster.until_in_sync(&[1, 2]);
+    }
 }
 
 /// A window that lasts longer than the test: after its first batch, a throttled replica gets nothing more.
