@@ -17,9 +17,8 @@ fn swap(mount_point: &Path) {
     }
 }
 
-/// The old log counted as that of the last leader, and both other replicas truncated what was acknowledged since.
-#[test]
-fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
+/// Kills three nodes while only the leader, node 1, has the last record. Also returns the log dir that holds this record.
+fn killed_with_an_unreplicated_record() -> (Cluster, PathBuf) {
     let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
     let disk = cluster.dir().join("node-1-second");
     cluster.create_topic(&[1, 2, 3]);
@@ -32,6 +31,13 @@ fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
     let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &lonely).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     (1..=3).for_each(|id| cluster.kill(id));
+    (cluster, disk)
+}
+
+/// The old log counted as that of the last leader, and both other replicas truncated what was acknowledged since.
+#[test]
+fn the_log_of_a_disk_that_returns_does_not_outvote_newer_ones() {
+    let (mut cluster, disk) = killed_with_an_unreplicated_record();
 
     swap(&disk);
     cluster.start_all();
@@ -90,17 +96,8 @@ fn aside(log_dir: &Path) -> String {
 /// The copy had the id of the disk, so it counted as the last leader's log, and the others truncated all newer records.
 #[test]
 fn an_older_copy_of_the_last_leaders_disk_does_not_outvote_newer_logs() {
-    let mut cluster = Cluster::start_with("log.dirs=DIR,DIR-second\ncordoned.log.dirs=DIR\n");
-    let (disk, copy) = (cluster.dir().join("node-1-second"), cluster.dir().join("copy"));
-    cluster.create_topic(&[1, 2, 3]);
-    cluster.alter_config(ConfigResourceType::Topic, "min.insync.replicas", Some("1"));
-    cluster.produce("a");
-    cluster.until_in_sync(&[1, 2, 3]);
-    cluster.signal_all("STOP", &[2, 3]);
-    let lonely = produce_request(BatchBuilder::new(), 1, "only in the copy");
-    let answer: ProduceResponse = cluster.ask(1, ApiKey::Produce, 9, &lonely).unwrap();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-    (1..=3).for_each(|id| cluster.kill(id));
+    let (mut cluster, disk) = killed_with_an_unreplicated_record();
+    let copy = cluster.dir().join("copy");
     assert!(Command::new("cp").arg("-a").args([&disk, &copy]).status().unwrap().success());
 
     fs::remove_dir_all(disk.join(format!("{TOPIC}-0"))).unwrap();
