@@ -23,7 +23,7 @@ type Keys = BTreeMap<String, String>;
 /// Puts the copy in force.
 ///
 /// # Errors
-/// It cannot be read. It may withdraw an authority that the node's file still trusts, so the file does not stand in for it.
+/// The copy cannot be read. `server.properties` is no fallback: its truststore may still trust a removed certificate authority.
 pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
     let Some(path) = path(config) else { return Ok(()) };
     let kept = read(disk, &path).map_err(|error| {

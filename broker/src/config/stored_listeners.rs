@@ -12,7 +12,7 @@ use super::{Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
 const LISTENERS: &str = "listeners";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// What an operator does about a difference.
+/// The advice that follows a refusal.
 pub(crate) const REMEDY: &str = "Copy the dynamic value into the file, and adapt advertised.listeners. To change the listeners \
                                  afterwards, first delete the dynamic config with kafka-configs.sh";
 
@@ -66,7 +66,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether the file opens a listener, and whether it closes one.
+    /// Returns whether `server.properties` has a listener that this dynamic config lacks, and whether the reverse holds.
     fn verdict(key: &str, value: &str) -> (bool, bool) {
         let file = [(LISTENERS, "A://:9092"), (PROTOCOL_MAP, "A:PLAINTEXT"), ("inter.broker.listener.name", "A")];
         let config = ServerConfig::from_properties(file).unwrap();

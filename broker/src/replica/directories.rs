@@ -53,7 +53,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Whether its logs may have acknowledged records that the other replicas lack, or lack some.
+    /// Whether this log dir was mounted late, so that its logs may differ from those of the other replicas.
     pub fn is_doubted(&self) -> bool {
         self.is_doubted.load(Ordering::Relaxed)
     }

@@ -117,7 +117,7 @@ fn read_mark(disk: &dyn Disk, path: &Path) -> Result<Option<Choice>, DiskError> 
     }
 }
 
-/// Checks this node's directories and listeners against the metadata that it is to adopt.
+/// Checks this node's log dirs and listeners against Kafka's metadata before an adoption.
 fn check_node(config: &ServerConfig, dirs: &dirs::Dirs, image: &MetadataImage) -> Findings {
     let mut findings = milena_moving::adopt::check_dirs(image, config.node_id, dirs.log_dirs());
     findings.refusals.extend(security::of_adoption(config, image));

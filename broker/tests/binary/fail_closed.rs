@@ -38,7 +38,7 @@ fn a_marker_that_cannot_be_looked_for_is_not_absent() {
     nodes.start(1);
 }
 
-/// The node began with the stores of its file, which may trust an authority that was withdrawn.
+/// The node fell back to the truststore in `server.properties`, which may still trust a removed certificate authority.
 #[test]
 fn an_unreadable_copy_of_the_dynamic_configs_stops_the_start() {
     let mut nodes = support::nodes(1, Voters::Fixed, "sasl.enabled.mechanisms=SCRAM-SHA-256");

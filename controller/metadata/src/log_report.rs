@@ -50,7 +50,7 @@ pub enum Loss {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogTail {
     end_offset: Offset,
-    /// The records below were committed, as far as the replica remembers.
+    /// The replica's last known high watermark; 0 if the report has none.
     high_watermark: Offset,
     /// The last leader epochs with their start offsets, newest first. Only an empty log has an epoch that starts at its end.
     epochs: Vec<(LeaderEpoch, Offset)>,

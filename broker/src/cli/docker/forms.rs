@@ -24,7 +24,7 @@ const OLDER_NAMES: [(&str, &str); 6] = [
 const READ_IN_BOTH_FORMS: [&str; 5] =
     ["listeners", "listener.security.protocol.map", "log.dirs", "log.retention.bytes", "log.retention.hours"];
 
-/// Whether a key decides who gets in, where the records are, or how long they stay.
+/// Whether a key controls access, the log dirs, or retention.
 fn is_delicate(key: &str) -> bool {
     const ENDINGS: [&str; 8] = [
         "allow.everyone.if.no.acl.found",
@@ -44,7 +44,7 @@ fn is_delicate(key: &str) -> bool {
         || ENDINGS.iter().any(|ending| key.ends_with(ending))
 }
 
-/// Gives bitnami's older names today's.
+/// Renames bitnami's deprecated variables to their current names.
 pub(super) fn rename(setup: &mut Setup) -> Result<(), String> {
     if !setup.is_for_bitnami() {
         return Ok(());
@@ -130,7 +130,7 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a value lets no client in and removes no record.
+/// Whether a value is safe to apply: it grants no access and shortens no retention.
 fn is_harmless(key: &str, value: &str) -> bool {
     matches!(value, "" | "-1" | "false" | "required") || key == "authorizer.class.name"
 }

@@ -27,7 +27,7 @@ struct Case {
     scram_users: Vec<String>,
 }
 
-/// Who gets in, and how long records stay.
+/// Lists the listeners, logins, ACL settings and retention of a configuration.
 fn facts(keys: &Keys, jaas_file: Option<&str>, scram_users: &[String]) -> BTreeSet<String> {
     let value = |keys: &Keys, key: &str, default: &str| keys.get(key).map_or(default, |it| it.trim()).to_owned();
     let user = Regex::new(r#"user_(\S+?)="([^"]*)""#).unwrap();

@@ -147,7 +147,7 @@ impl Setup {
         self.is_for_bitnami
     }
 
-    /// About a file of the container. Only "no such file" means that there is none.
+    /// Returns the metadata of a file in the container. Only "no such file" means that there is none.
     pub(super) fn find(&self, file: &str) -> Result<Option<fs::Metadata>, String> {
         match fs::metadata(self.path(file)) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),

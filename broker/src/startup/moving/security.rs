@@ -1,4 +1,4 @@
-//! Dynamic configs with which one of the two programs would let in more clients than the other.
+//! Refuses a move if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
 
 use milena_metadata::MetadataImage;
 use milena_moving::Refusal;
@@ -13,7 +13,7 @@ pub(super) fn of_adoption(config: &ServerConfig, image: &MetadataImage) -> Vec<R
     let listeners = stored_listeners::opened(config, image).or_else(|| stored_listeners::closed(config, image));
     let mut refusals = Vec::from_iter(listeners.map(|reason| Refusal::new(reason, stored_listeners::REMEDY)));
 
-    // A start would go on with the stores of the file, which may trust an authority that was withdrawn.
+    // A start would fall back to the truststore in `server.properties`, which may still trust a removed certificate authority.
     let own = image.configs.broker(config.node_id);
     if own.keys().any(|key| is_about_tls(key))
         && let Err(error) = config.check_dynamic_tls(own)
