@@ -191,10 +191,14 @@ impl TransactionShard {
 }
 
 /// Whether an ongoing transaction has taken too long. `i32::MAX` is no limit.
+///
+/// A start that lies as far in the future counts too. After a clock was set back, or a coordinator with another clock took
+/// over, the transaction would otherwise hold up `read_committed` consumers for the whole difference.
 pub(super) fn has_timed_out(transaction: &Transaction, wall: Timestamp) -> bool {
+    let TransactionLogValue { transaction_start_timestamp_ms, transaction_timeout_ms, .. } = transaction.value;
     transaction.state == TransactionState::Ongoing
-        && transaction.value.transaction_timeout_ms != i32::MAX
-        && transaction.ends_at() < wall
+        && transaction_timeout_ms != i32::MAX
+        && wall.abs_diff(transaction_start_timestamp_ms) > transaction_timeout_ms.max(0) as u64
 }
 
 /// What EndTxn comes to, if it is not refused.

@@ -96,8 +96,8 @@ impl TransactionShard {
     }
 
     fn timed_out(&self, at: Moment<'_, TransactionSettings>) -> Vec<TransactionEffect> {
-        let due = self.ages.ongoing.iter().take_while(|(ends_at, _)| *ends_at < at.wall);
-        due.filter_map(|(_, id)| Some((id, self.transactions.get(id)?)))
+        let ongoing = self.ages.ongoing.iter().filter_map(|(_, id)| Some((id, self.transactions.get(id)?)));
+        ongoing
             .filter(|(_, transaction)| has_timed_out(transaction, at.wall))
             .take(ABORTED_AT_ONCE)
             .map(|(id, transaction)| TransactionEffect::AbortTimedOut {

@@ -28,6 +28,8 @@ pub(super) struct Driver {
     pub(super) effects: VecDeque<TransactionEffect>,
     pub(super) settings: TransactionSettings,
     pub(super) now: Millis,
+    /// The wall clock when `now` is 0.
+    pub(super) wall_start: i64,
     pub(super) next_producer_id: ProducerId,
     /// Memory that is left.
     pub(super) room: usize,
@@ -46,6 +48,7 @@ impl Driver {
             effects: VecDeque::new(),
             settings: TransactionSettings::default(),
             now: 0,
+            wall_start: WALL,
             next_producer_id: 1000,
             room: usize::MAX,
             coordinator_epoch: 0,
@@ -67,7 +70,7 @@ impl Driver {
     }
 
     pub(super) fn wall(&self) -> i64 {
-        WALL + self.now
+        self.wall_start + self.now
     }
 
     fn decide(

@@ -321,6 +321,19 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
 }
 
 #[test]
+fn a_transaction_does_not_wait_for_a_clock_that_was_set_back() {
+    for (difference, state) in [(50_000, "Ongoing"), (3_600_000, "CompleteAbort")] {
+        let mut driver = Driver::new(2);
+        let producer = driver.init(None).unwrap();
+        driver.add(producer, &[0], 0).unwrap();
+        driver.wall_start -= difference;
+        driver.sleep(10_000);
+        driver.settle();
+        assert_eq!(driver.state(), state);
+    }
+}
+
+#[test]
 fn transactions_that_are_all_late_are_aborted_some_at_a_time() {
     let mut driver = Driver::new(2);
     for id in 0..2500 {
