@@ -329,9 +329,9 @@ fn an_error_of_the_disk_is_final() {
     let mut log = log_on(&disk, 1 << 20, 1);
     log.write(&[entry(1, 1)]).unwrap();
     disk.fail_after(0, Fault::Broken);
-    assert!(log.sync().is_err());
+    let first = log.sync().unwrap_err().to_string();
     assert!(log.sync().is_err(), "a failed sync must never be tried again");
-    assert!(log.write(&[entry(1, 2)]).is_err());
+    assert!(log.write(&[entry(1, 2)]).unwrap_err().to_string().ends_with(&first), "the operator needs the cause");
 }
 
 /// A segment that was dropped held entries that its successor's header did not know as purged yet; the purge stood further back in the successor.

@@ -153,8 +153,8 @@ pub(crate) struct Segments {
     synced: u64,
     marks: Marks,
     reserve: Reserve,
-    /// After an error nobody knows what the file holds, and an error of a sync is never retried (fsyncgate).
-    broken: bool,
+    /// The first error. After it nobody knows what the file holds, and an error of a sync is never retried (fsyncgate).
+    broken: Option<String>,
 }
 
 impl Segments {
@@ -193,7 +193,7 @@ impl Segments {
         reserve.refill(&*disk);
         let dir = dir.to_owned();
         let log =
-            Self { disk, dir, segment_bytes, chain, file, position, synced: position, marks, reserve, broken: false };
+            Self { disk, dir, segment_bytes, chain, file, position, synced: position, marks, reserve, broken: None };
         Ok((log, view))
     }
 
@@ -236,12 +236,13 @@ impl Segments {
         &mut self,
         action: impl FnOnce(&mut Self) -> Result<(), MetadataLogError>,
     ) -> Result<(), MetadataLogError> {
-        if self.broken {
-            let source = io::Error::other("an earlier error left the metadata log in an unknown state");
+        if let Some(first) = &self.broken {
+            let source =
+                io::Error::other(format!("an earlier error left the metadata log in an unknown state: {first}"));
             return Err(MetadataLogError::Io { action: "write", path: self.active_path(), source });
         }
         let result = action(self);
-        self.broken = result.is_err();
+        self.broken = result.as_ref().err().map(ToString::to_string);
         result
     }
 
