@@ -58,7 +58,7 @@ impl Exchange {
             let reason = match Link::greet(&self.peers, &host, port, key.max(ANYBODY)).await {
                 Ok(link) => {
                     if key < 0 {
-                        self.state.lock().heard.remove(&key);
+                        identify(&mut self.state.lock().heard, key, link.welcome.node.id, self.peers.me.id);
                         key = link.welcome.node.id;
                     }
                     if key == self.peers.me.id {
@@ -126,6 +126,14 @@ impl Exchange {
     }
 }
 
+/// The address with this `key` has led to the node `id`. It stays awaited until its first note.
+fn identify(heard: &mut BTreeMap<i32, Heard>, key: i32, id: i32, me: i32) {
+    heard.remove(&key);
+    if id != me {
+        heard.entry(id).or_insert(Heard::Asked);
+    }
+}
+
 impl Answering for Exchange {
     /// A new node must not form a cluster beside this one.
     fn standing(&self) -> Standing {
@@ -160,5 +168,17 @@ impl Answering for Exchange {
             }
             _ => Answer::Refused("it moves between Apache Kafka and Milena".to_owned()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_awaited_between_its_greeting_and_its_note() {
+        let mut heard = BTreeMap::from([(-1, Heard::Asked), (-2, Heard::Asked), (-3, Heard::Asked), (3, Heard::Empty)]);
+        (1..=3).for_each(|id| identify(&mut heard, -id, id, 1));
+        assert_eq!(heard, BTreeMap::from([(2, Heard::Asked), (3, Heard::Empty)]));
     }
 }
