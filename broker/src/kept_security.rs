@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use milena_controller::METADATA_DIRECTORY;
 use milena_metadata::MetadataImage;
 use milena_storage::disk::{Disk, Open};
-use rustix::fs::{Mode, fchmod};
+use rustix::fs::{Mode, fchmod, fstat};
 
 use crate::config::sasl::AT_NEXT_START;
 use crate::config::{ServerConfig, has_effect_only_in_file, is_about_tls, properties};
@@ -23,9 +23,12 @@ type Keys = BTreeMap<String, String>;
 /// Puts the copy in force.
 ///
 /// # Errors
-/// The copy cannot be read. `server.properties` is no fallback: its truststore may still trust a removed certificate authority.
+/// The copy cannot be read or used. `server.properties` is no fallback: its truststore may still trust a removed certificate authority.
 pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()> {
-    let Some(path) = path(config) else { return Ok(()) };
+    if !is_secured(config) {
+        return Ok(());
+    }
+    let path = path(config);
     let kept = read(disk, &path).map_err(|error| {
         let remedy = "It has this node's dynamic configs for TLS and SASL. Make it readable, or remove it to begin with those of the file";
         io::Error::new(error.kind(), format!("cannot read {}: {error}. {remedy}", path.display()))
@@ -33,17 +36,23 @@ pub(crate) fn apply(disk: &dyn Disk, config: &mut ServerConfig) -> io::Result<()
     if !kept.is_empty() {
         let names = kept.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         tracing::info!(target: LOGGER, "Starting with the dynamic configs in {}: {names}", path.display());
-        config.begin_with(&kept);
+        config.begin_with(&kept).map_err(|error| {
+            let remedy = "Correct that, or remove this copy to begin with the configs of the file";
+            io::Error::other(format!("cannot use the dynamic configs in {}: {error}. {remedy}", path.display()))
+        })?;
     }
     Ok(())
 }
 
 /// Puts the configs in `image` in force, on a node that has no copy yet.
-pub(crate) fn begin_with(config: &mut ServerConfig, image: &MetadataImage) {
+pub(crate) fn begin_with(config: &mut ServerConfig, image: &MetadataImage) -> io::Result<()> {
     let kept = kept(config, image);
-    if path(config).is_some() && !kept.is_empty() {
-        config.begin_with(&kept);
+    if is_secured(config) && !kept.is_empty() {
+        config
+            .begin_with(&kept)
+            .map_err(|error| io::Error::other(format!("cannot use the dynamic configs: {error}")))?;
     }
+    Ok(())
 }
 
 fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
@@ -54,7 +63,13 @@ fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
 
 /// Makes the copy equal to the metadata, and warns of configs that do not act as an operator may expect.
 pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
-    let Some(path) = path(config) else { return };
+    let path = path(config);
+    // A node that has stopped using TLS and SASL may still have a copy with passwords.
+    if !is_secured(config) && !disk.exists(&path).unwrap_or(false) {
+        return;
+    }
+    // The metadata log has the same passwords. The group keeps its rights: some platforms give each start another user.
+    _ = restrict(disk, path.parent().expect("it is a file"), Open::Read, Mode::RWXO);
     let own = image.configs.broker(config.node_id);
     for key in own.keys().filter(|key| has_effect_only_in_file(key)) {
         tracing::warn!(target: LOGGER, "The dynamic config {key} has no effect, as in Kafka: set it in the file and restart");
@@ -64,7 +79,7 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     let before = read(disk, &path).ok();
     if before.as_ref() == Some(&kept) {
         // Earlier releases wrote the copy readable for all. An error means that there is no copy.
-        _ = make_private(disk, &path, Open::Read);
+        _ = restrict(disk, &path, Open::Read, Mode::RWXG | Mode::RWXO);
         return;
     }
     for key in AT_NEXT_START.into_iter().filter(|key| before.as_ref().and_then(|it| it.get(*key)) != kept.get(*key)) {
@@ -75,10 +90,12 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     }
 }
 
-/// `None` for a node without TLS and SASL.
-fn path(config: &ServerConfig) -> Option<PathBuf> {
-    let is_secured = !config.tls.is_empty() || config.sasl_listeners().next().is_some();
-    is_secured.then(|| config.metadata_log_dir.join(METADATA_DIRECTORY).join(FILE))
+fn is_secured(config: &ServerConfig) -> bool {
+    !config.tls.is_empty() || config.sasl_listeners().next().is_some()
+}
+
+fn path(config: &ServerConfig) -> PathBuf {
+    config.metadata_log_dir.join(METADATA_DIRECTORY).join(FILE)
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {
@@ -91,14 +108,18 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Keys> {
 /// Only the node's user may read the copy, because it can hold passwords.
 fn write(disk: &dyn Disk, path: &Path, kept: &Keys) -> io::Result<()> {
     // `Disk::replace` fills this file and renames it.
-    make_private(disk, &path.with_added_extension("tmp"), Open::Create)?;
+    restrict(disk, &path.with_added_extension("tmp"), Open::Create, Mode::RWXG | Mode::RWXO)?;
     disk.replace(path, properties::write(kept).as_bytes())
 }
 
-fn make_private(disk: &dyn Disk, path: &Path, how: Open) -> io::Result<()> {
+fn restrict(disk: &dyn Disk, path: &Path, how: Open, withdrawn: Mode) -> io::Result<()> {
     let file = disk.open(path, how)?;
     // A simulated disk has no descriptors, and some mounted file systems have no modes.
-    if let Some(Err(error)) = file.descriptor().map(|descriptor| fchmod(descriptor, Mode::RUSR | Mode::WUSR)) {
+    let Some(descriptor) = file.descriptor() else { return Ok(()) };
+    let mode = Mode::from_raw_mode(fstat(descriptor)?.st_mode);
+    if mode.intersects(withdrawn)
+        && let Err(error) = fchmod(descriptor, mode - withdrawn)
+    {
         tracing::warn!(target: LOGGER, "Cannot hide {} from other users: {error}", path.display());
     }
     Ok(())

@@ -44,7 +44,9 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
     }
     fs::create_dir_all(work.join("tmp"))?;
     let parts: &[&str] = if options.on_kafka { &["runner"] } else { &["runner", "harness"] };
-    compile(&parts.iter().map(|part| sources.join(part)).collect::<Vec<_>>(), &jars, &work.join("classes"))?;
+    let recorders = ["broker/jvm/testdata", "broker/tls/testdata/table"].into_iter().filter(|_| options.lint);
+    let dirs = parts.iter().map(|part| sources.join(part)).chain(recorders.map(|dir| workspace().join(dir)));
+    compile(&dirs.collect::<Vec<_>>(), &jars, &work.join("classes"))?;
     if options.lint {
         return Ok(true);
     }

@@ -9,13 +9,13 @@ mod names;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 
-use fancy_regex::{Captures, Regex};
+use milena_jvm::{Groups, Pattern};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::scrape::{Families, push_label};
 use crate::table::Metric;
 use crate::value::Value;
-use names::{ObjectPattern, expand, safe_name, snake_case};
+use names::{ObjectPattern, safe_name, snake_case};
 
 /// The rules of one file, with a cache of their results.
 #[derive(Debug)]
@@ -33,9 +33,9 @@ pub struct Rules {
 
 #[derive(Debug)]
 struct Rule {
-    pattern: Regex,
+    pattern: Pattern,
     /// A fast filter without lookarounds that matches everything that `pattern` matches.
-    filter: Regex,
+    filter: Pattern,
     name: Option<String>,
     labels: Vec<(String, String)>,
     value: Option<String>,
@@ -109,10 +109,10 @@ impl Rules {
                 Value::Meter(_) | Value::Durations(..) => unreachable!("an attribute is a number or a text"),
             }
             // Captures cost far more than a match.
-            if rule.filter.is_match(&text).unwrap_or(false)
-                && let Ok(Some(captures)) = rule.pattern.captures(&text)
+            if rule.filter.matches(&text).unwrap_or(false)
+                && let Ok(Some(captures)) = rule.pattern.groups(&text)
             {
-                let depends_on_value = captures.iter().skip(1).flatten().any(|group| group.end() > value_start);
+                let depends_on_value = captures.last_end() > Some(value_start);
                 return (self.series(rule, &captures, domain, &keys, &attribute), depends_on_value);
             }
         }
@@ -122,17 +122,15 @@ impl Rules {
     fn series(
         &self,
         rule: &Rule,
-        found: &Captures<'_>,
+        found: &Groups<'_>,
         domain: &str,
         keys: &[(&str, &str)],
         attribute: &str,
     ) -> Option<Series> {
-        let value = rule.value.as_ref().map(|value| expand(value, found).trim().parse()).transpose().ok()?;
+        let expand = |template: &str| found.expand(template).unwrap_or_default();
+        let value = rule.value.as_ref().map(|value| expand(value).trim().parse()).transpose().ok()?;
         let (name, labels): (String, Vec<(String, String)>) = match &rule.name {
-            Some(name) => (
-                expand(name, found),
-                rule.labels.iter().map(|(key, value)| (expand(key, found), expand(value, found))).collect(),
-            ),
+            Some(name) => (expand(name), rule.labels.iter().map(|(key, value)| (expand(key), expand(value))).collect()),
             None => (
                 format!("{domain}_{}_{attribute}", keys.first()?.1),
                 keys[1..].iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
@@ -161,7 +159,7 @@ impl Rules {
         for (key, value) in labels {
             push_label(&mut text, &key, value);
         }
-        let help = rule.help.as_ref().map(|help| expand(help, found).into());
+        let help = rule.help.as_ref().map(|help| expand(help).into());
         Some(Series { name: name.into(), labels: text.into(), kind: rule.kind, help, value, factor: rule.factor })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
-use fancy_regex::Regex;
+use milena_jvm::Pattern;
 
 use crate::rules::Rules;
 use crate::table::{Kind, Metric};
@@ -25,13 +25,13 @@ pub enum Dialect {
 
 /// `prometheus.metrics.reporter.allowlist`: patterns for the names of Kafka's metrics.
 #[derive(Debug)]
-pub struct Allowlist(Regex);
+pub struct Allowlist(Pattern);
 
 impl Allowlist {
     /// Parses a comma-separated list of patterns.
     pub fn new(patterns: &str) -> Result<Self, String> {
         let patterns: Vec<&str> = patterns.split(',').map(str::trim).collect();
-        Regex::new(&format!("^(?:{})$", patterns.join("|"))).map(Self).map_err(|error| error.to_string())
+        Pattern::new(&patterns.join("|")).map(Self).map_err(|error| error.to_string())
     }
 }
 
@@ -133,7 +133,7 @@ impl<'a, W: io::Write> Scrape<'a, W> {
             Dialect::Reporter(Allowlist(allowed)) if !metric.bean.is_empty() => {
                 let name = metric.reporter_name();
                 let bare = name.trim_end_matches("_total").trim_end_matches("_info");
-                [bare, &name].iter().any(|name| allowed.is_match(name).unwrap_or(false)).then_some(name)
+                [bare, &name].iter().any(|name| allowed.matches(name).unwrap_or(false)).then_some(name)
             }
             _ => Some(metric.name.to_owned()),
         };

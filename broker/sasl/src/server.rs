@@ -91,6 +91,14 @@ impl Server {
         self.enabled.iter().map(|enabled| enabled.mechanism.name())
     }
 
+    /// Whether a user of PLAIN has this password.
+    pub fn has_plain_password(&self, password: &str) -> bool {
+        self.enabled.iter().any(|enabled| match &enabled.check {
+            Check::Plain { users } => users.values().any(|secret| secret.matches(password.as_bytes())),
+            _ => false,
+        })
+    }
+
     /// The largest frame that a peer may send while it authenticates.
     pub fn receive_bytes_max(&self) -> usize {
         self.receive_bytes_max

@@ -80,21 +80,25 @@ impl LiveConfig {
 
 impl ServerConfig {
     /// Applies the node's saved dynamic configs for TLS and SASL. It runs at startup, before the node has metadata.
-    pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) {
-        let own: ConfigMap = own.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
-        let set = overlay(&self.static_config, &ConfigMap::default(), &readable(&own));
-        // Errors only warn: dynamic configs can be corrected only while the node runs.
-        match sasl::validate(self, &set) {
-            Ok(()) => self.dynamic_sasl = sasl::at_next_start(&set),
-            Err(error) => tracing::warn!("All listeners begin with the SASL mechanisms of the file: {error}"),
-        }
-        match self.providers.resolve_dynamic(&set, &self.static_config) {
-            Ok(resolved) => self.tls.begin_with(&resolved),
-            Err(error) => tracing::warn!("All listeners begin with the TLS of the file: {error}"),
-        }
+    ///
+    /// Only a keystore can fall back to that of the file. Any other key of the file may let in more clients.
+    pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) -> Result<(), String> {
+        let set = |is_wanted: fn(&str) -> bool| {
+            let wanted = own.iter().filter(|(key, _)| is_wanted(key));
+            let own: ConfigMap = wanted.map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
+            overlay(&self.static_config, &ConfigMap::default(), &readable(&own))
+        };
+        let (all, without_keystores) =
+            (set(|_| true), set(|key| !key.contains("ssl.keystore.") && !key.ends_with("ssl.key.password")));
+        sasl::validate(self, &all).map_err(|error| error.to_string())?;
+        self.dynamic_sasl = sasl::at_next_start(&all);
+
+        let resolved =
+            |set| self.providers.resolve_dynamic(set, &self.static_config).map_err(|error| error.to_string());
+        self.tls.begin_with(&[resolved(&all), resolved(&without_keystores)])
     }
 
-    /// Why [`ServerConfig::begin_with`] would keep the TLS of the file in the place of these dynamic configs.
+    /// Why [`ServerConfig::begin_with`] would not use all of these dynamic configs.
     pub(crate) fn check_dynamic_tls(&self, own: &ConfigMap) -> Result<(), String> {
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(own));
         let resolved = self.providers.resolve_dynamic(&set, &self.static_config).map_err(|error| error.to_string())?;

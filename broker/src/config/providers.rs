@@ -143,7 +143,7 @@ impl Provider {
         let path = match (place, &self.allowed_variables) {
             (Place::Variable(_), None) => return Ok(()),
             (Place::Variable(name), Some(pattern)) => {
-                let is_allowed = regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|it| it.is_match(name));
+                let is_allowed = milena_jvm::Pattern::new(pattern).and_then(|it| it.matches(name)) == Ok(true);
                 return if is_allowed { Ok(()) } else { Err("allowlist.pattern does not allow it".to_owned()) };
             }
             (Place::Key(path, _) | Place::File(path), _) => path,

@@ -121,24 +121,27 @@ impl TlsListeners {
         checked.map_err(|error| refused(listener, &format!("brokers could not connect to each other: {error}").into()))
     }
 
-    /// Applies the keys that were in force before this start. If they fail, a listener keeps the keys of the file:
+    /// Applies the keys that were in force before this start, or else the same keys with the keystores of the file:
     /// dynamic configs can be corrected only after the node has reached the quorum.
-    pub(super) fn begin_with(&self, set: &Keys) {
+    pub(super) fn begin_with(&self, sets: &[Result<Keys, String>; 2]) -> Result<(), String> {
         for (name, listener) in &self.0 {
-            let trusts_itself = |settings: &Settings| Configs::load(settings).and_then(|it| it.check_trusts(&it));
-            let usable = listener.settings(name, set).and_then(|settings| {
-                if listener.role == Role::Node && trusts_itself(&listener.tls.settings()).is_ok() {
-                    trusts_itself(&settings)?;
-                } else {
-                    Configs::load(&settings)?;
-                }
-                Ok(settings)
+            // Each choice comes with the reason why other nodes would refuse it.
+            let [kept, of_file] = sets.each_ref().map(|set| -> Result<_, Error> {
+                let settings = listener.settings(name, set.as_ref().map_err(Clone::clone)?)?;
+                let configs = Configs::load(&settings)?;
+                Ok((settings, configs.check_trusts(&configs).err().filter(|_| listener.role == Role::Node)))
             });
-            match usable {
-                Ok(settings) => listener.tls.reconfigure(settings),
-                Err(error) => tracing::warn!("The listener {name} begins with the TLS of the file: {error}"),
-            }
+            let settings = match (kept, of_file) {
+                (Ok((_, Some(error))), Ok((settings, None))) | (Err(error), Ok((settings, _))) => {
+                    tracing::warn!("The listener {name} begins with the keystore of the file: {error}");
+                    settings
+                }
+                (Ok((settings, _)), _) => settings,
+                (Err(error), Err(_)) => return Err(refused(name, &error).to_string()),
+            };
+            listener.tls.reconfigure(settings);
         }
+        Ok(())
     }
 
     /// Checks that each listener can use these keys.

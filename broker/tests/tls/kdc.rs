@@ -60,6 +60,19 @@ impl Kdc {
         printed(self.command("sbin/kadmin.local").args(["-p", "admin"]).args(line.split(' '))).unwrap();
     }
 
+    /// Writes a keytab from a password, as the guides for Active Directory do.
+    pub(crate) fn write_keytab(&self, principal: &str, password: &str, version: u8, keytab: &str) {
+        let add = format!("addent -password -p {principal} -k {version} -e aes256-cts-hmac-sha1-96");
+        fs::write(self.path("commands"), format!("{add}\n{password}\nwkt {keytab}\n")).unwrap();
+        printed(self.command("bin/ktutil").stdin(fs::File::open(self.path("commands")).unwrap())).unwrap();
+    }
+
+    /// Changes the `krb5.conf` of nodes and tools.
+    pub(crate) fn configure(&self, from: &str, to: &str) {
+        fs::write(self.path("krb5.conf"), fs::read_to_string(self.path("krb5.conf")).unwrap().replace(from, to))
+            .unwrap();
+    }
+
     /// Fills the default ticket cache.
     pub(crate) fn kinit(&self, user: &str, lifetime: &str) {
         printed(self.command("bin/kinit").args(["-l", lifetime, "-k", "-t", user, user])).unwrap();

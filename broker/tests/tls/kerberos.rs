@@ -123,6 +123,45 @@ fn clients_and_tools_are_the_users_of_their_tickets() {
     assert_eq!(tool(&kdc, at, &ann, "topics --list").unwrap(), "t\n");
 }
 
+#[test]
+#[ignore = "needs MILENA_TOOLS"]
+fn a_key_counts_whatever_its_version_and_a_weak_one_only_if_it_is_allowed() {
+    let kdc = Kdc::start(&["Ann"]);
+    let [node] = start(&kdc, "");
+    let list = || tool(&kdc, &node.broker, &kdc.jaas("Ann", "Ann"), "topics --list");
+    kdc.admin("cpw -pw secret kafka/127.0.0.1");
+    for version in [1, 7] {
+        kdc.write_keytab("kafka/127.0.0.1", "secret", version, "typed");
+        fs::rename(kdc.path("typed"), kdc.path("kafka")).unwrap();
+        list().unwrap();
+    }
+
+    kdc.admin("ktadd -k kafka -e rc4-hmac:normal kafka/127.0.0.1");
+    fails(list(), REFUSED);
+    node.logs("the ticket uses RC4 or DES");
+    kdc.configure("rdns", "allow_weak_crypto = true\nrdns");
+    list().unwrap();
+}
+
+/// The system's hosts give 127.0.0.1 the name `localhost`.
+#[test]
+#[ignore = "needs MILENA_TOOLS"]
+fn a_tool_asks_for_the_host_as_it_is_written_and_then_for_its_name() {
+    let kdc = Kdc::start(&["Ann"]);
+    let [mut node] = start(&kdc, "");
+    let list = |node: &Node| tool(&kdc, &node.broker, &kdc.jaas("Ann", "Ann"), "topics --list");
+    let (as_written, canonical) = ("hostname = false\nrdns = false", "hostname = true\nrdns = true");
+    kdc.configure(as_written, canonical);
+    list(&node).unwrap();
+
+    kdc.admin("delprinc -force kafka/127.0.0.1");
+    kdc.add("kafka/localhost", "kafka");
+    node.start(&[&settings(&kdc, "kafka").replace("kafka/127.0.0.1", "kafka/localhost")]).serves();
+    list(&node).unwrap();
+    kdc.configure(canonical, as_written);
+    list(&node).unwrap();
+}
+
 /// Sends a frame with its length, and returns the answer likewise.
 fn ask(stream: &mut TcpStream, frame: &[u8]) -> Vec<u8> {
     stream.write_all(frame).unwrap();
@@ -212,6 +251,9 @@ fn a_missing_keytab_or_library_stops_only_a_node_with_gssapi() {
         let reason = format!("no key of kafka/127.0.0.1@SHOP from the keytab FILE:{}", kdc.path(keytab));
         node.refuses(&[&settings(&kdc, keytab)], &reason);
     }
+
+    node.variables.push(("KRB5RCACHEDIR", kdc.path("absent")));
+    node.start(&[&settings(&kdc, "kafka")]).logs("Kerberos logins fail while the replay cache in");
 
     // An empty file hides the system's library.
     fs::write(kdc.path("libgssapi_krb5.so.2"), "").unwrap();

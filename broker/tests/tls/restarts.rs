@@ -43,9 +43,51 @@ fn a_node_starts_with_its_file_if_a_dynamic_keystore_is_gone() {
     let key = format!("listener.name.broker.ssl.keystore.location={}", second.path().display());
     node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {key}")).unwrap();
     drop(second);
-    until("the change is kept", || node.check(&[MUTUAL]).unwrap().contains("begins with the TLS of the file"));
+    until("the change is kept", || node.check(&[MUTUAL]).unwrap().contains("begins with the keystore of the file"));
     node.start(&[MUTUAL]).serves();
     node.tool(ADMIN, "topics --list").unwrap();
+}
+
+/// A missing keystore used to bring back the file's truststore and its `ssl.client.auth`.
+#[test]
+fn only_the_keystore_falls_back_to_the_file() {
+    let ([mut node], dir) = (nodes(), tempfile::tempdir().unwrap());
+    let [keys, trust] = ["renewed.pem", "ca.jks"].map(|name| {
+        fs::copy(format!("{STORES}/{name}"), dir.path().join(name)).unwrap();
+        dir.path().join(name).display().to_string()
+    });
+    let open = [MUTUAL, "listener.name.broker.ssl.client.auth=none"];
+    node.start(&open).serves();
+    let changes = [
+        format!("keystore.location={keys}"),
+        format!("truststore.location={trust}"),
+        "client.auth=required".to_owned(),
+    ];
+    let changes = changes.map(|change| format!("listener.name.broker.ssl.{change}")).join(",");
+    node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {changes}")).unwrap();
+    until("the change is kept", || node.kept_configs().exists());
+
+    fs::remove_file(keys).unwrap();
+    node.start(&open).serves();
+    node.tool(ADMIN, "topics --list").unwrap();
+    assert!(node.tool("ssl.keystore.location=foreign.pem", "topics --list").is_err());
+
+    fs::remove_file(&trust).unwrap();
+    node.refuses(&open, "cannot use the dynamic configs in");
+}
+
+#[test]
+fn a_node_that_stops_using_tls_forgets_the_passwords_that_are_deleted() {
+    let [mut node] = nodes();
+    let key = "listener.name.broker.ssl.key.password";
+    let has_password = |node: &Node| fs::read_to_string(node.kept_configs()).is_ok_and(|it| it.contains("key-secret"));
+    node.start(&[MUTUAL]).serves();
+    node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {key}=key-secret")).unwrap();
+    until("the password is kept", || has_password(&node));
+
+    node.start(&["listener.security.protocol.map=BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"]).serves();
+    node.tool("security.protocol=PLAINTEXT", &format!("configs --broker 0 --alter --delete-config {key}")).unwrap();
+    until("the password is gone", || !has_password(&node));
 }
 
 #[test]
@@ -58,6 +100,7 @@ fn only_the_nodes_user_may_read_the_copy_of_the_dynamic_configs() {
     node.tool(ADMIN, &format!("configs --broker 0 --alter --add-config {key}")).unwrap();
     until("the change is kept", || copy.exists());
     assert_eq!(mode(), 0o600);
+    assert_eq!(fs::metadata(copy.parent().unwrap()).unwrap().permissions().mode() & 0o007, 0);
 
     fs::set_permissions(&copy, Permissions::from_mode(0o644)).unwrap();
     node.start(&[MUTUAL]).serves();

@@ -23,7 +23,7 @@ pub struct Configs {
     /// For connections that are opened.
     pub client: Arc<ClientConfig>,
     settings: Settings,
-    identity: Arc<Identity>,
+    pub(crate) identity: Arc<Identity>,
     verifier: Arc<Verifier>,
 }
 
@@ -33,13 +33,22 @@ impl Configs {
     /// # Errors
     /// A store cannot be read, or its key cannot be used.
     pub fn load(settings: &Settings) -> Result<Self, Error> {
+        let identity = match &settings.keystore {
+            Some(source) => Identity::new(stores::keys(source, settings.key_password.as_ref().map(Secret::expose))?)?,
+            None => Identity::default(),
+        };
+        Self::with_identity(settings, Arc::new(identity))
+    }
+
+    /// Keeps the keys, and takes everything else from `settings`.
+    pub(crate) fn with_truststore_of(&self, settings: &Settings) -> Result<Self, Error> {
+        Self::with_identity(settings, Arc::clone(&self.identity))
+    }
+
+    fn with_identity(settings: &Settings, identity: Arc<Identity>) -> Result<Self, Error> {
         #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/decisions/0004-libraries.md")]
         let ring = rustls::crypto::ring::default_provider();
         let provider = Arc::new(CryptoProvider { cipher_suites: settings.cipher_suites.clone(), ..ring });
-        let identity = Arc::new(match &settings.keystore {
-            Some(source) => Identity::new(stores::keys(source, settings.key_password.as_ref().map(Secret::expose))?)?,
-            None => Identity::default(),
-        });
         let verifier = Arc::new(Verifier::load(settings, provider.signature_verification_algorithms)?);
 
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -94,6 +103,11 @@ impl Configs {
             }
         }
         Ok(())
+    }
+
+    /// The subject of the keystore's first certificate, from which a broker derives the principal.
+    pub fn subject(&self) -> Option<String> {
+        Some(names::subject(&names::parse(self.identity.chains().next()?.0).ok()?))
     }
 
     /// When the first certificate of the keystore expires, in seconds since 1970.

@@ -8,10 +8,11 @@ use rustls::client::ResolvesClientCert;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::asn1_rs::FromDer;
 use x509_parser::x509::X509Name;
 
+use crate::ecdsa::P521Key;
 use crate::stores::KeyEntry;
 use crate::stores::der::{self, BIT_STRING, EXPLICIT_1, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::trust::algorithms::{self, NEW_KEY};
@@ -65,15 +66,20 @@ fn certified(KeyEntry { key, chain }: KeyEntry) -> Result<Arc<CertifiedKey>, Err
     let certificate = names::parse(chain.first().ok_or("a private key has no certificate")?)?;
     let (name, public) = (names::subject(&certificate), certificate.public_key());
     algorithms::key_of(&certificate).map_err(|fault| format!("the certificate of {name} {fault}"))?;
-    let completed = || any_supported_type(&with_public_point(&key, &public.subject_public_key.data)?).ok();
-    let signing = any_supported_type(&key).ok().or_else(completed).ok_or_else(|| {
-        let kinds = "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519";
-        format!("the private key of {name} must be {kinds}; {NEW_KEY}")
+    let signing = signing_key(&key, &public.subject_public_key.data).ok_or_else(|| {
+        let kinds = "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
+        format!("the private key of {name} must belong to its certificate, and be {kinds}; {NEW_KEY}")
     })?;
     if signing.public_key().is_some_and(|own| own.as_ref() != public.raw) {
         return Err(format!("the private key does not belong to the certificate of {name}").into());
     }
     Ok(Arc::new(CertifiedKey::new(chain.clone(), signing)))
+}
+
+/// Reads the key of a certificate with the public key `point`.
+pub(crate) fn signing_key(key: &PrivateKeyDer<'_>, point: &[u8]) -> Option<Arc<dyn SigningKey>> {
+    let completed = || any_supported_type(&with_public_point(key, point)?).ok();
+    any_supported_type(key).ok().or_else(completed).or_else(|| Some(Arc::new(P521Key::new(key, point)?)))
 }
 
 /// Java writes an EC key without its public point (RFC 5915), which ring needs. The certificate has it.

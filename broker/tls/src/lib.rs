@@ -7,6 +7,7 @@
 //! Absent: sockets. `milena-net` runs the handshakes.
 
 mod configs;
+mod ecdsa;
 mod identity;
 mod jvm;
 mod names;

@@ -39,11 +39,7 @@ pub(crate) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
 
 /// The distinguished name as `X500Principal.getName` writes it (RFC 2253).
 pub(crate) fn subject(certificate: &X509Certificate<'_>) -> String {
-    let parts = certificate
-        .subject()
-        .iter()
-        .map(|part| part.iter().map(|it| attribute(it, text)).collect::<Vec<_>>().join("+"));
-    let mut parts: Vec<String> = parts.collect();
+    let mut parts = parts(certificate.subject());
     parts.reverse();
     parts.join(",")
 }
@@ -78,6 +74,15 @@ pub(crate) fn canonical(name: &X509Name<'_>) -> CanonicalName {
     parts.collect()
 }
 
+/// The parts of a name in lower case, whatever their types of string.
+pub(crate) fn in_lower_case(name: &X509Name<'_>) -> Vec<String> {
+    parts(name).iter().map(|part| part.to_lowercase()).collect()
+}
+
+fn parts(name: &X509Name<'_>) -> Vec<String> {
+    name.iter().map(|part| part.iter().map(|it| attribute(it, text)).collect::<Vec<_>>().join("+")).collect()
+}
+
 pub(crate) fn are_equal(one: &X509Name<'_>, other: &X509Name<'_>) -> bool {
     canonical(one) == canonical(other)
 }
@@ -96,6 +101,10 @@ pub(crate) fn is_well_formed(name: &GeneralName<'_>) -> bool {
                 && consists_of(scheme, "+-.")
                 && !rest.is_empty()
                 && consists_of(rest, "-._~:/?#[]@!$&'()*+,;=%")
+                && rest
+                    .split('%')
+                    .skip(1)
+                    .all(|escape| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2)
         }),
         GeneralName::RFC822Name(address) => !address.is_empty() && !address.ends_with('@') && !address.ends_with("@."),
         GeneralName::IPAddress(address) => matches!(address.len(), 4 | 16),
@@ -153,13 +162,15 @@ pub(crate) fn address(text: &str) -> Option<Vec<u8>> {
     overflow.iter().all(|byte| *byte == 0).then(|| [&first[..], rest].concat())
 }
 
-/// A `*` in the first of several labels stands for any part of that label.
+/// A `*` in the first of several labels stands for any part of that label, but only for the whole of a label that
+/// encodes Unicode (RFC 6125, 6.4.3).
 pub(crate) fn covers(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.trim_end_matches('.').to_ascii_lowercase());
     match pattern.split_once('*') {
         Some((before, after)) if !before.contains('.') && after.contains('.') => {
             let middle = host.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
             middle.is_some_and(|middle| !middle.contains('.'))
+                && (pattern.starts_with("*.") || !host.starts_with("xn--"))
         }
         _ => pattern == host,
     }
@@ -175,10 +186,17 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>, text: fn(&Any<'_>) -> Option
     format!("{}=#{}", keyword.unwrap_or(&id), hex(&der::encode(value)))
 }
 
-/// An object identifier in dotted form. The conversion takes quadratic time, so a very long one is written in hex.
+/// An object identifier in dotted form. One with a number above 128 bits, the size of a UUID, is written in hex.
 pub(crate) fn dotted(id: &Oid<'_>) -> String {
-    const BYTES_MAX: usize = 128;
-    if id.as_bytes().len() <= BYTES_MAX { id.to_id_string() } else { format!("#{}", hex(id.as_bytes())) }
+    let number = |bytes: &[u8]| {
+        bytes.iter().try_fold(0_u128, |number, byte| number.checked_mul(128).map(|it| it | u128::from(byte & 0x7f)))
+    };
+    let numbers: Option<Vec<_>> = id.as_bytes().split_inclusive(|byte| *byte < 0x80).map(number).collect();
+    let Some([first, rest @ ..]) = numbers.as_deref() else { return format!("#{}", hex(id.as_bytes())) };
+
+    // The first number holds two arcs.
+    let top = (first / 40).min(2);
+    [top, first - 40 * top].iter().chain(rest).map(u128::to_string).collect::<Vec<_>>().join(".")
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -228,9 +246,22 @@ mod tests {
     fn a_wildcard_stays_within_the_first_label() {
         assert!(covers("*.Kafka.svc", "b-0.kafka.svc."));
         assert!(covers("b-*.kafka.svc", "b-0.kafka.svc"));
-        for (pattern, host) in [("*.svc", "b.kafka.svc"), ("*.svc", "svc"), ("*", "b"), ("b.*.svc", "b.k.svc")] {
+        for (pattern, host) in [
+            ("*.svc", "b.kafka.svc"),
+            ("*.svc", "svc"),
+            ("*", "b"),
+            ("b.*.svc", "b.k.svc"),
+            ("x*.svc", "xn--bcher-kva.svc"),
+        ] {
             assert!(!covers(pattern, host), "{pattern} {host}");
         }
+    }
+
+    #[test]
+    fn large_numbers_of_an_identifier_are_written_in_decimal() {
+        assert_eq!(dotted(&Oid::new([0x88, 0x37, 1][..].into())), "2.999.1");
+        let uuid = [&[0x69, 0x83][..], &[0xff; 17], &[0x7f]].concat();
+        assert_eq!(dotted(&Oid::new(uuid.into())), format!("2.25.{}", u128::MAX));
     }
 
     #[test]

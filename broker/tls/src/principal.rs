@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules` (KIP-371): from the subject of a client's certificate to its principal.
 
-use fancy_regex::{Captures, Regex};
+use milena_jvm::Pattern;
 use milena_protocol::principal::Principal;
 
 use crate::{Error, names};
@@ -17,8 +17,7 @@ enum Rule {
 
 #[derive(Debug, Clone)]
 struct Replace {
-    whole: Regex,
-    pattern: Regex,
+    pattern: Pattern,
     replacement: String,
     case: fn(&str) -> String,
 }
@@ -42,7 +41,8 @@ impl PrincipalRules {
                 (None, "DEFAULT") => rules.push(Rule::Default),
                 (None, _) => return Err(invalid()),
                 (Some((pattern, (replacement, _))), flag) => {
-                    let replace = Replace::new(pattern, replacement, flag).ok_or_else(invalid)?;
+                    let replace =
+                        Replace::new(pattern, replacement, flag).map_err(|why| format!("{}: {why}", invalid()))?;
                     rules.push(Rule::Replace(Box::new(replace)));
                 }
             }
@@ -65,9 +65,8 @@ impl PrincipalRules {
         let failed = |error| Error::from(format!("A rule cannot be applied to {subject}: {error}"));
         for rule in &self.0 {
             let Rule::Replace(rule) = rule else { return Ok(subject.to_owned()) };
-            if rule.whole.is_match(subject).map_err(failed)? {
-                let expanded = |groups: &Captures<'_>| expand(&rule.replacement, groups);
-                return Ok((rule.case)(&rule.pattern.try_replacen(subject, 0, expanded).map_err(failed)?));
+            if rule.pattern.matches(subject).map_err(failed)? {
+                return Ok((rule.case)(&rule.pattern.replace(subject, &rule.replacement, usize::MAX).map_err(failed)?));
             }
         }
         Err(format!("No rules apply to {subject}").into())
@@ -75,18 +74,20 @@ impl PrincipalRules {
 }
 
 impl Replace {
-    fn new(pattern: &str, replacement: &str, flag: &str) -> Option<Self> {
-        Some(Self {
-            whole: Regex::new(&format!(r"\A(?:{pattern})\z")).ok()?,
-            pattern: Regex::new(pattern).ok()?,
-            replacement: replacement.to_owned(),
-            case: match flag {
-                "" => str::to_owned,
-                "L" => str::to_lowercase,
-                "U" => str::to_uppercase,
-                _ => return None,
-            },
-        })
+    fn new(source: &str, replacement: &str, flag: &str) -> Result<Self, String> {
+        let pattern = Pattern::new(source).map_err(|error| error.to_string())?;
+        if source.contains("[[:") {
+            tracing::warn!(
+                "As in Java, [:name:] in the rule {source} is a list of letters. Write a class as \\p{{Alnum}}"
+            );
+        }
+        let case = match flag {
+            "" => str::to_owned,
+            "L" => str::to_lowercase,
+            "U" => str::to_uppercase,
+            _ => return Err("only L or U may follow the replacement".to_owned()),
+        };
+        Ok(Self { replacement: with_missing_groups_escaped(replacement, pattern.group_count()), pattern, case })
     }
 }
 
@@ -100,35 +101,10 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Java's replacements: `$1`, `${name}`, and `\` before a literal. A group that does not exist stays as it is written.
-fn expand(replacement: &str, groups: &Captures<'_>) -> String {
-    let mut expanded = String::new();
-    let mut chars = replacement.chars();
-    while let Some(char) = chars.next() {
-        match (char, group(chars.as_str(), groups)) {
-            ('\\', _) => expanded.extend(chars.next()),
-            ('$', Some((text, rest))) => {
-                expanded.push_str(text);
-                chars = rest.chars();
-            }
-            _ => expanded.push(char),
-        }
-    }
-    expanded
-}
-
-/// The text of the group that `reference` begins with, and the rest. A number is as long as such a group exists.
-fn group<'a, 'b>(reference: &'a str, groups: &Captures<'b>) -> Option<(&'b str, &'a str)> {
-    let (found, rest) = if let Some(named) = reference.strip_prefix('{') {
-        named.split_once('}').map(|(name, rest)| (groups.name(name), rest))?
-    } else {
-        let digits = reference.bytes().take_while(u8::is_ascii_digit).count();
-        (1..=digits).rev().find_map(|length| {
-            let number = reference[..length].parse().ok().filter(|number| *number < groups.len())?;
-            Some((groups.get(number), &reference[length..]))
-        })?
-    };
-    Some((found.map_or("", |found| found.as_str()), rest))
+/// Kafka keeps `$4` as text if the pattern has groups, but fewer than four.
+fn with_missing_groups_escaped(replacement: &str, group_count: usize) -> String {
+    let missing = (group_count + 1..=9).filter(|_| group_count > 0);
+    missing.fold(replacement.to_owned(), |text, number| text.replace(&format!("${number}"), &format!(r"\${number}")))
 }
 
 #[cfg(test)]
@@ -154,6 +130,23 @@ mod tests {
             [("$1_x", "a_x"), ("$12", "a2"), ("$1@$4", "a@$4"), (r"\$1\/", "$1/"), ("${who}!", "a!")]
         {
             assert_eq!(name(&format!(r"RULE:^CN=(?<who>.*)\/b$/{replacement}/"), "CN=a/b").unwrap(), expected);
+        }
+    }
+
+    /// Kafka 4.3.1 gives these answers.
+    #[test]
+    fn a_rule_has_the_meaning_that_it_has_in_java() {
+        for (rule, subject, expected) in [
+            (r"^CN=([\w.-]+),.*$/$1/", "CN=Jürgen,O=shop", Some("CN=Jürgen,O=shop")),
+            (r"^CN=(\w+),.*$/$1/L", "CN=\u{212a}afka,O=shop", Some("CN=\u{212a}afka,O=shop")),
+            (r"^CN=(\w+),.*$/$1/U", "CN=admın,O=shop", Some("CN=admın,O=shop")),
+            ("^CN=([[:alnum:]]+),.*$/$1/", "CN=bob,O=shop", Some("CN=bob,O=shop")),
+            (r"^CN=([\w-.]\p{Alnum}+),\QO=shop\E$/$1/", "CN=bob,O=shop", Some("bob")),
+            (".*/guest/", "CN=bob", Some("guestguest")),
+            ("^CN=(.*?),.*$/${x}/", "CN=bob,O=shop", None),
+            ("^CN=.*$/$1/", "CN=bob", None),
+        ] {
+            assert_eq!(name(&format!("RULE:{rule},DEFAULT"), subject).as_deref(), expected, "{rule}");
         }
     }
 

@@ -44,8 +44,8 @@ impl Tls {
         }
     }
 
-    /// The configurations for a new connection. The earlier stores stay in force if the changed ones cannot be used, or
-    /// if the new certificate lacks a name of the old one.
+    /// The configurations for a new connection. The earlier keystore stays in force if the changed one cannot be used, or
+    /// lacks a name of the old one. A changed truststore counts even then, unless it cannot be read.
     ///
     /// # Errors
     /// The stores could never be used.
@@ -70,8 +70,10 @@ impl Tls {
                 Arc::new(loaded)
             }
             (Err(error), Some(earlier)) => {
-                tracing::error!(target: LOGGER, "The earlier keystore and truststore stay in use: {error}");
-                earlier
+                let in_part = earlier.with_truststore_of(&state.settings).map(Arc::new);
+                let stays = if in_part.is_ok() { "keystore stays" } else { "keystore and truststore stay" };
+                tracing::error!(target: LOGGER, "The earlier {stays} in use: {error}");
+                in_part.unwrap_or(earlier)
             }
         };
         (state.read_at, state.configs) = (stamps, Some(Arc::clone(&configs)));

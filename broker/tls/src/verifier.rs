@@ -10,15 +10,16 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherEr
 
 use crate::settings::{ClientAuth, Settings};
 use crate::stores::der;
+use crate::trust::algorithms::{self, Hash};
 use crate::trust::{Side, Trust};
-use crate::{Error, names, stores};
+use crate::{Error, ecdsa, names, stores};
 
 type Verdict<T = HandshakeSignatureValid> = Result<T, rustls::Error>;
 
-/// Schemes for keys that Java accepts and we refuse: P-521, Ed448, and RSA-PSS with its three hashes. A listener offers
+/// Schemes for keys that Java accepts and we refuse: Ed448, and RSA-PSS with its three hashes. A listener offers
 /// them last, so that a client shows such a certificate and the log can name it. Otherwise the client would show none,
 /// and be ANONYMOUS with `ssl.client.auth=requested`. In TLS 1.2 rustls does not offer the RSA-PSS schemes.
-const REFUSED_SCHEMES: [u16; 5] = [0x0603, 0x0808, 0x0809, 0x080a, 0x080b];
+const REFUSED_SCHEMES: [u16; 4] = [0x0808, 0x0809, 0x080a, 0x080b];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Verifier {
@@ -57,20 +58,43 @@ impl Verifier {
     fn check_tls12(&self, message: &[u8], signer: &[u8], signed: &DigitallySignedStruct) -> Verdict {
         let signer = names::parse(signer).map_err(refusal)?;
         let key = signer.public_key();
+        let hash = match signed.scheme {
+            SignatureScheme::ECDSA_NISTP256_SHA256 => Some(Hash::Sha256),
+            SignatureScheme::ECDSA_NISTP384_SHA384 => Some(Hash::Sha384),
+            ecdsa::SCHEME => Some(Hash::Sha512),
+            _ => None,
+        };
+        let beyond_ring =
+            algorithms::key_of(&signer).ok().filter(|key| key.is_p521() || signed.scheme == ecdsa::SCHEME);
+        if let Some((key, hash)) = beyond_ring.zip(hash) {
+            return verdict(key.has_signed_with_ecdsa(hash, message, signed.signature()));
+        }
+
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
         let mut of_key =
             algorithms.filter(|algorithm| der::field(key.raw, 0) == Some(algorithm.public_key_alg_id().as_ref()));
-        if of_key.any(|it| it.verify_signature(&key.subject_public_key.data, message, signed.signature()).is_ok()) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
+        verdict(of_key.any(|it| it.verify_signature(&key.subject_public_key.data, message, signed.signature()).is_ok()))
     }
 
     fn check_tls13(&self, message: &[u8], signer: &[u8], signed: &DigitallySignedStruct) -> Verdict {
         let signer = names::parse(signer).map_err(refusal)?;
+        if signed.scheme == ecdsa::SCHEME {
+            let key = algorithms::key_of(&signer).ok().filter(algorithms::Key::is_p521);
+            return verdict(
+                key.is_some_and(|key| key.has_signed_with_ecdsa(Hash::Sha512, message, signed.signature())),
+            );
+        }
         verify_tls13_signature_with_raw_key(message, &signer.public_key().raw.into(), signed, &self.algorithms)
     }
+
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        [&self.algorithms.supported_schemes()[..], &[ecdsa::SCHEME]].concat()
+    }
+}
+
+fn verdict(is_valid: bool) -> Verdict {
+    if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
 }
 
 /// The peer gets the alert `certificate_unknown`, as from Java.
@@ -101,7 +125,7 @@ impl ServerCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.schemes()
     }
 }
 
@@ -119,7 +143,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        [self.algorithms.supported_schemes(), REFUSED_SCHEMES.map(SignatureScheme::from).into()].concat()
+        [self.schemes(), REFUSED_SCHEMES.map(SignatureScheme::from).into()].concat()
     }
 
     fn verify_client_cert(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fancy_regex::{Regex, RegexBuilder};
+use milena_jvm::{Limits, Pattern};
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
 use crate::image::ConfigMap;
@@ -21,9 +21,8 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Limits for the memory of one pattern, and for its steps on one text.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
-const BACKTRACKS_MAX: usize = 10_000;
+/// A client stores the pattern, and another client chooses the text.
+const LIMITS: Limits = Limits { bytes: 1 << 20, backtracks: 10_000 };
 
 const ANY_LIST: Validator = Validator::List { allowed: &[], empty_allowed: true };
 static KEYS: [ConfigDef; 3] = [
@@ -57,7 +56,7 @@ pub struct Subscription {
     /// `interval.ms`
     pub interval_ms: i32,
     /// `match`, by the index in [`SELECTORS`].
-    patterns: BTreeMap<usize, Regex>,
+    patterns: BTreeMap<usize, Pattern>,
 }
 
 impl Subscription {
@@ -81,7 +80,7 @@ impl Subscription {
 
     /// Whether the subscription applies to a client with these values of the [`SELECTORS`].
     pub fn matches(&self, client: &[&str; SELECTORS.len()]) -> bool {
-        self.patterns.iter().all(|(selector, pattern)| pattern.is_match(client[*selector]).unwrap_or(false))
+        self.patterns.iter().all(|(selector, pattern)| pattern.matches(client[*selector]).unwrap_or(false))
     }
 }
 
@@ -109,11 +108,8 @@ fn value(key: &ConfigDef, configs: &ConfigMap) -> Result<Value, InvalidConfig> {
 }
 
 /// Reads `selector=pattern`. The pattern has to match a whole value.
-fn condition(text: &str) -> Option<(usize, Regex)> {
+fn condition(text: &str) -> Option<(usize, Pattern)> {
     let (selector, pattern) = text.trim_end_matches('=').split_once('=').filter(|(_, rest)| !rest.contains('='))?;
     let selector = SELECTORS.iter().position(|known| *known == selector.trim())?;
-    // Checked alone first: the brackets around it would make `a)(b` valid.
-    fancy_regex::Expr::parse_tree(pattern.trim()).ok()?;
-    let mut whole = RegexBuilder::new(&format!("^(?:{})$", pattern.trim()));
-    Some((selector, whole.backtrack_limit(BACKTRACKS_MAX).delegate_size_limit(PATTERN_BYTES_MAX).build().ok()?))
+    Some((selector, Pattern::within(pattern.trim(), LIMITS).ok()?))
 }

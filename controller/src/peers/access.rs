@@ -91,7 +91,7 @@ impl Caller<'_> {
 async fn authenticate(
     server: &Arc<Server>,
     stream: &mut PeerStream,
-    image: &MetadataImage,
+    image: &Arc<MetadataImage>,
     clock: &dyn Clock,
 ) -> io::Result<Principal> {
     let mut exchange = ServerExchange::new(Arc::clone(server));
@@ -100,7 +100,12 @@ async fn authenticate(
             .receive(server.receive_bytes_max().min(STRANGER_BYTES_MAX))
             .await?
             .ok_or(io::ErrorKind::UnexpectedEof)?;
-        match exchange.receive(frame, image, clock.now()) {
+        let (image, now, may_block) = (Arc::clone(image), clock.now(), exchange.may_block());
+        let receive = move || (exchange.receive(frame, &image, now), exchange);
+        // A slow disk under the keytab or the replay cache must not delay Raft.
+        let step;
+        (step, exchange) = if may_block { tokio::task::spawn_blocking(receive).await? } else { receive() };
+        match step {
             ServerStep::Send(answer) => stream.send(&answer).await?,
             ServerStep::ApiVersions => return Err(io::ErrorKind::InvalidData.into()),
             ServerStep::Done { answer: None, session } => return Ok(session.principal),

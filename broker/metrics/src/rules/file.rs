@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use fancy_regex::Regex;
+use milena_jvm::Pattern;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{ObjectPattern, Rule, Rules};
@@ -39,8 +39,8 @@ impl Rules {
 }
 
 fn rule(rule: &Yaml) -> Result<Rule, String> {
-    let pattern = format!("^.*(?:{}).*$", text(&rule["pattern"]).unwrap_or_default());
-    let compiled = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
+    let pattern = format!(".*(?:{}).*", text(&rule["pattern"]).unwrap_or_default());
+    let compiled = |pattern: &str| Pattern::new(pattern).map_err(|error| error.to_string());
     let labels = rule["labels"].as_hash().into_iter().flatten();
     let factor = text(&rule["valueFactor"]).and_then(|factor| factor.parse().ok());
     let kind = match text(&rule["type"]).map(|kind| kind.to_uppercase()).as_deref() {
@@ -51,7 +51,7 @@ fn rule(rule: &Yaml) -> Result<Rule, String> {
     };
     Ok(Rule {
         pattern: compiled(&pattern)?,
-        filter: compiled(&without_lookarounds(&pattern)).or_else(|_| compiled(""))?,
+        filter: compiled(&without_lookarounds(&pattern)).or_else(|_| compiled("(?s).*"))?,
         name: text(&rule["name"]),
         labels: labels.filter_map(|(key, value)| text(key).zip(text(value))).collect(),
         value: text(&rule["value"]).filter(|value| !value.is_empty()),

@@ -1,12 +1,12 @@
 //! Builds and matches names in the same way as the JMX exporter.
 
-use fancy_regex::{Captures, Regex};
+use milena_jvm::Pattern;
 
 /// A JMX name with wildcards, such as `kafka.*:type=Log,*`.
 #[derive(Debug)]
 pub(super) struct ObjectPattern {
-    domain: Regex,
-    keys: Vec<(String, Regex)>,
+    domain: Pattern,
+    keys: Vec<(String, Pattern)>,
     allows_more_keys: bool,
 }
 
@@ -24,44 +24,15 @@ impl ObjectPattern {
     }
 
     pub(super) fn matches(&self, domain: &str, keys: &[(&str, &str)]) -> bool {
-        let fits = |pattern: &Regex, text: &str| pattern.is_match(text).unwrap_or(false);
+        let fits = |pattern: &Pattern, text: &str| pattern.matches(text).unwrap_or(false);
         fits(&self.domain, domain)
             && (self.allows_more_keys || keys.len() == self.keys.len())
             && self.keys.iter().all(|(wanted, pattern)| keys.iter().any(|(key, it)| key == wanted && fits(pattern, it)))
     }
 }
 
-fn glob(text: &str) -> Option<Regex> {
-    Regex::new(&format!("^{}$", fancy_regex::escape(text).replace(r"\*", ".*").replace(r"\?", "."))).ok()
-}
-
-/// Replaces `$1` and `${name}` as Java does: in `$1_$2` the first group is 1, not `1_`.
-pub(super) fn expand(template: &str, found: &Captures<'_>) -> String {
-    let (mut text, mut chars) = (String::new(), template.chars().peekable());
-    while let Some(char) = chars.next() {
-        let group = match char {
-            '$' if chars.next_if_eq(&'{').is_some() => {
-                found.name(&chars.by_ref().take_while(|char| *char != '}').collect::<String>())
-            }
-            '$' if chars.peek().is_some_and(char::is_ascii_digit) => {
-                // A further digit belongs to the number only if that group exists.
-                let mut number = None;
-                while let Some(digit) = chars.peek().and_then(|char| char.to_digit(10))
-                    && number.is_none_or(|number| number * 10 + (digit as usize) < found.len())
-                {
-                    number = Some(number.unwrap_or(0) * 10 + digit as usize);
-                    chars.next();
-                }
-                number.and_then(|number| found.get(number))
-            }
-            _ => {
-                text.extend(if char == '\\' { chars.next() } else { Some(char) });
-                continue;
-            }
-        };
-        text.push_str(group.map_or("", |group| group.as_str()));
-    }
-    text
+fn glob(text: &str) -> Option<Pattern> {
+    Pattern::new(&format!(r"\Q{}", text.replace('*', r"\E.*\Q").replace('?', r"\E.\Q"))).ok()
 }
 
 /// Replaces each run of characters that Prometheus does not allow with one underscore.

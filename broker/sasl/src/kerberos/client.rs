@@ -1,6 +1,6 @@
 //! The client's side of GSSAPI. Source: `KerberosLogin`, and `GssKrb5Client` of the JDK.
 
-use super::library::{Context, Credentials, Name, SERVICE_AT_HOST, Usage};
+use super::library::{Context, Credentials, Name, PRINCIPAL, SERVICE_AT_HOST, Usage, site};
 use super::{Keytab, NO_LAYER, Options, has_no_layer};
 use crate::jaas::Modules;
 use crate::settings::Settings;
@@ -59,8 +59,15 @@ impl Initiator {
     pub fn ticket(&self, host: &str) -> Result<Ticket, String> {
         let ticket = |principal: Option<&str>, store: &[_]| {
             let own = Credentials::acquire(principal, Usage::Initiate, store)?;
-            let service = Name::new(&format!("{}@{host}", self.service), SERVICE_AT_HOST)?;
-            Context::initiate(&own, &service).map(|(context, token)| Ticket { context, token })
+            let ticket = |service: Result<Name, String>| {
+                Context::initiate(&own, &service?).map(|(context, token)| Ticket { context, token })
+            };
+            // As in Java, the host as it is written comes first, and an address can stand for its name.
+            ticket(self.at(host)).or_else(|reason| {
+                let looked_up = || ticket(self.at(&site::name_of(host.parse().ok()?)?)).ok();
+                let canonical = Name::new(&format!("{}@{host}", self.service), SERVICE_AT_HOST);
+                ticket(canonical).ok().or_else(looked_up).ok_or(reason)
+            })
         };
 
         let mut outcome = Err(String::new());
@@ -73,6 +80,12 @@ impl Initiator {
             outcome = ticket(Some(principal), &[(c"client_keytab", file), (c"ccache", memory)]);
         }
         outcome.map_err(|reason| format!("Kerberos gives no ticket for {}/{host}: {reason}", self.service))
+    }
+
+    /// The service's principal on a host with exactly this name.
+    fn at(&self, host: &str) -> Result<Name, String> {
+        let host = host.trim_end_matches('.').to_lowercase();
+        Name::new(&format!("{}/{host}@{}", self.service, site::realm_of(&host).unwrap_or_default()), PRINCIPAL)
     }
 }
 

@@ -1,8 +1,10 @@
-//! MIT's GSSAPI library (RFC 2744), loaded at the first use. All unsafe code of this crate is here.
+//! MIT's GSSAPI library (RFC 2744), loaded at the first use. All unsafe code of this crate is here and in `site`.
 //!
 //! Every handle and buffer that the library returns has one owner, which releases it. Only the Kerberos mechanism is used.
 
 #![expect(unsafe_code, reason = "the library is written in C")]
+
+pub(super) mod site;
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::marker::PhantomData;
@@ -76,6 +78,7 @@ functions! {
     gss_accept_sec_context(
         *mut Handle, Handle, &Input<'_>, Handle, *mut Handle, Handle, &mut Output, &mut u32, Handle, Handle
     );
+    gss_inquire_context(Handle, Handle, *mut Handle, Handle, Handle, Handle, Handle, Handle);
     gss_wrap(Handle, c_int, u32, &Input<'_>, Handle, &mut Output);
     gss_unwrap(Handle, &Input<'_>, &mut Output, Handle, Handle);
     gss_display_status(u32, c_int, *const Oid<'_>, &mut u32, &mut Output);
@@ -263,6 +266,16 @@ impl Context {
         })?;
         let is_anonymous = flags & ANONYMOUS_FLAG != 0;
         Ok(Accepted { context, client: client.in_full()?, is_anonymous, answer: answer.bytes().to_vec() })
+    }
+
+    /// The principal whose key has opened the client's ticket.
+    pub(super) fn service(&mut self) -> Result<String, String> {
+        let (mut service, none) = (Name::empty()?, null_mut());
+        // SAFETY: the context is live, and the other outputs may be null.
+        call(|gss, minor| unsafe {
+            (gss.gss_inquire_context)(minor, self.0, none, &raw mut service.0.0, none, none, none, none, none)
+        })?;
+        service.in_full()
     }
 
     /// Signs a message.

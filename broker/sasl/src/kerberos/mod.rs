@@ -7,6 +7,7 @@ mod client;
 mod library;
 mod rules;
 pub(crate) mod server;
+mod token;
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
 //! `sasl.kerberos.principal.to.local.rules`: from `name/host@REALM` to a user. Source: `KerberosShortNamer`, `KerberosRule`.
 
-use fancy_regex::{Captures, Regex};
+use milena_jvm::Pattern;
 
 use crate::settings::list;
 
 /// `RULE:[components:format](filter)s/from/to/g/L`
-const GRAMMAR: &str = r"\ARULE:\[([0-9]+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?";
+const GRAMMAR: &str = r"RULE:\[([0-9]+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?";
 
 /// The first rule that matches decides.
 #[derive(Debug)]
@@ -24,26 +24,28 @@ enum Rule {
 struct Format {
     components: usize,
     template: String,
-    filter: Option<Regex>,
+    filter: Option<Pattern>,
     substitution: Option<Substitution>,
     case: fn(&str) -> String,
-    /// The rule has `\w`, `(?i)` or the like. These cover only ASCII in Java, and all of Unicode here.
-    needs_ascii: bool,
 }
 
 #[derive(Debug)]
 struct Substitution {
-    from: Regex,
+    from: Pattern,
     to: String,
-    is_global: bool,
+    /// How many matches it replaces.
+    count: usize,
 }
 
 impl Rules {
     pub(super) fn parse(text: &str, default_realm: Option<&str>) -> Result<Self, String> {
-        let grammar = Regex::new(GRAMMAR).expect("the grammar is a valid pattern");
+        let grammar = Pattern::new(GRAMMAR).expect("the grammar is a valid pattern");
         let rule = |text| match text {
             "DEFAULT" => Ok(Rule::Default),
-            _ => Format::parse(text, &grammar).map(Box::new).map(Rule::Format).ok_or(format!("Invalid rule: {text}")),
+            _ => Format::parse(text, &grammar)
+                .map(Box::new)
+                .map(Rule::Format)
+                .map_err(|why| format!("Invalid rule: {text}: {why}")),
         };
         let rules = list(text).map(rule).collect::<Result<_, _>>()?;
         Ok(Self { rules, default_realm: default_realm.map(str::to_owned) })
@@ -83,34 +85,25 @@ fn parts(principal: &str) -> Option<Vec<&str>> {
 }
 
 impl Format {
-    fn parse(text: &str, grammar: &Regex) -> Option<Self> {
-        let groups = grammar.captures(text).ok()?.filter(|groups| groups[0].len() == text.len())?;
-        let group = |number| groups.get(number).map(|found| found.as_str());
-        // Java's expressions give these another meaning.
-        let differs =
-            |expression: &str| ["[:", r"\h", r"\H", r"\v", r"\<", r"\>"].iter().any(|it| expression.contains(it));
-        if group(3).into_iter().chain(group(4)).any(differs) {
-            return None;
-        }
-        let filter = group(3).map(|filter| Regex::new(&format!(r"\A(?:{filter})\z")).map_err(drop));
-        let substitution = match group(4).zip(group(5)) {
+    fn parse(text: &str, grammar: &Pattern) -> Result<Self, Box<dyn std::error::Error>> {
+        let groups = grammar.groups(text)?.ok_or("expected DEFAULT or RULE:[n:format](filter)s/from/to/g/L")?;
+        let substitution = match groups.get(4).zip(groups.get(5)) {
             Some((from, to)) => {
-                Some(Substitution { from: Regex::new(from).ok()?, to: to.to_owned(), is_global: group(6).is_some() })
+                let count = groups.get(6).map_or(1, |_| usize::MAX);
+                Some(Substitution { from: Pattern::new(from)?, to: to.to_owned(), count })
             }
             None => None,
         };
-        let has_class = text.split('\\').skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
-        Some(Self {
-            components: group(1)?.parse().ok()?,
-            template: group(2)?.to_owned(),
-            filter: filter.transpose().ok()?,
+        Ok(Self {
+            components: groups.get(1).unwrap_or_default().parse()?,
+            template: groups.get(2).unwrap_or_default().to_owned(),
+            filter: groups.get(3).map(Pattern::new).transpose()?,
             substitution,
-            case: match group(7) {
+            case: match groups.get(7) {
                 Some("L") => str::to_lowercase,
                 Some(_) => str::to_uppercase,
                 None => str::to_owned,
             },
-            needs_ascii: has_class || text.contains("(?"),
         })
     }
 
@@ -128,68 +121,16 @@ impl Format {
             name.extend([*part.ok_or_else(|| format!("there is no ${number}"))?, text]);
         }
 
-        if self.needs_ascii && !name.is_ascii() {
-            return Err("its classes of characters need a name in ASCII".to_owned());
-        }
         if let Some(filter) = &self.filter
-            && !filter.is_match(&name).map_err(|error| error.to_string())?
+            && !filter.matches(&name).map_err(|error| error.to_string())?
         {
             return Ok(None);
         }
-        if let Some(substitution) = &self.substitution {
-            name = substitution.apply(&name)?;
+        if let Some(Substitution { from, to, count }) = &self.substitution {
+            name = from.replace(&name, to, *count).map_err(|error| error.to_string())?;
         }
         Ok(Some((self.case)(&name)))
     }
-}
-
-impl Substitution {
-    /// Unlike Rust's `replace_all`, Java's also replaces an empty match right behind another match.
-    fn apply(&self, name: &str) -> Result<String, String> {
-        let (mut result, mut copied, mut next) = (String::new(), 0, 0);
-        while next <= name.len()
-            && let Some(groups) = self.from.captures_from_pos(name, next).map_err(|error| error.to_string())?
-            && let Some(found) = groups.get(0)
-        {
-            result += name.get(copied..found.start()).unwrap_or_default();
-            result += &expand(&self.to, &groups).ok_or_else(|| format!("{} is no valid replacement", self.to))?;
-            copied = found.end();
-            if !self.is_global {
-                break;
-            }
-            let step = name[copied..].chars().next().map_or(1, char::len_utf8);
-            next = if found.range().is_empty() { copied + step } else { copied };
-        }
-        Ok(result + &name[copied..])
-    }
-}
-
-/// Java's replacements: `$1`, `${name}`, and `\` before a literal. `None` where Java throws.
-fn expand(replacement: &str, groups: &Captures<'_>) -> Option<String> {
-    let (mut expanded, mut chars) = (String::new(), replacement.chars());
-    while let Some(char) = chars.next() {
-        match char {
-            '\\' => expanded.push(chars.next()?),
-            '$' => {
-                let reference = chars.as_str();
-                let (group, rest) = if let Some(named) = reference.strip_prefix('{') {
-                    let (name, rest) = named.split_once('}')?;
-                    (Some(groups.name(name)?), rest)
-                } else {
-                    // A number is as long as such a group exists.
-                    let digits = reference.bytes().take_while(u8::is_ascii_digit).count();
-                    (1..=digits).rev().find_map(|length| {
-                        let number = reference[..length].parse().ok().filter(|number| *number < groups.len())?;
-                        Some((groups.get(number), &reference[length..]))
-                    })?
-                };
-                expanded += group.map_or("", |group| group.as_str());
-                chars = rest.chars();
-            }
-            _ => expanded.push(char),
-        }
-    }
-    Some(expanded)
 }
 
 #[cfg(test)]
@@ -226,6 +167,10 @@ mod tests {
             ("RULE:[1:$1@$0],DEFAULT", "ann@SHOP", None),
             ("RULE:[1:$1](\\w+)", "änn@X", None),
             ("RULE:[1:$1](.+)", "änn@X", Some("änn")),
+            ("RULE:[1:$1](\\w+)/U,DEFAULT", "änn@SHOP", Some("änn")),
+            ("RULE:[1:$1]([[:alpha:]]+)", "ann@X", None),
+            (r"RULE:[1:$1]([\w-.]\p{Alnum}+)", "ann@X", Some("ann")),
+            (r"RULE:[1:$1@$0](.*@\QSHOP.TEST\E$)s/@\QSHOP.TEST\E$//", "ann@SHOP.TEST", Some("ann")),
         ] {
             assert_eq!(user(rules, principal).as_deref(), expected, "{rules} {principal}");
         }
@@ -240,15 +185,7 @@ mod tests {
 
     #[test]
     fn malformed_rules_are_refused() {
-        for rules in [
-            "default",
-            "DEFAULT/L",
-            "RULE:[:$1]",
-            "RULE:[1:$1]/LU",
-            "RULE:[1:$1]([)",
-            "RULE:[1:$1]s/a/b",
-            "RULE:[1:$1]([[:alpha:]]+)",
-        ] {
+        for rules in ["default", "DEFAULT/L", "RULE:[:$1]", "RULE:[1:$1]/LU", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b"] {
             assert!(Rules::parse(rules, None).is_err(), "{rules}");
         }
     }

@@ -1,8 +1,10 @@
 //! The server's side of GSSAPI. Source: `SaslServerCallbackHandler`, and `GssKrb5Server` of the JDK.
 
-use super::library::{Accepted, Context, KERBEROS, Name, PRINCIPAL};
+use std::env;
+
+use super::library::{Accepted, Context, Credentials, Name, PRINCIPAL, Usage, site};
 use super::rules::Rules;
-use super::{Keytab, NO_LAYER, Options, has_no_layer};
+use super::{Keytab, NO_LAYER, Options, has_no_layer, token};
 use crate::jaas::Modules;
 use crate::mechanism::Identity;
 use crate::settings::Settings;
@@ -41,6 +43,7 @@ impl Acceptor {
             return Err("the login module of a listener needs storeKey=true".to_owned());
         }
         keytab.keys()?;
+        warn_of_replay_cache();
 
         // Without a default realm, `DEFAULT` matches no principal.
         let local = Name::new("anybody", PRINCIPAL).and_then(|name| name.in_full()).unwrap_or_default();
@@ -52,16 +55,37 @@ impl Acceptor {
 
     /// Takes a client's first message. It reads the keytab anew, so a new key counts at once.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Step, String> {
-        if !is_kerberos_request(token) {
-            return Err("the message is no Kerberos ticket".to_owned());
+        let ciphers = token::ciphers(token).ok_or("the message is no Kerberos ticket")?;
+        if !ciphers.into_iter().all(token::is_strong) && !site::allows_weak_crypto() {
+            return Err("the ticket uses RC4 or DES, and krb5.conf lacks allow_weak_crypto = true".to_owned());
         }
-        let Accepted { context, client, is_anonymous, answer } = Context::accept(&self.keytab.keys()?, token)?;
+        let accepted = Context::accept(&self.keytab.keys()?, token);
+        let Accepted { context, client, is_anonymous, answer } =
+            accepted.or_else(|reason| self.accept_any_version(token).ok_or(reason))?;
         if is_anonymous {
             return Err("the ticket is anonymous".to_owned());
         }
 
         let candidate = Candidate { context, user: self.rules.short_name(&client)?, has_offer: false };
         if answer.is_empty() { candidate.receive(&[]) } else { Ok(Step::Challenge(answer, candidate)) }
+    }
+
+    /// Java takes a key whatever its version. The library does that only if it may try the keys of all principals.
+    fn accept_any_version(&self, token: &[u8]) -> Option<Accepted> {
+        let all = Credentials::acquire(None, Usage::Accept, &[(c"keytab", &self.keytab.file)]).ok()?;
+        let mut accepted = Context::accept(&all, token).ok()?;
+        let own = Name::new(&self.keytab.principal, PRINCIPAL).and_then(|name| name.in_full()).ok()?;
+        (accepted.context.service().ok()? == own).then_some(accepted)
+    }
+}
+
+fn warn_of_replay_cache() {
+    let is_elsewhere = ["KRB5RCACHENAME", "KRB5RCACHETYPE"].iter().any(|name| env::var_os(name).is_some());
+    let dir = env::var("KRB5RCACHEDIR").or_else(|_| env::var("TMPDIR")).unwrap_or_else(|_| "/var/tmp".to_owned());
+    if !is_elsewhere && let Err(error) = rustix::fs::access(&dir, rustix::fs::Access::WRITE_OK) {
+        tracing::warn!(
+            "Kerberos logins fail while the replay cache in {dir} cannot be written: {error}. Set KRB5RCACHEDIR"
+        );
     }
 }
 
@@ -82,30 +106,5 @@ impl Candidate {
             return Err("the client demands a security layer of GSSAPI".to_owned());
         }
         Ok(Step::Done(Identity::user(&self.user)))
-    }
-}
-
-/// Whether a token has the header of RFC 4121 for an AP-REQ. This keeps strangers from the library's other mechanisms.
-fn is_kerberos_request(token: &[u8]) -> bool {
-    let [0x60, length, rest @ ..] = token else { return false };
-    let header = [&[6, KERBEROS.len() as u8], KERBEROS, &[1, 0]].concat();
-    rest.get(usize::from(length.saturating_sub(0x80))..).is_some_and(|rest| rest.starts_with(&header))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_kerberos_request_reaches_the_library() {
-        let token =
-            |length: &[u8], oid: &[u8], kind| [&[0x60], length, &[6, oid.len() as u8], oid, &[kind, 0]].concat();
-        assert!(is_kerberos_request(&token(&[13], KERBEROS, 1)));
-        assert!(is_kerberos_request(&token(&[0x82, 2, 0], KERBEROS, 1)));
-
-        let spnego = token(&[10], b"\x2b\x06\x01\x05\x05\x02", 1);
-        for other in [spnego, token(&[13], KERBEROS, 2), token(&[0xff], KERBEROS, 1), vec![0x60], Vec::new()] {
-            assert!(!is_kerberos_request(&other), "{other:?}");
-        }
     }
 }

@@ -76,7 +76,7 @@ pub(in crate::startup) async fn adopt(
 
     // The file may name a keystore that a dynamic config has replaced.
     if let Some((_, image)) = &own {
-        kept_security::begin_with(&mut config, image);
+        kept_security::begin_with(&mut config, image)?;
     }
     let sasl = security::load(&mut config, &**disk)?;
     security::to_brokers(&config)?;

@@ -1,11 +1,12 @@
 //! PKCS12 (RFC 7292): what `keytool` writes since Java 9, also into files named `.jks`.
 
-use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy, PrivateKey};
+use p12_keystore::{Certificate, CertificateBag, Pkcs12Archive, PrivateKey};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::der::{self, EXPLICIT_0, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use super::{CONVERT_STORE, Certificates, KeyEntry};
-use crate::Error;
+use crate::trust::algorithms;
+use crate::{Error, names};
 
 /// 1.2.840.113549.1.7.1
 const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
@@ -16,15 +17,34 @@ const SHROUDED_KEY_BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10,
 const CONVERT_KEY: &str =
     "`openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -provider legacy -provider default -in OLD -out NEW` converts the key";
 
+/// The keys that have a certificate, in the order of their aliases.
 pub(super) fn keys(bytes: &[u8], password: &str) -> Result<Vec<KeyEntry>, Error> {
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(unreadable)?;
-    let keys = store.entries().filter_map(|(_, entry)| match entry {
-        KeyStoreEntry::PrivateKeyChain(entry) => {
-            Some(KeyEntry { key: key(entry.key()), chain: entry.certs().iter().map(certificate).collect() })
+    let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(unreadable)?;
+    let mut entries = Vec::new();
+    for bag in &store.keys {
+        let Some(id) = &bag.local_key_id else { continue };
+        let Some(own) = store.certs.iter().find(|it| it.local_key_id.as_deref() == Some(id.as_ref())) else { continue };
+        let mut chain = vec![certificate(&own.cert)];
+        while let Some(issuer) = issuer(&chain[chain.len() - 1], &store.certs).filter(|it| !chain.contains(it)) {
+            chain.push(issuer);
         }
-        KeyStoreEntry::Certificate(_) | KeyStoreEntry::Secret(_) => None,
-    });
-    Ok(keys.collect())
+        entries
+            .push((bag.friendly_name.as_deref().unwrap_or(own.cert.subject()), KeyEntry { key: key(&bag.key), chain }));
+    }
+    entries.sort_by_key(|(alias, _)| *alias);
+    Ok(entries.into_iter().map(|(_, entry)| entry).collect())
+}
+
+/// An authority can get a new key and keep its name, so the signature decides among certificates of one name.
+fn issuer(child: &[u8], bags: &[CertificateBag]) -> Option<CertificateDer<'static>> {
+    let child = names::parse(child).ok()?;
+    let parsed = bags.iter().filter(|bag| !bag.trusted).filter_map(|bag| names::parse(bag.cert.as_der()).ok());
+    let named: Vec<_> = parsed.filter(|it| names::are_equal(it.subject(), child.issuer())).collect();
+    let has_signed = |issuer| algorithms::key_of(issuer).and_then(|key| key.has_signed(&child)) == Ok(true);
+    if names::is_self_issued(&child) && has_signed(&child) {
+        return None;
+    }
+    named.iter().find(|issuer| has_signed(issuer)).or(named.first()).map(|issuer| issuer.as_raw().to_vec().into())
 }
 
 /// The issuers in the chain of a key are not trusted. Unlike Java, we trust every certificate of a store without keys,

@@ -213,7 +213,7 @@ fn a_replaced_file_counts_once_it_is_whole() {
     assert!(Arc::ptr_eq(&first, &tls.configs().unwrap()));
     let renewed = fs::read(path("renewed.pem")).unwrap();
     fs::write(&file, &renewed[..renewed.len() / 2]).unwrap();
-    assert!(Arc::ptr_eq(&first, &tls.configs().unwrap()));
+    assert!(Arc::ptr_eq(&first.identity, &tls.configs().unwrap().identity));
     fs::write(&file, renewed).unwrap();
     handshake(&tls.configs().unwrap(), &showing("alice.pem", ""), "renewed").unwrap();
 }
@@ -229,10 +229,39 @@ fn a_replaced_file_must_keep_the_names() {
     };
     let first = install("renewed.pem");
     for other in ["v1.pem", "broker.pem"] {
-        assert!(Arc::ptr_eq(&first, &install(other)), "{other}");
+        assert!(Arc::ptr_eq(&first.identity, &install(other).identity), "{other}");
     }
     tls.reconfigure(settings(&format!("{keys} | allow.dn.changes=true | allow.san.changes=true")).unwrap());
-    assert!(!Arc::ptr_eq(&tls.configs().unwrap(), &install("v1.pem")));
+    assert!(!Arc::ptr_eq(&tls.configs().unwrap().identity, &install("v1.pem").identity));
+}
+
+#[test]
+fn an_authority_is_withdrawn_also_while_the_keystore_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let [keys, trust] = ["keys.pem", "trust.pem"].map(|name| dir.path().join(name).display().to_string());
+    let tls = Tls::new(
+        settings(&format!("{} | {} | client.auth=required", store("key", &keys), store("trust", &trust))).unwrap(),
+    );
+    let install = |keystore, truststore| {
+        fs::copy(path(keystore), &keys).unwrap();
+        fs::copy(path(truststore), &trust).unwrap();
+        let mut alice = showing("alice.pem", "");
+        let shown = alice.client.client_auth_cert_resolver.resolve(&[], &[SignatureScheme::ECDSA_NISTP256_SHA256]);
+        Arc::make_mut(&mut alice.client).client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(shown.unwrap()));
+        principal(&tls.configs().unwrap(), &alice)
+    };
+    install("broker.pem", "ca.pem").unwrap();
+    fails(install("v1.pem", "foreign.pem"), "no authority");
+}
+
+#[test]
+fn a_truststore_whose_subjects_fill_more_than_a_message_admits_clients() {
+    let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
+    fs::write(&file, fs::read_to_string(path("ca.pem")).unwrap().repeat(5000)).unwrap();
+    for protocol in PROTOCOLS {
+        let keys = format!("client.auth=required | {protocol} | {}", store("trust", file.path().to_str().unwrap()));
+        assert_eq!(principal(&showing("broker.pem", &keys), &showing("alice.pem", "")).unwrap(), "CN=alice,O=shop");
+    }
 }
 
 #[test]

@@ -1,26 +1,27 @@
 //! Compares our verdicts with those that Kafka gave on Java 17 (`testdata/table/make.sh`).
 //!
-//! We accept no chain that Kafka refuses. This file lists the cases that Kafka accepts and we refuse.
+//! This file lists the cases in which we differ.
 
 use std::collections::BTreeMap;
 
 use rustls::client::ResolvesClientCert;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 use super::*;
+use crate::identity::signing_key;
 use crate::trust::{Side, Trust};
 
 /// The cases, and a part of our reason. Except in the last six, the reason ends in a command that helps.
-const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 14] = [
+const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 12] = [
     ("key-rsa1024 root-key-rsa1024 trusted-key-rsa1024", "an RSA key of 1024 bits, which is not supported; `openssl"),
-    ("key-p521 root-key-p521", "a P-521 key, which is not supported; `openssl"),
     ("key-ed448 root-key-ed448", "an Ed448 key, which is not supported; `openssl"),
     ("key-rsa-pss root-key-rsa-pss", "an RSA-PSS key, which is not supported; `openssl"),
-    ("signed-p256-sha1 signed-p384-sha1 signed-rsa-sha1", "SHA-1, which is not supported; `openssl"),
-    ("signed-p256-sha224 signed-p384-sha224 signed-rsa-sha224", "algorithm, which is not supported; `openssl"),
-    ("signed-p256-sha512 signed-p384-sha512", "ECDSA and SHA-512, which is not supported; `openssl"),
+    ("signed-p256-sha1 signed-p384-sha1 signed-p521-sha1 signed-rsa-sha1", "SHA-1, which is not supported; `openssl"),
+    (
+        "signed-p256-sha224 signed-p384-sha224 signed-p521-sha224 signed-rsa-sha224",
+        "algorithm, which is not supported; `openssl",
+    ),
     ("signed-pss-long-salt", "salt length or hash, which is not supported; `openssl"),
     ("dns-root-outside", "the nameConstraints of CN=dns do not allow"),
     ("dns-common-wildcard", "the nameConstraints of CN=dns do not allow"),
@@ -30,8 +31,11 @@ const CHAINS_REFUSED_ON_PURPOSE: [(&str, &str); 14] = [
     ("wildcards-for-c.x.example", "No name matching"),
 ];
 
+/// Java 17 compares an address with a network of the other version of IP. Java 25 accepts these.
+const CHAINS_ACCEPTED_ON_PURPOSE: [&str; 2] = ["not-address-version-6", "not-version-6-version-4"];
+
 const STORES_REFUSED_ON_PURPOSE: [(&str, &str); 4] = [
-    ("p521.pem rsa1024.pem", "which is not supported; `openssl req"),
+    ("rsa1024.pem", "which is not supported; `openssl req"),
     ("key-PBE-SHA1-RC2-128.pem key-PBE-SHA1-RC4-128.pem key-PBE-MD5-DES.pem", "is not supported; `openssl pkcs8"),
     ("rc2-128.p12 rc4-128.p12", "is not supported; `keytool"),
     ("keytool.jceks", "JCEKS is not supported; `keytool"),
@@ -58,6 +62,8 @@ fn chains_get_the_verdicts_of_kafka() {
     let (parts, mut differences) = (Parts::read(), Vec::new());
     for line in lines("chains.txt") {
         let [case, host, key, chain, trusted, on_client, on_server] = &line[..] else { panic!("{line:?}") };
+        let is_accepted = CHAINS_ACCEPTED_ON_PURPOSE.contains(&case.as_str());
+        let [on_client, on_server] = [on_client, on_server].map(|verdict| if is_accepted { "ok" } else { verdict });
         let trust = format!("truststore.type=PEM | truststore.certificates={}", parts.text(trusted));
         let lax = if host.is_empty() { "endpoint.identification.algorithm=" } else { "" };
         let judge = load(&format!("{} | {trust} | client.auth=requested | {lax}", store("key", "broker.pem"))).unwrap();
@@ -98,6 +104,15 @@ fn stores_get_the_verdicts_of_kafka() {
 }
 
 #[test]
+fn a_pkcs12_keystore_shows_the_issuer_that_has_signed() {
+    let trust = format!("truststore.type=PEM | truststore.certificates={}", Parts::read().text("root"));
+    let client = load(&format!("{trust} | endpoint.identification.algorithm=")).unwrap();
+    for file in ["issuer-with-two-keys.p12", "issuer-in-capitals.p12"] {
+        handshake(&load(&store("key", &format!("table/stores/{file}"))).unwrap(), &client, "peer").expect(file);
+    }
+}
+
+#[test]
 fn an_own_certificate_must_suit_a_client_only_if_the_listener_asks_for_one() {
     let parts = Parts::read();
     let (key, chain, root) = (parts.text("p256"), parts.text("extended-serverAuth"), parts.text("root"));
@@ -135,7 +150,9 @@ fn listed(list: &[(&str, &'static str)], case: &str) -> Option<&'static str> {
 }
 
 fn difference(case: &str, kafka: &str, ours: Result<(), String>, on_purpose: Option<&str>) -> Option<String> {
-    let reason = REASONS.iter().find(|(java, _)| kafka.contains(java)).map_or("", |(_, ours)| ours);
+    // A random hierarchy can have several faults.
+    let reason = REASONS.iter().find(|(java, _)| kafka.contains(java) && !case.starts_with("random-"));
+    let reason = reason.map_or("", |(_, ours)| ours);
     let agrees = match (kafka == "ok", on_purpose, &ours) {
         (true, None, ours) => ours.is_ok(),
         (true, Some(reason), Err(error)) => error.contains(reason),
@@ -163,11 +180,14 @@ impl Parts {
         CertificateDer::pem_slice_iter(self.text(names).as_bytes()).map(Result::unwrap).collect()
     }
 
-    /// A peer that sends this chain unchanged. If ring cannot sign with its key, the peer uses another key: such a
+    /// A peer that sends this chain unchanged. If we cannot sign with its key, the peer uses another key: such a
     /// certificate must be refused before the handshake's signature is checked.
     fn peer(&self, key: &str, chain: &str, keys: &str) -> Configs {
-        let signing = |key| any_supported_type(&PrivateKeyDer::from_pem_slice(self.text(key).as_bytes()).unwrap());
-        let shown = CertifiedKey::new(self.certificates(chain), signing(key).or_else(|_| signing("p256")).unwrap());
+        let chain = self.certificates(chain);
+        let point =
+            names::parse(&chain[0]).map(|it| it.public_key().subject_public_key.data.to_vec()).unwrap_or_default();
+        let signing = |key| signing_key(&PrivateKeyDer::from_pem_slice(self.text(key).as_bytes()).unwrap(), &point);
+        let shown = CertifiedKey::new(chain, signing(key).or_else(|| signing("p256")).unwrap());
         let scheme = match key {
             "p521" => SignatureScheme::ECDSA_NISTP521_SHA512,
             "ed448" => SignatureScheme::ED448,

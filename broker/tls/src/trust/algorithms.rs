@@ -1,7 +1,8 @@
-//! The keys and signatures that certificates may have: those that ring verifies, without SHA-1 and short RSA keys.
+//! The keys and signatures that certificates may have: neither SHA-1 nor short RSA keys.
 //!
 //! A fault is the rest of a sentence that begins with "it" or "its issuer".
 
+use ring::digest;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::asn1_rs::Oid;
 use x509_parser::certificate::X509Certificate;
@@ -9,6 +10,7 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::AlgorithmIdentifier;
 
+use crate::ecdsa;
 use crate::names::dotted;
 
 /// How to replace a key that is not supported. No command can convert a key to another kind.
@@ -35,11 +37,12 @@ enum Kind {
     Rsa,
     P256,
     P384,
+    P521,
     Ed25519,
 }
 
 #[derive(Clone, Copy)]
-enum Hash {
+pub(crate) enum Hash {
     Sha256,
     Sha384,
     Sha512,
@@ -56,7 +59,7 @@ pub(crate) fn key_of<'c>(certificate: &'c X509Certificate<'_>) -> Result<Key<'c>
     let key = certificate.public_key();
     let bytes = &*key.subject_public_key.data;
     let curve = key.algorithm.parameters().and_then(|curve| Oid::try_from(curve).ok()).map(|id| dotted(&id));
-    let is_uncompressed = bytes.first() == Some(&UNCOMPRESSED_POINT);
+    let is_uncompressed = |length| bytes.first() == Some(&UNCOMPRESSED_POINT) && bytes.len() == length;
     let kind = match (dotted(&key.algorithm.algorithm).as_str(), curve.as_deref()) {
         (RSA, _) => match key.parsed() {
             Ok(PublicKey::RSA(key)) => match key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8 {
@@ -65,10 +68,10 @@ pub(crate) fn key_of<'c>(certificate: &'c X509Certificate<'_>) -> Result<Key<'c>
             },
             _ => Err("a malformed RSA key".to_owned()),
         },
-        (EC, Some("1.2.840.10045.3.1.7")) if is_uncompressed => Ok(Kind::P256),
-        (EC, Some("1.3.132.0.34")) if is_uncompressed => Ok(Kind::P384),
+        (EC, Some("1.2.840.10045.3.1.7")) if is_uncompressed(65) => Ok(Kind::P256),
+        (EC, Some("1.3.132.0.34")) if is_uncompressed(97) => Ok(Kind::P384),
+        (EC, Some("1.3.132.0.35")) if is_uncompressed(133) => Ok(Kind::P521),
         (ED25519, _) => Ok(Kind::Ed25519),
-        (EC, Some("1.3.132.0.35")) => Err("a P-521 key".to_owned()),
         (EC, _) => Err("an EC key with an unusual curve or encoding".to_owned()),
         (RSA_PSS, _) => Err("an RSA-PSS key".to_owned()),
         ("1.3.101.113", _) => Err("an Ed448 key".to_owned()),
@@ -80,9 +83,10 @@ pub(crate) fn key_of<'c>(certificate: &'c X509Certificate<'_>) -> Result<Key<'c>
 
 impl Key<'_> {
     /// Whether this key has signed the certificate. Fails if the signature is of a kind that is not supported.
-    pub(super) fn has_signed(&self, certificate: &X509Certificate<'_>) -> Result<bool, String> {
+    pub(crate) fn has_signed(&self, certificate: &X509Certificate<'_>) -> Result<bool, String> {
         let unsupported = |what: &str| format!("is signed with {what}, which is not supported; {NEW_SIGNATURE}");
         let named = signature_of(&certificate.tbs_certificate.signature).map_err(unsupported)?;
+        let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
         let algorithm: &dyn VerificationAlgorithm = match (self.kind, named) {
             (Kind::Rsa, Signature::Pkcs1(Hash::Sha256)) => &signature::RSA_PKCS1_2048_8192_SHA256,
             (Kind::Rsa, Signature::Pkcs1(Hash::Sha384)) => &signature::RSA_PKCS1_2048_8192_SHA384,
@@ -94,12 +98,26 @@ impl Key<'_> {
             (Kind::P256, Signature::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P256_SHA384_ASN1,
             (Kind::P384, Signature::Ecdsa(Hash::Sha256)) => &signature::ECDSA_P384_SHA256_ASN1,
             (Kind::P384, Signature::Ecdsa(Hash::Sha384)) => &signature::ECDSA_P384_SHA384_ASN1,
-            (Kind::P256 | Kind::P384, Signature::Ecdsa(Hash::Sha512)) => return Err(unsupported("ECDSA and SHA-512")),
+            (_, Signature::Ecdsa(hash)) => return Ok(self.has_signed_with_ecdsa(hash, message, signature)),
             (Kind::Ed25519, Signature::Ed25519) => &signature::ED25519,
             _ => return Ok(false),
         };
-        let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
         Ok(UnparsedPublicKey::new(algorithm, self.bytes).verify(message, signature).is_ok())
+    }
+
+    pub(crate) fn is_p521(&self) -> bool {
+        self.kind == Kind::P521
+    }
+
+    /// For all curves and hashes, and slower than ring.
+    pub(crate) fn has_signed_with_ecdsa(&self, hash: Hash, message: &[u8], signature: &[u8]) -> bool {
+        let hash = match hash {
+            Hash::Sha256 => &digest::SHA256,
+            Hash::Sha384 => &digest::SHA384,
+            Hash::Sha512 => &digest::SHA512,
+        };
+        matches!(self.kind, Kind::P256 | Kind::P384 | Kind::P521)
+            && ecdsa::verify(self.bytes, digest::digest(hash, message).as_ref(), signature)
     }
 }
 

@@ -120,8 +120,9 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), String> {
 
     let alternative_names = names::alternative_names(certificate);
     let are_critical = certificate.subject_alternative_name().ok().flatten().is_some_and(|names| names.critical);
-    require(!are_critical || alternative_names.iter().all(names::is_well_formed), "has a malformed subjectAltName")?;
-    let has_name = certificate.subject().iter().next().is_some() || are_critical && !alternative_names.is_empty();
+    let are_well_formed = !alternative_names.is_empty() && alternative_names.iter().all(names::is_well_formed);
+    require(!are_critical || are_well_formed, "has a malformed subjectAltName")?;
+    let has_name = certificate.subject().iter().next().is_some() || are_critical;
     require(has_name, "has neither a subject nor a critical subjectAltName")
 }
 

@@ -1,11 +1,11 @@
 //! Which certificates a truststore accepts: one set of rules for listeners, nodes, tools and identity providers.
 //!
-//! The rules are those of Java's PKIX validator (RFC 5280), and we accept no certificate that Java refuses.
-//! `testdata/table` has Java's verdicts. webpki cannot replace this module: it refuses certificates of the usual guides
+//! The rules are those of Java's PKIX validator (RFC 5280). `testdata/table` has Java's verdicts, and `docs/tls.md` the
+//! differences. webpki cannot replace this module: it refuses certificates of the usual guides
 //! (version 1, `CA:TRUE` on a host), and it ignores key usage and policies.
 //!
 //! This file finds the path from a certificate to the truststore, and `path` checks it. x509-parser reads the
-//! certificates, `form` checks their encoding, and ring verifies the signatures.
+//! certificates, `form` checks their encoding, and `algorithms` verifies the signatures.
 //!
 //! Absent: revocation, which Kafka does not check by default.
 
@@ -33,6 +33,9 @@ const SEARCHED_PATH_LENGTH_MAX: usize = 6;
 /// Bounds the work that a peer can cause with many issuers of the same name.
 const SEARCH_STEPS_MAX: usize = 32;
 
+/// The list of subjects has a length of 16 bits, and shares its message with the signature schemes.
+const SUBJECTS_BYTES_MAX: usize = 65_000;
+
 const EMPTY: &str = "the truststore is empty, or ssl.truststore.password is missing";
 
 /// Which end of a connection shows a certificate.
@@ -54,7 +57,7 @@ enum Refusal {
 #[derive(Debug)]
 pub(crate) struct Trust {
     certificates: Vec<(CanonicalName, CertificateDer<'static>)>,
-    /// The subjects of the certificates. A server sends them, so that clients can choose a certificate.
+    /// The subjects of the certificates. A server sends them, so that clients can choose a certificate. Empty if they do not fit.
     pub(crate) subjects: Vec<DistinguishedName>,
 }
 
@@ -65,6 +68,9 @@ impl Trust {
             let Ok(parsed) = names::parse(&certificate) else { continue };
             subjects.push(DistinguishedName::from(parsed.subject().as_raw().to_vec()));
             certificates.push((names::canonical(parsed.subject()), certificate));
+        }
+        if subjects.iter().map(|subject| 2 + subject.as_ref().len()).sum::<usize>() > SUBJECTS_BYTES_MAX {
+            subjects.clear();
         }
         Self { certificates, subjects }
     }

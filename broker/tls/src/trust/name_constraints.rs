@@ -2,9 +2,10 @@
 //!
 //! A name is refused if we cannot tell whether a constraint of its type contains it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::mem::discriminant;
 
+use icu_normalizer::DecomposingNormalizerBorrowed;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
@@ -21,7 +22,8 @@ const COMPARISONS_MAX: usize = 1 << 16;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     /// Java ignores the constraints of a root. We apply them, but not to the common name and the email address of the
-    /// subject: clients such as `CN=alice` exist below roots that are limited to a domain.
+    /// subject: clients such as `CN=alice` exist below roots that are limited to a domain. Nor do we apply those of
+    /// a type that we cannot compare, such as the principal names of Windows.
     Root,
     Intermediate,
 }
@@ -99,7 +101,13 @@ impl<'c> Constraints<'c> {
         let check_name = |name: &GeneralName<'_>| {
             let verdicts = |bases: &[&GeneralName<'_>]| -> Vec<_> {
                 let of_type = bases.iter().filter(|base| discriminant(**base) == discriminant(name));
-                of_type.map(|base| contains(base, name)).collect()
+                match self.place {
+                    Place::Root if matches!(name, GeneralName::OtherName(..) | GeneralName::RegisteredID(_)) => {
+                        Vec::new()
+                    }
+                    Place::Root => of_type.map(|base| root_contains(base, name)).collect(),
+                    Place::Intermediate => of_type.map(|base| contains(base, name)).collect(),
+                }
             };
             let (permitted, excluded) = (verdicts(&self.permitted), verdicts(&self.excluded));
             let is_permitted = permitted.is_empty() || permitted.contains(&Some(true));
@@ -184,11 +192,26 @@ fn contains(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
             let (network, mask) = base.split_at(base.len() / 2);
             let is_inside =
                 address.iter().zip(mask).zip(network).all(|((byte, mask), network)| byte & mask == *network);
-            // Java 17 compares IPv4 with IPv6 byte by byte, and refuses the name if the first four agree.
-            (!is_inside || address.len() == mask.len()).then_some(is_inside)
+            Some(is_inside && address.len() == mask.len())
         }
         (GeneralName::DirectoryName(base), GeneralName::DirectoryName(name)) => directory_contains(base, name),
         _ => None,
+    }
+}
+
+/// As [`contains`], and with the forms that authorities write although Java cannot use them in an intermediate.
+fn root_contains(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
+    match (base, name) {
+        (GeneralName::DNSName(""), _) => Some(true),
+        (GeneralName::RFC822Name(base), GeneralName::RFC822Name(name)) if base.starts_with('@') => {
+            Some(name.to_ascii_lowercase().ends_with(&base.to_ascii_lowercase()))
+        }
+        (GeneralName::DirectoryName(base), GeneralName::DirectoryName(name)) => {
+            Some(names::in_lower_case(name).starts_with(&names::in_lower_case(base)))
+                .filter(|is_inside| *is_inside)
+                .or_else(|| directory_contains(base, name))
+        }
+        _ => contains(base, name),
     }
 }
 
@@ -206,13 +229,19 @@ fn host_of(uri: &str) -> Option<&str> {
     (is_name && names::is_host_name(host) && port.parse::<u16>().is_ok()).then_some(host)
 }
 
-/// Java normalises Unicode before it compares, so a difference is certain only if both parts are ASCII.
+/// Java normalises Unicode before it compares, so a difference is certain only if both parts are ASCII, or
+/// have other letters after any normalisation.
 fn directory_contains(base: &X509Name<'_>, name: &X509Name<'_>) -> Option<bool> {
     let (base, name) = (names::canonical(base), names::canonical(name));
     if name.starts_with(&base) {
         return Some(true);
     }
     let is_plain = |part: &String| part.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    let differs = base.iter().zip(&name).any(|(base, name)| base != name && is_plain(base) && is_plain(name));
+    let letters = |part: &str| {
+        let decomposed = DecomposingNormalizerBorrowed::new_nfkd().normalize(part).to_lowercase().to_uppercase();
+        decomposed.chars().filter(|char| char.is_alphanumeric()).collect::<BTreeSet<_>>()
+    };
+    let mut unequal = base.iter().zip(&name).filter(|(base, name)| base != name);
+    let differs = unequal.any(|(base, name)| is_plain(base) && is_plain(name) || letters(base) != letters(name));
     (differs || name.len() < base.len()).then_some(false)
 }

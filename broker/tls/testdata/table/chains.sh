@@ -51,6 +51,8 @@ peer distribution-point-critical root crlDistributionPoints=critical,URI:file:/n
 peer malformed-access root 1.3.6.1.5.5.7.1.1=DER:0500
 peer malformed-usage-critical root 2.5.29.15=critical,DER:0500
 peer malformed-name-critical root subjectAltName=critical,URI:no-scheme
+peer malformed-escape-critical root subjectAltName=critical,URI:x://a/%%zz
+peer no-names-critical root 2.5.29.17=critical,DER:3000
 
 ## Issuers
 below issuer-may-sign keyUsage=critical,keyCertSign
@@ -170,8 +172,20 @@ constrained directory 'permitted;dirName:it\n[it]\nC=DE\nO=The Shop' \
     inside '/C=DE/O=The Shop/CN=alice' ''   other-case '/C=DE/O=the  SHOP/CN=alice' ''   outside /C=DE/O=Other/CN=alice '' \
     shorter /C=DE ''   reversed '/O=The Shop/C=DE/CN=alice' ''
 constrained not-directory 'excluded;dirName:it\n[it]\nO=admins' \
-    inside /O=Admins/CN=alice ''   outside /O=shop/CN=Müller ''   wide-letters /O=ａdmins/CN=alice ''
+    inside /O=Admins/CN=alice ''   outside /O=shop/CN=Müller ''   wide-letters /O=ａdmins/CN=alice '' \
+    other-letters /O=Müller/CN=alice ''
 constrained other-name 'permitted;otherName:1.2.3;UTF8:a' present /CN=alice 'otherName:1.2.3;UTF8:b'   absent /CN=alice ''
+# NAME CONSTRAINT SUBJECT ALTERNATIVE-NAMES: the truststore has the constraint, and it allows the names.
+allowed() {
+    ca "$1-ca" "$1-ca" "nameConstraints=critical,$2"
+    subject=$3 peer "$1" "$1-ca" "$leaf${4:+\nsubjectAltName=$4}"
+}
+allowed root-without-version-6 'permitted;IP:10.0.0.0/255.0.0.0,excluded;IP:::/::' /CN=alice IP:10.1.2.3
+upn='otherName:1.3.6.1.4.1.311.20.2.3;UTF8'
+allowed root-of-windows "permitted;$upn:@corp.example" /CN=alice "$upn:ann@corp.example"
+allowed root-for-any-host DER:3006a00430028200 /CN=alice DNS:a.example
+allowed root-for-mailboxes 'permitted;email:@corp.example' /CN=alice email:ann@corp.example
+allowed root-for-a-directory 'permitted;dirName:it\n[it]\nDC=corp' /DC=Corp/CN=alice
 below many-comparisons "nameConstraints=$(seq -f 'excluded;DNS:%g' -s, 300)" "subjectAltName=$(seq -f DNS:a%g -s, 300)"
 subject=/CN=a.team.example ca two-domains dns 'nameConstraints=permitted;DNS:a.team.example,permitted;DNS:b.team.example'
 for label in a b; do peer "dns-narrowed-to-$label" 'two-domains dns root' "subjectAltName=DNS:$label.team.example"; done
@@ -218,6 +232,36 @@ ca no-mapping root "$one\n$required,inhibitPolicyMapping:0"
 ca mapping no-mapping "$one\npolicyMappings=1.2.3.1:1.2.3.2"
 peer policy-mapping-inhibited 'mapping no-mapping root' "$two"
 
+## Random hierarchies with path lengths, policies, name constraints, self-issued authorities and any order
+RANDOM=1
+# ONE-IN CHOICE...: sometimes adds one of the choices to `more`.
+maybe() { if ((RANDOM % $1 == 0)); then more+="\n${*:2 + RANDOM % ($# - 1):1}"; fi; }
+policies() {
+    maybe 1 "$one" "$one" "$two" "$any" "$any" "$one,1.2.3.2" ''
+    maybe 4 policyConstraints={requireExplicitPolicy,inhibitPolicyMapping}:{0,1,2}
+}
+for number in $(seq 100); do
+    issuers=root name=root
+    for ((level = 1 + RANDOM % 3; level > 0; level--)); do
+        more= length=
+        policies
+        maybe 5 inhibitAnyPolicy=critical,{0,1}
+        maybe 5 policyMappings={1.2.3.1:1.2.3.2,1.2.3.2:1.2.3.1}
+        maybe 3 nameConstraints={permitted,permitted,excluded}\;{DNS:{a.,}team.example,email:team.example,IP:10.0.0.0/255.0.0.0}
+        if ((RANDOM % 3 == 0)); then length=,pathlen:$((RANDOM % 3)); fi
+        if ((RANDOM % 5 > 0)); then name="Level $level"; fi
+        issue "random-$number-$level" "${issuers%% *}" "/CN=$name" "$authority$length$more"
+        issuers="random-$number-$level $issuers"
+    done
+    more=
+    policies
+    maybe 1 subjectAltName={DNS:{a.team,x.a.team,b.team,other}.example,email:ann@{team,other}.example,IP:1{0,1}.1.2.3}
+    key=p256 issue "random-$number" "${issuers%% *}" '/CN=Alice Smith' "$leaf$more"
+    sent=(${issuers% root})
+    turn=$((RANDOM % 3 == 0 ? RANDOM % ${#sent[@]} : 0))
+    row "random-$number" "random-$number" "${sent[@]:turn}" "${sent[@]:0:turn}"
+done
+
 ## Algorithms
 for kind in p384 p521 rsa1024 rsa2048 rsa-pss ed25519 ed448; do
     key=$kind peer "key-$kind" root
@@ -230,6 +274,7 @@ rm rsa-of-root.key
 for hash in sha1 sha224 sha384 sha512; do
     sign="-md $hash" peer "signed-p256-$hash" root
     sign="-md $hash" peer "signed-p384-$hash" p384-root
+    sign="-md $hash" peer "signed-p521-$hash" p521-root
     sign="-md $hash" peer "signed-rsa-$hash" rsa-root
 done
 sign='-md md5' peer signed-rsa-md5 rsa-root
@@ -273,6 +318,7 @@ hosts address-as-name /CN=alice DNS:127.0.0.1 127.0.0.1
 hosts wildcards /CN=alice 'DNS:*.a.example,DNS:b-*.example,DNS:c.*.example,DNS:*' x.a.example x.y.a.example a.example \
     b-0.example c.x.example single
 hosts numbers /CN=alice DNS:kafka.1,DNS:123456789012 kafka.1 kafka.2 123456789012
+hosts unicode /CN=alice 'DNS:x*.a.example,DNS:xn--*.b.example,DNS:*.c.example' xn--bcher-kva.{a,b,c}.example
 hosts underscore /CN=alice DNS:kafka_1 kafka_1
 hosts malformed /CN=kafka URI:no-scheme,DNS:kafka,DNS:other,IP:127.0.0.1 kafka other 127.0.0.1
 hosts short-address /CN=alice DNS:127.1,DNS:4711 127.1 4711

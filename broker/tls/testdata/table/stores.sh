@@ -31,6 +31,13 @@ pkcs12 open-certificates -certpbe NONE
 pkcs12 no-mac -nomac
 for hash in sha224 sha384 sha512; do pkcs12 "mac-$hash" -macalg $hash; done
 
+cat middle-other-key.crt middle.crt > bundle
+cp middle.signer again.key
+subject=/CN=MIDDLE key=again ca middle-in-capitals root
+rm again.key
+pkcs12 issuer-with-two-keys -in version-1-chained.crt -certfile bundle
+pkcs12 issuer-in-capitals -in version-1-chained.crt -certfile middle-in-capitals.crt
+
 for kind in jks jceks; do
     $keytool -importkeystore -srckeystore stores/openssl.p12 -srcstorepass $password \
         -destkeystore "stores/keytool.$kind" -deststoretype $kind -deststorepass $password 2> log

@@ -1,0 +1,73 @@
+//! What `krb5.conf` and the system's resolver say. GSSAPI has no functions for this, so it asks the libraries below it.
+
+use std::ffi::{CStr, CString, c_char, c_int};
+use std::mem::transmute;
+use std::net::IpAddr;
+use std::ptr::{null, null_mut};
+
+use super::{FILE, Handle, found};
+
+/// Calls a function of MIT's `libkrb5`. Returns `None` from the caller if it is missing.
+macro_rules! krb5 {
+    ($name:ident($($argument:expr => $kind:ty),*) -> $result:ty) => {{
+        let library = found(libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW)).ok()?;
+        let address = found(libc::dlsym(library, concat!(stringify!($name), "\0").as_ptr().cast())).ok()?;
+        transmute::<Handle, unsafe extern "C" fn($($kind),*) -> $result>(address)($($argument),*)
+    }};
+}
+
+/// Lends a context that has read `krb5.conf`.
+fn with_context<T>(ask: impl FnOnce(Handle) -> Option<T>) -> Option<T> {
+    let mut context = null_mut();
+    // SAFETY: krb5.h declares both functions with these types. The context is freed once, after its last use.
+    unsafe {
+        (krb5!(krb5_init_context(&raw mut context => *mut Handle) -> c_int) == 0).then_some(())?;
+        let answer = ask(context);
+        krb5!(krb5_free_context(context => Handle) -> ());
+        answer
+    }
+}
+
+/// `allow_weak_crypto`
+pub(in crate::kerberos) fn allows_weak_crypto() -> bool {
+    let (mut profile, mut value) = (null_mut(), 0);
+    // SAFETY: krb5.h and profile.h declare the functions with these types. The profile is released after its last use.
+    with_context(|context| unsafe {
+        (krb5!(krb5_get_profile(context => Handle, &raw mut profile => *mut Handle) -> c_int) == 0).then_some(())?;
+        let (section, key) = (c"libdefaults".as_ptr(), c"allow_weak_crypto".as_ptr());
+        krb5!(profile_get_boolean(
+            profile => Handle, section => *const c_char, key => *const c_char, null() => *const c_char,
+            0 => c_int, &raw mut value => *mut c_int
+        ) -> libc::c_long);
+        krb5!(profile_release(profile => Handle) -> ());
+        Some(())
+    });
+    value != 0
+}
+
+/// The realm that `domain_realm` gives a host. An empty one lets the client's KDC decide.
+pub(in crate::kerberos) fn realm_of(host: &str) -> Option<String> {
+    let (host, mut realms) = (CString::new(host).ok()?, null_mut::<*const c_char>());
+    // SAFETY: krb5.h declares the functions with these types. The list ends with a null pointer, and is freed after the copy.
+    with_context(|context| unsafe {
+        let status = krb5!(krb5_get_host_realm(
+            context => Handle, host.as_ptr() => *const c_char, &raw mut realms => *mut *mut *const c_char
+        ) -> c_int);
+        (status == 0).then_some(())?;
+        let first = (*realms).as_ref().map(|realm| CStr::from_ptr(realm).to_string_lossy().into_owned());
+        krb5!(krb5_free_host_realm(context => Handle, realms => *mut *const c_char) -> c_int);
+        first
+    })
+}
+
+/// The name of an address, by a reverse lookup.
+pub(in crate::kerberos) fn name_of(address: IpAddr) -> Option<String> {
+    let address = rustix::net::SocketAddrAny::from(std::net::SocketAddr::new(address, 0));
+    let mut name = [0_u8; libc::NI_MAXHOST as usize];
+    // SAFETY: both buffers have the lengths that are passed, and the name of the port may be left out.
+    let status = unsafe {
+        let (from, length) = (address.as_ptr().cast(), address.addr_len());
+        libc::getnameinfo(from, length, name.as_mut_ptr().cast(), libc::NI_MAXHOST, null_mut(), 0, libc::NI_NAMEREQD)
+    };
+    Some(CStr::from_bytes_until_nul(&name).ok().filter(|_| status == 0)?.to_str().ok()?.to_owned())
+}
