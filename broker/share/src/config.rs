@@ -40,6 +40,11 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
+    /// A portion that was delivered this often comes alone, and is halved with each attempt.
+    pub fn halved_from(&self) -> i16 {
+        ((self.delivery_count_limit + 1) / 2).max(2)
+    }
+
     /// What holds for this group now.
     pub fn of(group: &Arc<str>, image: &MetadataImage, settings: &ShareSettings) -> Self {
         let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };

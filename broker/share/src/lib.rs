@@ -6,10 +6,12 @@
 //! Absent on purpose: IO, clocks, randomness, hash order. The time is an argument.
 
 mod config;
+mod origin;
 mod session;
 mod window;
 
 pub use config::{Bounded, ShareConfig, ShareSettings};
+pub use origin::Origin;
 pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
 pub use window::{Ask, Batch, Change, Counted, Refusal, Window, are_well_formed};
 

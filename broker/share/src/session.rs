@@ -90,6 +90,12 @@ impl Sessions {
         Ok(())
     }
 
+    /// Those of the `named` partitions that a member's session does not have.
+    pub fn lacking(&self, member: &Member, named: impl Iterator<Item = PartitionId>) -> Vec<PartitionId> {
+        let session = self.by_member.get(member);
+        named.filter(|partition| session.is_some_and(|session| !session.partitions.contains_key(partition))).collect()
+    }
+
     /// Changes the partitions of a session, and returns all of them in the order in which to fetch.
     ///
     /// # Errors
@@ -101,7 +107,7 @@ impl Sessions {
         forgotten: impl Iterator<Item = PartitionId>,
     ) -> Result<Vec<PartitionId>, ResponseError> {
         let session = self.by_member.get_mut(member).ok_or(ResponseError::ShareSessionNotFound)?;
-        for partition in added.filter(|partition| !session.partitions.contains_key(partition)).collect::<Vec<_>>() {
+        for partition in added {
             if self.partition_count >= PARTITIONS_MAX {
                 return Err(ResponseError::ShareSessionLimitReached);
             }

@@ -83,7 +83,7 @@ impl ShareGroups {
         }
     }
 
-    /// All partitions succeed or none, so that a second attempt does not take the rest of a topic for added partitions.
+    /// All partitions succeed or none.
     async fn begin_reading(&self, initialization: &Initialization) {
         let (group, all) = (&initialization.group, initialization.start_offsets.keys().copied().collect());
         let report = match self.first_failure(initialization).await {

@@ -32,8 +32,8 @@ const RECORD_LIMIT: i8 = 1;
 const MANY_ROWS: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
 const MANY_ROWS_WAIT_MS: i32 = 500;
-/// Maximum unknown and forbidden partitions that a session keeps. More would use up the limit of all sessions.
-const REFUSED_KEPT_MAX: usize = 100;
+/// Maximum partitions that a session may name although they do not exist. More would use up the limit of all sessions.
+const UNKNOWN_KEPT_MAX: usize = 100;
 
 /// The rows of an answer, in the order of the fetch.
 type Rows = Vec<(PartitionId, FetchedPartition)>;
@@ -161,7 +161,9 @@ async fn session(
         .flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row.partition_index)));
     let forgotten = request.forgotten_topics_data.iter().filter(|_| epoch != 0);
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-    let partitions = shares.sessions().update(member, added, forgotten);
+    let new: Vec<_> = shares.sessions().lacking(member, added);
+    shares.doubt_windows(&member.group, &new);
+    let partitions = shares.sessions().update(member, new.into_iter(), forgotten);
     partitions.inspect_err(|_| shares.end_session(member))
 }
 
@@ -181,13 +183,15 @@ async fn fetch(
         rows.extend(refused.map(|error| (partition, failed(error, None))));
         refused.is_none()
     });
+    let is_unknown =
+        |((topic_id, index), _): &&(PartitionId, _)| image.topics.partition_by_id(*topic_id, *index).is_none();
+    let has_too_many = rows.iter().filter(is_unknown).count() > UNKNOWN_KEPT_MAX;
     drop(image);
-    if rows.len() > REFUSED_KEPT_MAX {
-        let refused = rows.iter().map(|(partition, _)| *partition);
-        // An error means that the session has ended, with all its partitions.
-        let _ = context.node.shares.sessions().update(member, std::iter::empty(), refused);
+    if has_too_many {
+        // A client names a partition once in a session. Without the session, it names all of them again.
+        context.node.shares.end_session(member);
     }
-    if request.max_records <= 0 || request.max_bytes <= 0 {
+    if has_too_many || request.max_records <= 0 || request.max_bytes <= 0 {
         partitions.clear();
     }
     // A successor may have confirmed the acceptance of records that are available here.
@@ -206,6 +210,7 @@ async fn fetch(
         member: Arc::clone(&member.id),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
+        is_first: true,
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
     };
     let (shares, group) = (&context.node.shares, &member.group);

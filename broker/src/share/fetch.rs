@@ -60,8 +60,17 @@ pub enum Failure {
     State(StateError),
 }
 
+impl Failure {
+    /// Whether the member would get this failure again at once, wherever it asks. The fetch then waits out its time.
+    fn lasts(&self) -> bool {
+        !matches!(self, Self::Partition(PartitionError::Refused(_)))
+    }
+}
+
 /// One partition of a fetch.
 struct Row {
+    /// This fetch waits for the comparison of the window with the stored state.
+    is_checked: bool,
     key: SharePartitionKey,
     /// Its window at the last look.
     window: Option<Arc<SharePartition>>,
@@ -83,7 +92,7 @@ impl Fetch<'_> {
     pub async fn records(&self, partitions: &[PartitionId]) -> Vec<Option<Result<Delivered, Failure>>> {
         let row = |&(topic_id, partition): &PartitionId| {
             let key = SharePartitionKey { group: Arc::clone(self.group), topic_id, partition };
-            Row { key, window: None, outcome: None, stored: Stored::default() }
+            Row { key, window: None, outcome: None, stored: Stored::default(), is_checked: false }
         };
         let mut rows: Vec<Row> = partitions.iter().map(row).collect();
         let waiter = FetchWaiter::new();
@@ -126,26 +135,32 @@ impl Fetch<'_> {
     /// Looks at all partitions once. Returns how many bytes to wait for, or `None` if the fetch is to be answered.
     async fn attempt(&self, rows: &mut [Row], waiter: &Arc<FetchWaiter>, is_last: bool) -> Option<i64> {
         let (mut open, mut has_news, mut is_any_led) = (Vec::new(), false, false);
+        let mut is_any_checked = false;
         for row in rows.iter_mut() {
             if let Some(Err(failure)) = &row.outcome {
-                is_any_led |= matches!(failure, Failure::State(_));
+                is_any_led |= failure.lasts();
                 continue;
             }
             match self.look(row, waiter) {
                 Ok(found) => {
                     (is_any_led, row.outcome) = (true, None);
+                    is_any_checked |= row.is_checked;
                     open.extend(found.map(|(partition, window, from)| Open { row, partition, window, from }));
                 }
                 Err(failure) => {
                     // Answer at once only if the leader changed during the wait. After other errors a client would spin.
-                    has_news |= row.window.is_some() && matches!(failure, Failure::Partition(_));
-                    is_any_led |= matches!(failure, Failure::State(_));
+                    has_news |= row.window.is_some() && !failure.lasts();
+                    is_any_led |= failure.lasts();
                     row.outcome = Some(Err(failure));
                 }
             }
         }
         if open.is_empty() {
             return (is_any_led && !has_news).then_some(i64::from(self.min_bytes.max(1)));
+        }
+        // Otherwise the partitions with the fastest share coordinator would get every turn of a slow consumer.
+        if is_any_checked && !is_last && !has_news {
+            return Some(1);
         }
         if self.min_bytes > 1
             && !is_last
@@ -159,18 +174,21 @@ impl Fetch<'_> {
         let (mut bytes_left, each_bytes) = (self.max_bytes, self.max_bytes / open.len() as i32);
         for Open { row, partition, window, from } in open {
             let spec = self.spec(each_bytes.min(bytes_left), bytes_left == self.max_bytes);
-            let outcome = self.deliver(&partition, &window, &ask, spec).await;
+            let outcome = self.deliver(&partition, &window, &ask, spec).await.map_err(Failure::Partition);
             match &outcome {
                 Ok((Delivered { records: Some(records), acquired }, _)) => {
                     ask.max_records -=
                         acquired.iter().map(|range| range.last_offset - range.first_offset + 1).sum::<i64>();
                     bytes_left = bytes_left.saturating_sub(records.len() as i32).max(0);
-                    has_news = true;
+                    if acquired.iter().any(|range| range.delivery_count > self.config.halved_from()) {
+                        ask.max_records = 0;
+                    }
+                    (has_news, ask.is_first) = (true, false);
                 }
-                Ok(_) => has_moved |= self.wanted(&window, &ask).is_some_and(|wanted| wanted.start != from),
-                Err(_) => has_news = true,
+                Ok(_) => has_moved |= window.wanted(&ask, self.config).is_some_and(|wanted| wanted.start != from),
+                Err(failure) => has_news |= !failure.lasts(),
             }
-            row.outcome = Some(outcome.map_err(Failure::Partition).map(|(delivered, stored)| {
+            row.outcome = Some(outcome.map(|(delivered, stored)| {
                 row.stored = stored;
                 delivered
             }));
@@ -195,16 +213,18 @@ impl Fetch<'_> {
         let leader_epoch = partition.check_leader(-1).map_err(Failure::Partition)?;
         let window =
             self.shares.open(&row.key, leader_epoch, waiter).ok_or(Failure::Partition(Refusal::NotLeader.into()))?;
+        let was_unused = window.touch(self.shares.now());
         if row.window.replace(Arc::clone(&window)).is_none() {
             partition.on_reader_waits(self.wait.max_ms);
+            if was_unused {
+                window.doubt();
+                row.is_checked = true;
+            }
         }
+        row.is_checked &= window.is_doubted();
 
-        window.with_window(|window| window.on_log_start(partition.log_start_offset()));
-        Ok(self.wanted(&window, &self.ask).map(|wanted| (partition, window, wanted.start)))
-    }
-
-    fn wanted(&self, window: &SharePartition, ask: &Ask) -> Option<Range<Offset>> {
-        window.with_window(|window| window.wanted(ask.max_records, self.config))?
+        window.on_log_start(self.shares, partition.log_start_offset());
+        Ok(window.wanted(&self.ask, self.config).map(|wanted| (partition, window, wanted.start)))
     }
 
     fn missing_bytes(&self, open: &[Open<'_>]) -> i64 {
@@ -239,10 +259,19 @@ impl Fetch<'_> {
         ask: &Ask,
         spec: FetchSpec,
     ) -> Result<(Delivered, Stored), PartitionError> {
-        let Some(wanted) = self.wanted(window, ask) else { return Ok(Default::default()) };
+        let Some(wanted) = window.wanted(ask, self.config) else { return Ok(Default::default()) };
         let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }) {
-            // The start offset may lie beyond the log end. A log start that has just moved wakes the fetch.
-            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => return Ok(Default::default()),
+            Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
+                // Otherwise the log start has just moved, which wakes the fetch.
+                if wanted.start >= partition.log_start_offset() {
+                    let remedy = "Stop its consumers and run milena share-groups --reset-offsets";
+                    window.warn(
+                        self.shares,
+                        format_args!("it waits for offset {}, which lies beyond the log end. {remedy}", wanted.start),
+                    );
+                }
+                return Ok(Default::default());
+            }
             fetched => fetched?,
         };
         let Some(mut local) = fetched.found.take_local() else { return Ok(Default::default()) };

@@ -186,6 +186,11 @@ impl Shares {
         self.tables.lock().partitions.get(&key).filter(|window| window.continues_in(leader_epoch)).cloned()
     }
 
+    /// A session has got these partitions. Their windows may date from before a reset or a deletion of the group.
+    pub fn doubt_windows(&self, group: &Arc<str>, partitions: &[PartitionId]) {
+        partitions.iter().filter_map(|partition| self.window(group, *partition)).for_each(|window| window.doubt());
+    }
+
     /// The sessions and windows as they are now.
     pub fn summary(&self) -> Summary {
         let (image, tables) = (self.replicas.image(), self.tables.lock());

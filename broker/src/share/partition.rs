@@ -2,18 +2,21 @@
 //!
 //! One write to the share coordinator is under way at a time; all changes of that time go into the next one. While the coordinator
 //! is out of reach, members keep their locks, and the write is repeated. If it refuses, the window is forgotten.
+//!
+//! A window that may have outlived its group's members is compared with the stored state before it delivers or writes again.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use milena_coordinator::share_state::SharePartitionKey;
+use milena_coordinator::share_state::{SharePartitionKey, StoredState};
 use milena_metadata::group_config::OffsetReset;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
 use milena_protocol::messages::share_state::WritePartition;
 use milena_protocol::{LeaderEpoch, Offset};
-use milena_share::{Ask, Batch, Change, Counted, Millis, Refusal, ShareConfig, Window};
+use milena_share::{Ask, Batch, Change, Counted, Millis, Origin, Refusal, ShareConfig, Window};
 use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -30,8 +33,12 @@ const RETRY: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(15);
 /// A window without locks checks this often whether the broker still leads its partition.
 const IDLE_MS: Millis = 30_000;
+/// After this time without a fetch, the group may have been empty, and an administrator may have reset it.
+const UNUSED_MS: Millis = 2_000;
 /// Members are sent to look for the leader, and find a new window.
 const GONE: StateError = StateError { error: ResponseError::NotLeaderOrFollower, message: None };
+
+const LOGGER: &str = "kafka.server.share.SharePartition";
 
 type Confirmation = oneshot::Sender<Result<(), StateError>>;
 
@@ -56,8 +63,14 @@ struct State {
     failure: Option<StateError>,
     /// The group has had no session on this broker. The window stores what is left, and ends.
     is_abandoned: bool,
-    /// Whether a later leader could choose a later start offset.
-    must_store_start: bool,
+    /// The setting that has chosen the start offset, while a later leader could choose a later one.
+    unstored_choice: Option<OffsetReset>,
+    /// The window delivers nothing until the task has compared it with the stored state.
+    is_doubted: bool,
+    /// When a fetch last looked at the window.
+    used_at: Millis,
+    /// A window warns of skipped records once.
+    has_warned: bool,
     /// The requests that wait for the next change.
     confirmations: Vec<Confirmation>,
     /// When the task wakes by itself.
@@ -121,6 +134,55 @@ impl SharePartition {
         self.state.lock().usable().map(work)
     }
 
+    /// As [`Window::wanted`].
+    pub(super) fn wanted(&self, ask: &Ask, config: &ShareConfig) -> Option<Range<Offset>> {
+        let mut state = self.state.lock();
+        if state.is_doubted { None } else { state.usable()?.wanted(ask.max_records, config) }
+    }
+
+    /// Makes the task compare a loaded window with the stored state.
+    pub(super) fn doubt(&self) {
+        let mut state = self.state.lock();
+        state.is_doubted = state.window.is_some();
+        self.work.notify_one();
+    }
+
+    pub(super) fn is_doubted(&self) -> bool {
+        self.state.lock().is_doubted
+    }
+
+    /// A fetch looks at the window. Returns whether none has done so for a while.
+    pub(super) fn touch(&self, now: Millis) -> bool {
+        now - std::mem::replace(&mut self.state.lock().used_at, now) > UNUSED_MS
+    }
+
+    /// Moves the start offset to that of the log.
+    pub(super) fn on_log_start(&self, shares: &Shares, log_start_offset: Offset) {
+        let moved = self.with_window(|window| {
+            let from = window.start_offset();
+            window.on_log_start(log_start_offset);
+            from
+        });
+        if let Some(from) = moved.filter(|from| *from < log_start_offset) {
+            self.warn(
+                shares,
+                format_args!(
+                    "its offsets from {from} to {} were deleted before it had finished them",
+                    log_start_offset - 1
+                ),
+            );
+        }
+    }
+
+    /// Says why the group skips records.
+    pub(super) fn warn(&self, shares: &Shares, reason: std::fmt::Arguments<'_>) {
+        if !std::mem::replace(&mut self.state.lock().has_warned, true) {
+            let (SharePartitionKey { group, topic_id, partition }, image) = (&self.key, shares.replicas.image());
+            let topic = image.topics.by_id(*topic_id).map_or("", |topic| &topic.name);
+            tracing::warn!(target: LOGGER, "The share group {group:?} skips records of {topic}-{partition}: {reason}");
+        }
+    }
+
     /// As [`Window::acquire`]. The records must not be sent before the wait has ended.
     pub(super) fn acquire(
         &self,
@@ -134,7 +196,7 @@ impl SharePartition {
         let ranges = state.usable().map(|window| window.acquire(ask, from, batches, now, config)).unwrap_or_default();
         self.note_lock(&mut state, now, config);
         // Kafka stores nothing yet. After a failover it begins at the end again, and these records are lost.
-        let must_store = state.must_store_start && !ranges.is_empty();
+        let must_store = state.unstored_choice.is_some() && !ranges.is_empty();
         (ranges, if must_store { self.store(&mut state) } else { Stored::default() })
     }
 
@@ -207,8 +269,13 @@ impl SharePartition {
 
     /// Returns an error if the window could not be loaded.
     async fn live(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<(), StateError> {
-        let state_epoch = self.load(shares, leader_epoch).await?;
+        let mut confirmed = self.load(shares, leader_epoch).await?;
+        let mut last_sent = confirmed.start_offset;
         while shares.led(&self.key).is_ok_and(|(_, leader_epoch)| self.continues_in(leader_epoch)) {
+            if self.state.lock().is_doubted && !self.is_current(shares, leader_epoch, confirmed, last_sent).await {
+                break;
+            }
+
             let (now, config) = (shares.now(), shares.config(&self.key.group));
             let (change, confirmations, wakes_at) = {
                 let state = &mut *self.state.lock();
@@ -227,7 +294,9 @@ impl SharePartition {
                 continue;
             };
 
-            let (partition, state_batches) = (self.key.partition, batches);
+            last_sent = start_offset;
+            let next = Origin { start_offset, has_batches: !batches.is_empty(), ..confirmed };
+            let (partition, state_epoch, state_batches) = (self.key.partition, confirmed.state_epoch, batches);
             let write = WritePartition {
                 partition,
                 state_epoch,
@@ -246,9 +315,40 @@ impl SharePartition {
                 break;
             } else if written.is_err() {
                 tokio::time::sleep(RETRY).await;
+            } else {
+                confirmed = next;
             }
         }
         Ok(())
+    }
+
+    /// Whether the stored state is still this window's. It waits for the share coordinator while this broker leads.
+    async fn is_current(
+        &self,
+        shares: &Shares,
+        leader_epoch: LeaderEpoch,
+        confirmed: Origin,
+        last_sent: Offset,
+    ) -> bool {
+        let stored = loop {
+            match shares.states.read(&self.key, leader_epoch).await.map_err(for_members) {
+                Ok(stored) => break stored,
+                Err(failure)
+                    if failure.error == ResponseError::CoordinatorNotAvailable && shares.led(&self.key).is_ok() =>
+                {
+                    tokio::time::sleep(RETRY).await;
+                }
+                Err(_) => return false,
+            }
+        };
+        let (reset, state) = (shares.config(&self.key.group).auto_offset_reset, &mut *self.state.lock());
+        let is_current = state.unstored_choice.is_none_or(|choice| choice == reset)
+            && origin(&stored).continues(confirmed, last_sent);
+        if is_current {
+            (state.is_doubted, state.used_at) = (false, shares.now());
+            self.waiters.wake_all();
+        }
+        is_current
     }
 
     /// Returns whether the coordinator has refused the write for good.
@@ -258,7 +358,7 @@ impl SharePartition {
         match written {
             Ok(()) => {
                 window.on_stored();
-                state.must_store_start = false;
+                state.unstored_choice = None;
                 self.waiters.wake_all();
             }
             Err(failure) if failure.error == ResponseError::CoordinatorNotAvailable => window.store_again(),
@@ -267,7 +367,7 @@ impl SharePartition {
                 let (topic_id, reason) =
                     (milena_protocol::kafka_uuid::encode(self.key.topic_id), failure.message.as_deref());
                 tracing::info!(
-                    target: "kafka.server.share.SharePartition",
+                    target: LOGGER,
                     "the share coordinator refuses the state of {group:?} for {topic_id}-{partition}, and it is read again: {}",
                     reason.unwrap_or("no reason was given")
                 );
@@ -277,9 +377,9 @@ impl SharePartition {
         state.window.is_none()
     }
 
-    /// Returns the state epoch.
-    async fn load(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<i32, StateError> {
+    async fn load(&self, shares: &Shares, leader_epoch: LeaderEpoch) -> Result<Origin, StateError> {
         let mut stored = shares.states.read(&self.key, leader_epoch).await.map_err(for_members)?;
+        let origin = origin(&stored);
         let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
         if let Some(reset) = reset {
             stored.start_offset = self.first_offset(shares, reset).await.map_err(|error| match error {
@@ -295,9 +395,9 @@ impl SharePartition {
 
         let mut state = self.state.lock();
         state.window = Some(Window::new(stored.start_offset, &stored.batches));
-        state.must_store_start = reset.is_some_and(|reset| reset != OffsetReset::Earliest);
+        (state.unstored_choice, state.used_at) = (reset.filter(|reset| *reset != OffsetReset::Earliest), shares.now());
         self.waiters.wake_all();
-        Ok(stored.state_epoch)
+        Ok(origin)
     }
 
     /// Where a group begins that has no start offset.
@@ -312,6 +412,14 @@ impl SharePartition {
         let Some(timestamp) = age_ms.map(|age_ms| (shares.clock.now() - age_ms).max(0)) else { return Ok(end) };
         let found = partition.offset_for_timestamp(timestamp, end).await?;
         Ok(found.map_or(end, |found| found.offset))
+    }
+}
+
+fn origin(stored: &StoredState) -> Origin {
+    Origin {
+        state_epoch: stored.state_epoch,
+        start_offset: stored.start_offset,
+        has_batches: !stored.batches.is_empty(),
     }
 }
 

@@ -18,6 +18,7 @@ mod producers;
 #[path = "../replication/main.rs"]
 mod replication;
 mod secured_upgrade;
+mod share_groups;
 #[expect(dead_code, reason = "each test program uses another part of it")]
 #[path = "../support/mod.rs"]
 mod support;

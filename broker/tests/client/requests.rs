@@ -78,14 +78,22 @@ impl Client {
 
     /// Appends one record and returns its offset.
     pub(crate) fn append(&mut self, topic: &str, value: &[u8]) -> i64 {
+        self.append_to(topic, 0, value)
+    }
+
+    pub(crate) fn append_to(&mut self, topic: &str, partition: i32, value: &[u8]) -> i64 {
         let mut builder = BatchBuilder::new();
         builder.append(1_000, None, Some(value), []);
-        self.append_batch(topic, builder.build().unwrap().freeze())
+        self.append_batch_to(topic, partition, builder.build().unwrap().freeze())
     }
 
     /// Appends a batch and returns its offset.
     pub(crate) fn append_batch(&mut self, topic: &str, records: Bytes) -> i64 {
-        let data = PartitionProduceData::default().with_index(0).with_records(Some(records));
+        self.append_batch_to(topic, 0, records)
+    }
+
+    fn append_batch_to(&mut self, topic: &str, partition: i32, records: Bytes) -> i64 {
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
         let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
         self.send(ApiKey::Produce, 9, &request);

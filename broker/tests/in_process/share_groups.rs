@@ -3,15 +3,17 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::initialize_share_group_state_request::{InitializeStateData, PartitionData};
 use kafka_protocol::messages::{
-    ApiKey, FindCoordinatorRequest, FindCoordinatorResponse, InitializeShareGroupStateRequest,
-    InitializeShareGroupStateResponse, MetadataRequest, MetadataResponse,
+    ApiKey, CreateAclsRequest, CreateAclsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+    InitializeShareGroupStateRequest, InitializeShareGroupStateResponse, MetadataRequest, MetadataResponse,
 };
 use milena::Broker;
 use milena_protocol::kafka_uuid;
 use milena_protocol::messages::share_fetch::{
-    RequestedPartition, RequestedTopic, ShareFetchRequest, ShareFetchResponse,
+    AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareFetchRequest, ShareFetchResponse,
 };
 use uuid::Uuid;
 
@@ -22,6 +24,8 @@ use crate::support::lone_config;
 async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(SocketAddr) -> T + Send + 'static) -> T {
     let config = lone_config(&format!(
         "log.dirs={}
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+         allow.everyone.if.no.acl.found=true
          share.coordinator.state.topic.num.partitions=1
          share.coordinator.state.topic.replication.factor=1
          share.coordinator.state.topic.min.isr=1
@@ -38,13 +42,22 @@ async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(SocketAddr
 
 /// Creates the topic `jobs`, and the state of the group for its partition, as the group coordinator would.
 fn prepare(client: &mut Client) -> Uuid {
-    client.create_topic("jobs", 1, &[]);
+    prepare_several(client, 1)
+}
+
+fn prepare_several(client: &mut Client, count: i32) -> Uuid {
+    client.create_topic("jobs", count, &[]);
     client.send(ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(None));
     let topic_id = client.receive::<MetadataResponse>(ApiKey::Metadata, 12).topics[0].topic_id;
+    initialize(client, topic_id, count, 1, -1);
+    topic_id
+}
 
+fn initialize(client: &mut Client, topic_id: Uuid, count: i32, state_epoch: i32, start_offset: i64) {
     let key = text(&format!("workers:{}:0", kafka_uuid::encode(topic_id)));
     let find = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![key]);
-    let partitions = vec![PartitionData::default().with_state_epoch(1).with_start_offset(-1)];
+    let state = PartitionData::default().with_state_epoch(state_epoch).with_start_offset(start_offset);
+    let partitions = (0..count).map(|index| state.clone().with_partition(index)).collect();
     let topics = vec![InitializeStateData::default().with_topic_id(topic_id).with_partitions(partitions)];
     let initialize = InitializeShareGroupStateRequest::default().with_group_id(text("workers")).with_topics(topics);
     let is_initialized = |_: &i32| {
@@ -52,10 +65,9 @@ fn prepare(client: &mut Client) -> Uuid {
         client.receive::<FindCoordinatorResponse>(ApiKey::FindCoordinator, 6);
         client.send(ApiKey::InitializeShareGroupState, 0, &initialize);
         let answer: InitializeShareGroupStateResponse = client.receive(ApiKey::InitializeShareGroupState, 0);
-        answer.results[0].partitions[0].error_code == 0
+        answer.results.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.error_code == 0)
     };
     (0..100_000).find(is_initialized).expect("the share coordinator loads");
-    topic_id
 }
 
 struct Member {
@@ -75,6 +87,12 @@ impl Member {
             ..Default::default()
         };
         Self { client: Client::connect(address), request }
+    }
+
+    fn reading(mut self, partitions: i32) -> Self {
+        let partition = |partition_index| RequestedPartition { partition_index, ..Default::default() };
+        self.request.topics[0].partitions = (0..partitions).map(partition).collect();
+        self
     }
 
     fn send(&mut self, min_bytes: i32) {
@@ -154,19 +172,113 @@ async fn a_request_behind_a_waiting_fetch_is_answered_after_it() {
 
 /// A member that could read one group and no topic filled the sessions of the broker with partitions that did not exist.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_keeps_few_unknown_partitions() {
+async fn a_session_with_many_unknown_partitions_ends() {
     let dir = tempfile::tempdir().unwrap();
     with_broker(dir.path(), |address| {
-        for (count, kept) in [(3, 3), (5000, 0)] {
-            let mut member = Member::connect(address, "lost", Uuid::max());
-            let partition = |partition_index| RequestedPartition { partition_index, ..Default::default() };
-            member.request.topics[0].partitions = (0..count).map(partition).collect();
-            for expected in [count, kept] {
+        for (count, second) in [(3, (0, 3)), (5000, (ResponseError::ShareSessionNotFound.code(), 0))] {
+            let mut member = Member::connect(address, "lost", Uuid::max()).reading(count);
+            for expected in [(0, count), second] {
                 member.send(1);
                 member.request.topics.clear();
                 let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
-                assert_eq!(answer.responses.iter().map(|topic| topic.partitions.len() as i32).sum::<i32>(), expected);
+                let rows = answer.responses.iter().map(|topic| topic.partitions.len() as i32).sum::<i32>();
+                assert_eq!((answer.error_code, rows), expected);
             }
+        }
+    })
+    .await;
+}
+
+/// A client names a partition once. More than 100 forbidden ones were dropped, and never delivered again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_keeps_its_partitions_while_they_are_forbidden() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let mut member = Member::connect(address, "denied", prepare_several(&mut client, 101)).reading(101);
+        let topic =
+            AclCreation::default().with_resource_type(2).with_resource_name(text("jobs")).with_resource_pattern_type(3);
+        let deny_read =
+            topic.with_principal(text("User:*")).with_host(text("*")).with_operation(3).with_permission_type(2);
+        client.send(ApiKey::CreateAcls, 3, &CreateAclsRequest::default().with_creations(vec![deny_read]));
+        assert_eq!(client.receive::<CreateAclsResponse>(ApiKey::CreateAcls, 3).results[0].error_code, 0);
+
+        for _ in 0..2 {
+            member.send(1);
+            member.request.topics.clear();
+            let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
+            let codes = answer.responses.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code);
+            assert_eq!(codes.collect::<Vec<_>>(), [ResponseError::TopicAuthorizationFailed.code(); 101]);
+        }
+    })
+    .await;
+}
+
+/// The window of a former member's session hid the reset. After a deletion, it stored its start offset in the new group.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_gets_the_records_of_a_state_that_was_replaced_under_a_session() {
+    for new_state_epoch in [1, 2] {
+        let dir = tempfile::tempdir().unwrap();
+        with_broker(dir.path(), move |address| {
+            let mut client = Client::connect(address);
+            let topic_id = prepare(&mut client);
+            client.append("jobs", b"old");
+            let mut former = Member::connect(address, "former", topic_id);
+            assert_eq!(former.fetch(0), []);
+            client.append("jobs", b"new");
+            assert_eq!(former.fetch(1), [(1, 1, 1)]);
+
+            initialize(&mut client, topic_id, 1, new_state_epoch, 0);
+            assert_eq!(Member::connect(address, "new", topic_id).fetch(0), [(0, 1, 1)]);
+        })
+        .await;
+    }
+}
+
+/// The new start offset lay between the stored one and that of the window, and passed for a write of the window.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_group_gets_records_that_the_old_one_has_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let topic_id = prepare(&mut client);
+        initialize(&mut client, topic_id, 1, 2, 0);
+        assert_eq!([b"a", b"b"].map(|value| client.append_to("jobs", 0, value)), [0, 1]);
+        let mut former = Member::connect(address, "former", topic_id);
+        assert_eq!(former.fetch(1), [(0, 1, 1)]);
+        let accept = AcknowledgementBatch { first_offset: 0, last_offset: 1, acknowledge_types: vec![1] };
+        former.request.topics[0].partitions[0].acknowledgement_batches.push(accept);
+        assert_eq!(former.fetch(0), []);
+
+        initialize(&mut client, topic_id, 1, 2, 1);
+        assert_eq!(Member::connect(address, "new", topic_id).fetch(0), [(1, 1, 1)]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_last_attempt_comes_without_records_of_other_partitions() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let topic_id = prepare_several(&mut client, 2);
+        initialize(&mut client, topic_id, 2, 2, 0);
+        assert_eq!([0, 1].map(|partition| client.append_to("jobs", partition, b"job")), [0, 0]);
+
+        let mut member = Member::connect(address, "only", topic_id).reading(2);
+        let mut last_attempts = 0;
+        while last_attempts < 2 {
+            member.send(1);
+            let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
+            let mut counts = Vec::new();
+            member.request.topics[0].partitions.iter_mut().for_each(|row| row.acknowledgement_batches.clear());
+            for row in answer.responses[0].partitions.iter().filter(|row| !row.acquired_records.is_empty()) {
+                counts.push(row.acquired_records[0].delivery_count);
+                let release = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![2] };
+                member.request.topics[0].partitions[row.partition_index as usize].acknowledgement_batches.push(release);
+            }
+            assert!(counts.len() == 1 || counts.iter().all(|count| *count < 4), "{counts:?}");
+            last_attempts += counts.iter().filter(|count| **count == 5).count();
         }
     })
     .await;

@@ -52,6 +52,8 @@ const REFUSED_KEYS: [&str; 10] = [
     "group.remote.assignor",
 ];
 
+/// The `share.acquire.mode` in which the number of records holds exactly.
+const RECORD_LIMIT: i8 = 1;
 /// The member epoch with which a member leaves.
 const LEAVES: i32 = -1;
 /// The longest pause between heartbeats without partitions. A new group gets them only with a later heartbeat.
@@ -74,6 +76,12 @@ pub struct ShareConsumer {
     /// Nodes that are not asked before the next refresh, because they failed.
     paused: BTreeSet<i32>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
+    /// How many more records the caller takes, if it has said so.
+    records_left: Option<i64>,
+    /// How many records each request that is under way may bring, by node.
+    asked: BTreeMap<i32, i32>,
+    /// While the records that are left do not suffice for all leaders, these take turns.
+    asked_last: i32,
 }
 
 impl ShareConsumer {
@@ -84,7 +92,7 @@ impl ShareConsumer {
             return Err(config_error(format!("{} cannot be set when using a share group.", refused.join(", "))));
         }
 
-        let modes = [("batch_optimized", 0), ("record_limit", 1)];
+        let modes = [("batch_optimized", 0), ("record_limit", RECORD_LIMIT)];
         let terms = Terms {
             group_id: properties.text("group.id", "").into(),
             member_id: new_member_id().as_str().into(),
@@ -105,7 +113,15 @@ impl ShareConsumer {
             sessions: BTreeMap::new(),
             paused: BTreeSet::new(),
             fetches: FuturesUnordered::new(),
+            records_left: None,
+            asked: BTreeMap::new(),
+            asked_last: i32::MIN,
         })
+    }
+
+    /// Acquires at most this many more records. One that is released unseen comes closer to its delivery limit.
+    pub fn limit(&mut self, records_left: i64) {
+        (self.records_left, self.terms.acquire_mode) = (Some(records_left), RECORD_LIMIT);
     }
 
     /// Does what is due, and gives `take` the records of at most one answer. If it breaks, the other records are released.
@@ -245,7 +261,13 @@ impl ShareConsumer {
         }
 
         by_leader.retain(|node, _| !self.paused.contains(node));
-        for (node, wanted) in by_leader {
+        let later = by_leader.split_off(&self.asked_last.saturating_add(1));
+        for (node, wanted) in later.into_iter().chain(by_leader) {
+            let spare =
+                self.records_left.unwrap_or(i64::MAX) - self.asked.values().copied().map(i64::from).sum::<i64>();
+            if spare <= 0 {
+                break;
+            }
             let session = if let Some(session) = self.sessions.get_mut(&node) {
                 session.take()
             } else {
@@ -253,8 +275,11 @@ impl ShareConsumer {
                 self.tolerate(link)?.map(|link| Session::new(link, self.terms.clone()))
             };
             if let Some(session) = session {
+                let records_max = spare.min(self.terms.records_max.into()) as i32;
                 self.sessions.insert(node, None);
-                self.fetches.push(Box::pin(session.fetch(node, wanted)));
+                self.asked.insert(node, records_max);
+                self.asked_last = node;
+                self.fetches.push(Box::pin(session.fetch(node, wanted, records_max)));
             }
         }
         Ok(())
@@ -266,6 +291,7 @@ impl ShareConsumer {
         mut take: impl FnMut(&Delivery<'_>) -> ControlFlow<Acknowledge, Acknowledge>,
     ) -> Result<(), Error> {
         self.sessions.remove(&node);
+        self.asked.remove(&node);
         let Some(answer) = self.tolerate(answer)? else {
             self.paused.insert(node);
             return Ok(());

@@ -33,6 +33,8 @@ pub struct Ask {
     pub batch_size: i64,
     /// Whether `max_records` holds exactly (KIP-1206). Otherwise a delivery goes on to the end of a batch or a portion.
     pub is_exact: bool,
+    /// Whether the answer has no records of other partitions yet.
+    pub is_first: bool,
 }
 
 /// A delivery while it is put together.
@@ -142,12 +144,12 @@ impl Window {
     /// comes alone, so that a bad record does not take its neighbours along.
     fn acquire_again(&mut self, delivery: &mut Delivery<'_>, part: Range<Offset>) -> Offset {
         let limit = delivery.config.delivery_count_limit;
-        let halved_from = ((limit + 1) / 2).max(2);
+        let halved_from = delivery.config.halved_from();
         self.split_at(part.start);
         let available = self.runs.range(part.clone()).filter(|(_, run)| run.is_available());
         let available: Vec<(Offset, Run)> = available.map(|(first, run)| (*first, run.clone())).collect();
         let is_halved = available.iter().any(|(_, run)| run.delivery_count >= halved_from);
-        if is_halved && !delivery.ranges.is_empty() {
+        if is_halved && !(delivery.ask.is_first && delivery.ranges.is_empty()) {
             delivery.room = 0;
             return part.end;
         }

@@ -39,7 +39,7 @@ fn batch(offsets: Range<Offset>) -> Batch {
 }
 
 fn ask(member: &str, max_records: i64) -> Ask {
-    Ask { member: member.into(), max_records, batch_size: 500, is_exact: false }
+    Ask { member: member.into(), max_records, batch_size: 500, is_exact: false, is_first: true }
 }
 
 fn acknowledgement(first_offset: Offset, last_offset: Offset, types: &[i8]) -> AcknowledgementBatch {

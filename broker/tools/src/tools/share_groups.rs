@@ -190,7 +190,7 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
     }
 
     let wanted = if topics.is_empty() {
-        positions(client, group).await.map(|positions| positions.into_keys().collect())
+        all_partitions(client, group).await
     } else {
         reset::partitions(client, &topics).await
     };
@@ -198,6 +198,15 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
     let offsets = reset.apply(client, group, wanted, &Offsets::new(), shell).await?;
     shell.say(reset::table(&Plan::from([(group.to_owned(), offsets)])));
     Ok(())
+}
+
+/// Unlike in Kafka, partitions without state are among them: an added one would deliver its whole backlog.
+async fn all_partitions(client: &mut Client, group: &str) -> Result<BTreeSet<TopicPartition>, Error> {
+    let topics: BTreeSet<String> = positions(client, group).await?.into_keys().map(|partition| partition.topic).collect();
+    if topics.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    reset::partitions(client, &topics.iter().map(String::as_str).collect::<Vec<_>>()).await
 }
 
 async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {

@@ -194,12 +194,12 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
     let mut plan = Plan::new();
     for id in groups {
         let is_inactive = reset.is_inactive(client, &id, shell).await?;
-        let offsets = if is_inactive { reset_group(client, &reset, &id, shell).await? } else { Offsets::new() };
+        let offsets = if is_inactive { reset_group(client, &reset, &id, shell).await? } else { None };
         // An application that loses its state and keeps its offsets computes wrong results.
-        if options.has("execute") && !offsets.is_empty() {
+        if options.has("execute") && offsets.is_some() {
             delete_topics_after_reset(client, options, &id, shell).await;
         }
-        plan.insert(id, offsets);
+        plan.insert(id, offsets.unwrap_or_default());
     }
 
     if options.has("export") {
@@ -210,7 +210,8 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
     Ok(())
 }
 
-async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &mut Shell) -> Result<Offsets, End> {
+/// `None` if the reset is refused, or leaves all offsets of the group as they are.
+async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &mut Shell) -> Result<Option<Offsets>, End> {
     let (present, topics) = (reset::committed(client, id).await.map_err(failed)?, reset.options.values("input-topic"));
     let wanted = if matches!(reset.place, Place::These(_)) {
         BTreeSet::new()
@@ -224,9 +225,10 @@ async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &m
 
     if !wanted.iter().all(|partition| present.contains_key(partition)) {
         shell.say(error_text(&format!("One or more topics are not part of the group '{id}'.")));
-        return Ok(Offsets::new());
+        return Ok(None);
     }
-    reset.apply(client, id, wanted, &present, shell).await
+    let offsets = reset.apply(client, id, wanted, &present, shell).await?;
+    Ok((present.is_empty() || !offsets.is_empty()).then_some(offsets))
 }
 
 async fn delete_topics_after_reset(client: &mut Client, options: &Options, id: &str, shell: &mut Shell) {

@@ -65,12 +65,12 @@ impl Session {
     }
 
     /// Sends the acknowledgements and asks for records of `wanted`. Without partitions it only closes the session.
-    pub(super) async fn fetch(mut self, node: i32, wanted: Partitions) -> Fetched {
-        let answer = self.try_fetch(wanted).await;
+    pub(super) async fn fetch(mut self, node: i32, wanted: Partitions, records_max: i32) -> Fetched {
+        let answer = self.try_fetch(wanted, records_max).await;
         Fetched { node, session: self, answer }
     }
 
-    async fn try_fetch(&mut self, wanted: Partitions) -> Result<ShareFetchResponse, Error> {
+    async fn try_fetch(&mut self, wanted: Partitions, records_max: i32) -> Result<ShareFetchResponse, Error> {
         if wanted != self.partitions {
             self.close().await?;
             self.partitions = wanted;
@@ -80,7 +80,7 @@ impl Session {
         }
 
         let (topics, epoch) = (self.take_topics(), mem::take(&mut self.epoch));
-        let Terms { group_id, member_id, config, records_max, acquire_mode } = self.terms.clone();
+        let Terms { group_id, member_id, config, acquire_mode, .. } = self.terms.clone();
         let request = ShareFetchRequest {
             group_id: Some(group_id),
             member_id: Some(member_id),

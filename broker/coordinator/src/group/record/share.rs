@@ -33,11 +33,14 @@ flexible_structs! {
         metadata_hash: i64,
     }
 
-    /// `ShareGroupStatePartitionMetadataValue`
+    /// `ShareGroupStatePartitionMetadataValue`. The tagged fields are Milena's own, and Kafka skips them.
     pub struct StatePartitions {
         initializing_topics: Vec<NamedPartitions>,
         initialized_topics: Vec<NamedPartitions>,
         deleting_topics: Vec<NamedTopic>,
+    } + tagged {
+        10_000 => added_topics: Vec<Partitions>,
+        10_001 => unnamed_topics: Vec<Partitions>,
     }
 
     pub struct NamedPartitions {

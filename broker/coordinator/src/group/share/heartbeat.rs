@@ -78,7 +78,7 @@ fn beat(
         check_epoch(&before, request.member_epoch)?;
     }
 
-    let group_before = draft.group.clone();
+    let epoch_before = draft.group.epoch.epoch;
     let has_new_subscription = subscribe(&mut draft, &id, client, request);
     let topics = draft.needs_check().then(|| subscribed_topics(&draft.group));
     if let Some(topics) = &topics {
@@ -88,12 +88,10 @@ fn beat(
         }
     }
     update_target_assignment(&mut draft);
-    if before.member_epoch != draft.group.target_epoch.assignment_epoch
-        || draft.group.epoch.epoch != group_before.epoch.epoch
-    {
+    if before.member_epoch != draft.group.target_epoch.assignment_epoch || draft.group.epoch.epoch != epoch_before {
         reconcile(&mut draft, &id, &before);
     }
-    let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics, &group_before));
+    let initialization = topics.and_then(|topics| states::initialize_missing(&mut draft, &topics));
 
     let after = draft.group.current_of(&id);
     let is_news = request.subscribed_topic_names.is_some() || before.assigned_partitions != after.assigned_partitions;
@@ -149,7 +147,7 @@ fn topic_ids<'a>(names: impl IntoIterator<Item = &'a Arc<str>>, at: At<'_>) -> B
     names.into_iter().filter_map(|name| at.image.topics.by_name(name)).map(|topic| topic.id).collect()
 }
 
-fn each(topics: &[Partitions]) -> impl Iterator<Item = (Uuid, i32)> {
+pub(super) fn each(topics: &[Partitions]) -> impl Iterator<Item = (Uuid, i32)> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
 }
 
@@ -164,7 +162,7 @@ fn has_unassigned(draft: &Draft<'_, Share>, topics: &BTreeSet<Arc<str>>) -> bool
     group.initialized().any(|partition| topics.contains(&partition.0) && !assigned.contains(&partition))
 }
 
-fn raise_epoch(draft: &mut Draft<'_, Share>, metadata_hash: i64) {
+pub(super) fn raise_epoch(draft: &mut Draft<'_, Share>, metadata_hash: i64) {
     let epoch = draft.group.epoch.epoch.saturating_add(1);
     draft.push(Entry::Epoch(Some(Epoch { epoch, metadata_hash }.into())));
 }

@@ -3,6 +3,9 @@
 //! State comes and goes in three steps: the group notes its intention, the broker asks the share coordinator, and the group
 //! notes the result. A topic is left alone between the first and the third step, at most for
 //! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again.
+//!
+//! When the group first meets a topic, it notes all partitions. Any later partition is an added one: it has only new records, and
+//! begins at offset 0. Kafka 4.3.1 skips its first records (KAFKA-20742).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,11 +15,12 @@ use uuid::Uuid;
 
 use super::ShareGroup;
 use super::assignor::{PartitionSet, of_topic};
+use super::heartbeat::{each, raise_epoch};
 use crate::group::error::GroupError;
 use crate::group::modern::{Draft, Kind as _, grouped};
 use crate::group::record::GroupRecord;
 use crate::group::record::modern::Entry;
-use crate::group::record::share::{NamedPartitions, NamedTopic, Share, StatePartitions};
+use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, Share, StatePartitions};
 use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
 use crate::group::{At, GroupShard, GroupSoft};
 use crate::shard::Outcome;
@@ -31,6 +35,10 @@ struct States {
     initializing: PartitionSet,
     initialized: PartitionSet,
     deleting: BTreeSet<Uuid>,
+    /// The initializing partitions that were added to their topic.
+    added: PartitionSet,
+    /// The partitions without state that an administrator left out when the group first met their topic.
+    unnamed: PartitionSet,
 }
 
 impl States {
@@ -41,7 +49,18 @@ impl States {
             initializing: initializing.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect(),
             initialized: group.initialized().collect(),
             deleting: topics.deleting_topics.iter().map(|topic| topic.topic_id).collect(),
+            added: each(&topics.added_topics).collect(),
+            unnamed: each(&topics.unnamed_topics).collect(),
         }
+    }
+
+    fn knows(&self, topic: Uuid) -> bool {
+        of_topic(&self.initialized, topic).chain(of_topic(&self.initializing, topic)).next().is_some()
+    }
+
+    fn is_added(&self, partition: &(Uuid, i32)) -> bool {
+        let is_noted = [&self.initializing, &self.initialized, &self.unnamed].iter().any(|set| set.contains(partition));
+        if is_noted { self.added.contains(partition) } else { self.knows(partition.0) }
     }
 
     fn topics(&self) -> BTreeSet<Uuid> {
@@ -50,8 +69,9 @@ impl States {
     }
 
     fn forget(&mut self, topics: &BTreeSet<Uuid>) {
-        self.initializing.retain(|(topic, _)| !topics.contains(topic));
-        self.initialized.retain(|(topic, _)| !topics.contains(topic));
+        for set in [&mut self.initializing, &mut self.initialized, &mut self.added, &mut self.unnamed] {
+            set.retain(|(topic, _)| !topics.contains(topic));
+        }
         self.deleting.retain(|topic| !topics.contains(topic));
     }
 
@@ -63,7 +83,10 @@ impl States {
         let image = draft.at.image;
         let name = |id| image.topics.by_id(id).map_or_else(|| "<UNKNOWN>".into(), |topic| Arc::clone(&topic.name));
         let named = |(topic_id, partitions)| NamedPartitions { topic_id, topic_name: name(topic_id), partitions };
+        let listed = |set| grouped(set).map(|(topic_id, partitions)| Partitions { topic_id, partitions }).collect();
         let value = StatePartitions {
+            added_topics: listed(self.added),
+            unnamed_topics: listed(self.unnamed),
             initializing_topics: grouped(self.initializing).map(named).collect(),
             initialized_topics: grouped(self.initialized).map(named).collect(),
             deleting_topics: self
@@ -76,28 +99,17 @@ impl States {
     }
 }
 
-/// Begins to initialize the partitions of `topics` that have no state. `before` is the group before this heartbeat.
-pub(super) fn initialize_missing(
-    draft: &mut Draft<'_, Share>,
-    topics: &BTreeSet<Arc<str>>,
-    before: &ShareGroup,
-) -> Option<Initialization> {
-    let (at, States { initializing, initialized, .. }) = (draft.at, States::of(&draft.group));
+/// Begins to initialize the partitions of `topics` that have no state.
+pub(super) fn initialize_missing(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Arc<str>>) -> Option<Initialization> {
+    let (at, states) = (draft.at, States::of(&draft.group));
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
         let is_busy = draft.group.soft.get(&topic.id).is_some_and(|until| at.now < *until);
-        // A partition that is added to a topic of the group has only new records. Kafka 4.3.1 skips its first ones (KAFKA-20742).
-        // A group that has had no member knows only the partitions that an administrator has named.
-        let last_known = of_topic(&initialized, topic.id).next_back().filter(|_| before.epoch.epoch > 1);
-        let is_read = || before.targets.values().flat_map(|target| &target.topics).any(|it| it.topic_id == topic.id);
-        for partition in topic.partitions.keys().map(|index| (topic.id, *index)).filter(|it| !initialized.contains(it))
-        {
+        let all = topic.partitions.keys().map(|index| (topic.id, *index));
+        for partition in all.filter(|partition| !states.initialized.contains(partition)) {
             is_complete = false;
             if !is_busy {
-                // One that is initializing was left out by an administrator, unless an earlier attempt has failed.
-                let is_added = last_known.is_some_and(|last| partition > last)
-                    && (!initializing.contains(&partition) || is_read());
-                start_offsets.insert(partition, if is_added { 0 } else { UNINITIALIZED });
+                start_offsets.insert(partition, if states.is_added(&partition) { 0 } else { UNINITIALIZED });
             }
         }
     }
@@ -126,7 +138,12 @@ pub(in crate::group) fn decide(
                 if start_offsets.is_empty() {
                     return Ok(Outcome::reply(reply(ShareStateStep::Done)));
                 }
-                note_unnamed(&mut draft, &start_offsets);
+                // The new state epoch fences the windows and the late requests from before this reset.
+                let states = States::of(&draft.group);
+                if start_offsets.keys().any(|it| states.initialized.contains(it) || states.initializing.contains(it)) {
+                    let metadata_hash = draft.group.epoch.metadata_hash;
+                    raise_epoch(&mut draft, metadata_hash);
+                }
                 let step = ShareStateStep::Initialize(begin_initialization(&mut draft, start_offsets));
                 let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
                 if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
@@ -191,20 +208,16 @@ fn empty(draft: Draft<'_, Share>) -> Result<Draft<'_, Share>, GroupError> {
     if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
 }
 
-/// Notes all partitions of topics that are new to the group as initializing. A heartbeat would take the unnamed ones for added ones.
-fn note_unnamed(draft: &mut Draft<'_, Share>, start_offsets: &BTreeMap<(Uuid, i32), i64>) {
-    let mut states = States::of(&draft.group);
-    let named: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
-    let new = named.into_iter().filter(|topic| of_topic(&states.initialized, *topic).next().is_none());
-    for topic in new.filter_map(|id| draft.at.image.topics.by_id(id)) {
-        states.initializing.extend(topic.partitions.keys().map(|index| (topic.id, *index)));
-    }
-    states.write(draft);
-}
-
 fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
     let topics: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
     let mut states = States::of(&draft.group);
+    let added: Vec<_> = start_offsets.keys().filter(|partition| states.is_added(partition)).collect();
+    let new: Vec<_> = topics.iter().filter(|topic| !states.knows(**topic)).collect();
+    for topic in new.into_iter().filter_map(|id| draft.at.image.topics.by_id(*id)) {
+        states.unnamed.extend(topic.partitions.keys().map(|index| (topic.id, *index)));
+    }
+    states.unnamed.retain(|partition| !start_offsets.contains_key(partition));
+    states.added.extend(added);
     states.initializing.extend(start_offsets.keys());
     states.deleting.retain(|topic| !topics.contains(topic));
     states.write(draft);
@@ -221,6 +234,7 @@ fn end_initialization(draft: &mut Draft<'_, Share>, done: &[(Uuid, i32)], failed
     for partition in done {
         if states.initializing.remove(partition) {
             states.initialized.insert(*partition);
+            states.added.remove(partition);
         }
     }
     states.write(draft);

@@ -293,6 +293,60 @@ fn partitions_that_an_administrator_does_not_name_are_not_added_ones() {
     assert_eq!(start_offsets, [7, -1, -1]);
 }
 
+/// Sets the start offset of one partition of "a". Returns the state epoch.
+fn reset(groups: &mut Groups, partition: i32) -> i32 {
+    let alter = ShareStateRequest::Alter(BTreeMap::from([((topic_id("a"), partition), 7)]));
+    let Ok(ShareStateStep::Initialize(step)) = ask(groups, alter) else { panic!("refused") };
+    let state_epoch = step.state_epoch;
+    groups.effects.push(step);
+    initialize(groups);
+    state_epoch
+}
+
+#[test]
+fn an_added_partition_starts_at_zero_also_after_a_failed_attempt() {
+    let (mut groups, mut consumer) = reading();
+    consumer.leave(&mut groups);
+    groups.set_topics(&[("a", 3)]);
+    consumer.beat(&mut groups);
+    groups.effects.clear();
+    ask(&mut groups, ShareStateRequest::Initialized { done: Vec::new(), failed: vec![(topic_id("a"), 2)] }).unwrap();
+    consumer.leave(&mut groups);
+
+    groups.compact();
+    groups.reload();
+    groups.advance(30_000);
+    Consumer::new("2", &["a"]).beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [0]);
+}
+
+#[test]
+fn the_reset_of_one_added_partition_leaves_the_others_at_zero() {
+    let (mut groups, mut consumer) = reading();
+    consumer.leave(&mut groups);
+    groups.set_topics(&[("a", 4)]);
+    reset(&mut groups, 3);
+    consumer.beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [0]);
+}
+
+/// They waited for 30 s, and then delivered their whole history.
+#[test]
+fn a_new_coordinator_initializes_unnamed_partitions_at_once_and_tells_them_from_added_ones() {
+    let mut groups = groups(&[("a", 2)]);
+    reset(&mut groups, 0);
+    groups.set_topics(&[("a", 3)]);
+    groups.reload();
+    Consumer::new("1", &["a"]).beat(&mut groups);
+    assert_eq!(initialize(&mut groups), [-1, 0]);
+}
+
+#[test]
+fn each_reset_raises_the_state_epoch() {
+    let mut groups = groups(&[("a", 1)]);
+    assert_eq!([(); 3].map(|()| reset(&mut groups, 0)), [1, 2, 3]);
+}
+
 /// Its state epoch fenced the next group of this name.
 #[test]
 fn a_group_deletes_what_a_failed_initialization_may_have_left() {

@@ -27,6 +27,8 @@ use crate::weight::{Weigh as _, fits};
 
 /// The one key of the assignor's configuration in the group's record.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
+/// The assignments of more tasks and their standbys may not fit into one batch.
+const TASKS_IN_ONE_BATCH: i32 = 20_000;
 
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
@@ -63,7 +65,7 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>
         update_target_assignment(&mut assigned, configured);
         // Without room, the next heartbeat tries again and gets the error.
         if fits(group.weight(), assigned.group.weight(), at.room) {
-            return assigned.finish(None);
+            return Outcome { is_divisible: is_large(configured), ..assigned.finish(None) };
         }
     }
     draft.finish(None)
@@ -106,6 +108,7 @@ fn beat(
 
     let metadata = new_metadata(&draft.group, client, request)?;
     let (member_topology_epoch, has_endpoint) = (metadata.topology_epoch, metadata.user_endpoint.is_some());
+    let is_new = !draft.group.members.contains_key(id);
     let is_member_changed = draft.set_member(id, metadata);
     let topology = update_topology(&mut draft, request.topology.as_ref())?;
     let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());
@@ -121,7 +124,12 @@ fn beat(
             "The member's topology epoch {member_topology_epoch} is behind the group's topology epoch {topology_epoch}."
         )));
     }
-    status.extend(update_target_assignment(&mut draft, &configured));
+    // A member whose records are written only in part would have no session, and so never be fenced.
+    if is_new && is_large(&configured) {
+        status.push(StatusCode::AssignmentDelayed.with("Assignment delayed until the next heartbeat."));
+    } else {
+        status.extend(update_target_assignment(&mut draft, &configured));
+    }
     reconcile(&mut draft, request)?;
     status.extend(configured.trouble.clone());
     note_shutdown(&mut draft, request);
@@ -165,7 +173,13 @@ fn beat(
         draft.set_checked();
     }
     response.endpoint_information_epoch = draft.group.soft.endpoint_information_epoch;
-    Ok(draft.finish_heartbeat(Arc::clone(id), GroupReply::StreamsGroupHeartbeat(response, configured.missing.clone())))
+    let reply = GroupReply::StreamsGroupHeartbeat(response, configured.missing.clone());
+    Ok(Outcome { is_divisible: !is_new && is_large(&configured), ..draft.finish_heartbeat(Arc::clone(id), reply) })
+}
+
+fn is_large(configured: &ConfiguredTopology) -> bool {
+    configured.trouble.is_none()
+        && configured.subtopologies.values().map(|part| part.tasks).sum::<i32>() > TASKS_IN_ONE_BATCH
 }
 
 /// The group that a member joins. It takes the place of an empty classic group, whose offsets stay.

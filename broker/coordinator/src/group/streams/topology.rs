@@ -15,7 +15,7 @@ use crate::group::error::GroupError;
 use crate::group::record::streams::inputs;
 use crate::group::text::{clipped, in_hash_order};
 
-/// Maximum tasks of a topology. The assignment of more would not fit into a batch of the usual size.
+/// Maximum tasks of a topology. The assignment of one member with more would not fit into a batch of the usual size.
 const TASKS_MAX: usize = 100_000;
 /// Maximum pairs of a task and a topic that it reads. This bounds the answer about endpoints.
 const TASK_INPUTS_MAX: usize = 1_000_000;

@@ -85,7 +85,8 @@ impl Model {
 
     fn fetch(&mut self, member: &'static str) {
         let (max_records, batch_size) = (self.random.random_range(1..30), self.random.random_range(1..20));
-        let ask = Ask { member: member.into(), max_records, batch_size, is_exact: self.random.random() };
+        let ask =
+            Ask { member: member.into(), max_records, batch_size, is_exact: self.random.random(), is_first: true };
         let delivered = self.bench.fetch(&ask);
         let count: i64 = delivered.iter().map(|(first, last, _)| last - first + 1).sum();
         assert!(!ask.is_exact || count <= max_records);

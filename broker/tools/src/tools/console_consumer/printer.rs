@@ -145,6 +145,9 @@ impl Printer {
         let mut last_record = Instant::now();
         while self.count < self.count_max {
             let (count_before, time_left) = (self.count, self.silence_max.saturating_sub(last_record.elapsed()));
+            if let Reader::Share(consumer, _) = &mut *reader && self.count_max < i64::MAX {
+                consumer.limit(self.count_max - self.count);
+            }
             let mut printed = Ok(Fate::Printed);
             let polling = reader.poll(|origin, record| {
                 printed = self.print(origin, record, shell);

@@ -225,8 +225,12 @@ fn records_of_share_groups_have_kafkas_bytes() {
     let topics = vec![share::Partitions { topic_id: A, partitions: vec![0, 1] }];
     let named = |index| vec![share::NamedPartitions { topic_id: A, topic_name: text("t"), partitions: vec![index] }];
     let deleting_topics = vec![share::NamedTopic { topic_id: B, topic_name: text("u") }];
-    let states =
-        share::StatePartitions { initializing_topics: named(1), initialized_topics: named(0), deleting_topics };
+    let states = share::StatePartitions {
+        initializing_topics: named(1),
+        initialized_topics: named(0),
+        deleting_topics,
+        ..Default::default()
+    };
     let metadata = share::Metadata {
         rack_id: Some(text("r")),
         client_id: text("c"),

@@ -432,3 +432,13 @@ fn the_same_coordinator_repeats_the_tasks_of_an_answer_that_was_lost() {
     threads[0].beat(&mut groups);
     assert_eq!(indexes(&threads[0].active), [0, 1, 2, 3]);
 }
+
+/// The target and the current assignment went into one batch, and every join failed.
+#[test]
+fn the_largest_topology_is_assigned() {
+    let (mut groups, mut thread) = (groups(&[("in", 1000)]), Thread::new("1", "a"));
+    groups.batch_bytes_max = 1 << 20;
+    thread.topology.subtopologies = (0..100).map(|id| part(&id.to_string(), &["in"], &[], &[], &[])).collect();
+    assert_eq!([(); 2].map(|()| thread.beat(&mut groups).error_code), [0, 0]);
+    assert_eq!(indexes(&thread.active).len(), 100_000);
+}

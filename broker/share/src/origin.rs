@@ -1,0 +1,40 @@
+//! Tells whether an administrator has replaced the stored state under a window.
+//!
+//! A former member's session can keep a window through a reset or a deletion. The state epoch shows a reset, but it begins
+//! again with a new group of the same name.
+
+use milena_protocol::Offset;
+
+/// What the share coordinator has, in short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The state epoch.
+    pub state_epoch: i32,
+    /// The start offset; -1 until a leader has stored one.
+    pub start_offset: Offset,
+    /// Whether records from the start offset on have a state.
+    pub has_batches: bool,
+}
+
+impl Origin {
+    /// Whether only the writes of a window can have led from `confirmed` to this state. `last_sent` is the start offset of
+    /// its last write, which may have had no answer.
+    pub fn continues(self, confirmed: Self, last_sent: Offset) -> bool {
+        self.state_epoch == confirmed.state_epoch
+            && (confirmed.start_offset..=last_sent).contains(&self.start_offset)
+            && (self.has_batches || !confirmed.has_batches || self.start_offset > confirmed.start_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_whose_answer_was_lost_continues_a_state() {
+        let origin = |(state_epoch, start_offset, has_batches)| Origin { state_epoch, start_offset, has_batches };
+        let continues = |stored| origin(stored).continues(origin((2, 10, true)), 20);
+        assert!([(2, 10, true), (2, 20, false)].into_iter().all(continues));
+        assert!(![(3, 10, true), (2, -1, false), (2, 10, false), (2, 21, false)].into_iter().any(continues));
+    }
+}

@@ -1,0 +1,128 @@
+//! The tools for share groups and streams groups, where they differ from Kafka's or did.
+
+use std::fs::{self, File};
+
+use kafka_protocol::protocol::{Decodable as _, Request as _};
+use milena_protocol::messages::streams_group::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TopicInfo, Topology,
+};
+use milena_test_nodes::{Nodes, Voters, run, until};
+
+use crate::client::{Client, encoded};
+use crate::support::MILENA;
+
+const RESET: &str = "share-groups --reset-offsets --group workers --execute";
+const TAKE_ONE: &str = "console-share-consumer --topic jobs --group workers --max-messages 1 --timeout-ms 60000";
+
+/// The topic `jobs` has a partition on each node, and these records.
+fn with_jobs(count: i32, records: usize) -> Nodes {
+    let mut nodes = Nodes::new(count, Voters::Fixed).with_binary(MILENA);
+    nodes.set_all(
+        "share.coordinator.state.topic.num.partitions=1
+         share.coordinator.state.topic.replication.factor=1
+         share.coordinator.state.topic.min.isr=1
+         group.share.assignment.interval.ms=0
+         group.streams.initial.rebalance.delay.ms=0",
+    );
+    nodes.start_all();
+    let replicas = nodes.ids().iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+    until("all brokers are known", || {
+        (nodes.try_run(&format!("topics --create --topic jobs --replica-assignment {replicas}")).code == Some(0))
+            .then_some(())
+    });
+    produce(&nodes, records);
+    nodes
+}
+
+fn produce(nodes: &Nodes, records: usize) {
+    let input = nodes.dir().join("input");
+    fs::write(&input, (0..records).map(|number| format!("{number}\t{number}\n")).collect::<Vec<_>>().concat()).unwrap();
+    let mut producer = nodes.command("console-producer --topic jobs --reader-property parse.key=true");
+    assert_eq!(run(producer.stdin(File::open(input).unwrap())).code, Some(0));
+}
+
+/// Each run acquired all records and released the others, until these had reached the delivery limit.
+#[test]
+fn a_consumer_of_one_record_takes_no_other() {
+    let nodes = with_jobs(2, 6);
+    nodes.run(&format!("{RESET} --topic jobs --to-earliest"));
+    for _ in 0..6 {
+        let printed = nodes.run(&format!("{TAKE_ONE} --formatter-property print.delivery=true"));
+        assert!(printed.starts_with("Delivery:1\t"), "{printed}");
+    }
+}
+
+#[test]
+fn a_reset_of_all_topics_includes_added_partitions() {
+    let nodes = with_jobs(1, 1);
+    nodes.run(&format!("{RESET} --topic jobs --to-earliest"));
+    nodes.run("topics --alter --topic jobs --partitions 3");
+    let printed = nodes.run(&format!("{RESET} --all-topics --to-latest"));
+    assert_eq!(printed.lines().filter(|line| line.contains("jobs")).count(), 3, "{printed}");
+}
+
+#[test]
+fn a_leader_says_why_a_group_skips_records() {
+    let mut nodes = with_jobs(1, 3);
+    nodes.run(&format!("{RESET} --topic jobs --to-earliest"));
+    let file = nodes.dir().join("offsets.json");
+    fs::write(&file, r#"{"version":1,"partitions":[{"topic":"jobs","partition":0,"offset":2}]}"#).unwrap();
+    nodes.run(&format!("delete-records --offset-json-file {}", file.display()));
+    assert_eq!(nodes.run(TAKE_ONE), "2\n");
+    nodes.until_printed(1, "skips records of jobs-0: its offsets from 0 to 1 were deleted");
+
+    // As after an unclean election, the log is shorter than the group knows it.
+    nodes.run(&format!("{RESET} --topic jobs --to-latest"));
+    let files = || fs::read_dir(nodes.log_dir(1).join("jobs-0")).unwrap().map(|entry| entry.unwrap().path());
+    let segment = files().filter(|path| path.extension().is_some_and(|it| it == "log")).max().unwrap();
+    let older = fs::read(&segment).unwrap();
+    produce(&nodes, 5);
+    nodes.run(&format!("{RESET} --topic jobs --to-latest"));
+    nodes.kill(1);
+    fs::write(segment, older).unwrap();
+    nodes.start(1);
+    let _consumer = milena_test_nodes::Process::spawn("the consumer", &mut nodes.command(TAKE_ONE));
+    nodes.until_printed(1, "it waits for offset 8, which lies beyond the log end");
+}
+
+/// The application then read its input again on top of its old state.
+#[test]
+fn a_reset_deletes_the_internal_topics_of_a_streams_group_without_offsets() {
+    let nodes = with_jobs(1, 1);
+    nodes.run("topics --create --topic app-counts-changelog");
+    // It creates the topic of offsets.
+    nodes.try_run("consumer-groups --describe --group app");
+    let part = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["jobs".into()],
+        state_changelog_topics: vec![TopicInfo { name: "app-counts-changelog".into(), ..TopicInfo::default() }],
+        ..Subtopology::default()
+    };
+    let leave = StreamsGroupHeartbeatRequest {
+        group_id: "app".into(),
+        member_id: "a".into(),
+        member_epoch: -1,
+        ..Default::default()
+    };
+    let join = StreamsGroupHeartbeatRequest {
+        member_epoch: 0,
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("a".into()),
+        ..leave.clone()
+    };
+    let mut client = Client::connect(nodes.address(1));
+    for request in [join, leave] {
+        until("the coordinator has loaded", || {
+            client.try_to_send_body(StreamsGroupHeartbeatRequest::KEY, 0, &encoded(&request, 0)).unwrap();
+            let answer = StreamsGroupHeartbeatResponse::decode(&mut client.receive_bytes().slice(5..), 0).unwrap();
+            (answer.error_code == 0).then_some(())
+        });
+    }
+
+    nodes.run("streams-groups --reset-offsets --group app --all-input-topics --to-earliest --execute --delete-all-internal-topics");
+    assert_eq!(nodes.run("topics --list --exclude-internal"), "jobs\n");
+}
