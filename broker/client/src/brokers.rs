@@ -2,15 +2,15 @@
 //!
 //! All functions but [`log_dirs`] repeat their request as [`Client::operation`] does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{
-    DescribeLogDirsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    DescribeLogDirsRequest, MetadataResponse, RemoveRaftVoterRequest, UnregisterBrokerRequest,
     describe_log_dirs_response::DescribeLogDirsResult,
 };
 use uuid::Uuid;
 
-use crate::client::{Client, Error, Node, To, check};
+use crate::client::{Client, Error, Node, To, check, error::code};
 
 /// The nodes that run, by id.
 pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
@@ -44,4 +44,12 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await
+}
+
+/// The brokers that run, but lack the listener on which this Metadata was asked for. They are in sync, and not listed.
+pub fn without_listener(metadata: &MetadataResponse) -> BTreeSet<i32> {
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+    let led = partitions.filter(|row| row.leader_id.0 >= 0 || row.error_code == code::LISTENER_NOT_FOUND);
+    let in_sync: BTreeSet<i32> = led.flat_map(|row| &row.isr_nodes).map(|id| id.0).collect();
+    &in_sync - &metadata.brokers.iter().map(|broker| broker.node_id.0).collect()
 }

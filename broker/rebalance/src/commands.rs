@@ -18,10 +18,9 @@ use milena_client::{Address, Client, Error, Servers, Settings};
 pub use replicate::Replicate;
 
 use crate::{
-    KEEP_FREE_PERCENT, decommission, execute,
-    layout::State,
+    KEEP_FREE_PERCENT, Outcome, Progress, execute,
     plan::{Plan, counted},
-    plan_rebalance, refusal,
+    plan_cancellation, plan_decommission, plan_rebalance, refusal,
 };
 use terminal::{Meter, say};
 
@@ -31,6 +30,15 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 /// The options of `milena rebalance`.
 #[derive(Debug, Args)]
 pub struct Rebalance {
+    /// Cancel the running moves, and remove their throttle
+    #[arg(long, conflicts_with = "throttle")]
+    cancel: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Args)]
+struct Options {
     /// Brokers of the cluster; the first one that answers is asked
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
     bootstrap_server: Vec<String>,
@@ -58,33 +66,38 @@ pub struct Decommission {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
     #[command(flatten)]
-    options: Rebalance,
+    options: Options,
 }
 
 impl Rebalance {
     /// Shows the plan, asks for confirmation, and runs the plan.
     pub fn run(&self, read: ReadProperties) -> ExitCode {
+        let Self { cancel, ref options } = *self;
         run(async {
-            let client = &mut self.connect("milena-rebalance", read).await?;
-            let plan = plan_rebalance(client, self.keep_free).await?;
-            self.show(&plan, &plan.summary());
+            let client = &mut options.connect("milena-rebalance", read).await?;
+            let plan =
+                if cancel { plan_cancellation(client).await } else { plan_rebalance(client, options.keep_free).await }?;
+            options.show(&plan, &plan.summary());
             if plan.is_empty() {
-                say(if plan.lacks_room { "Nothing was changed." } else { "The cluster is balanced." });
-            } else if self.is_confirmed()? {
-                let moved = self.execute(client, &plan).await?;
-                say(format!("Done: {} changed.", counted(moved, "partition")));
+                say(if cancel || plan.lacks_room { "Nothing was changed." } else { "The cluster is balanced." });
+            } else if options.is_confirmed()? {
+                let moved = metered(async |report| execute(client, &plan, options.throttle, report).await).await?;
+                say(format!("Done: {} changed.", counted(moved + plan.cancelled.len(), "partition")));
             }
             Ok(())
         })
     }
+}
 
+impl Options {
     async fn connect(&self, client_id: &str, read: ReadProperties) -> Result<Client, Error> {
         connect(client_id, &self.bootstrap_server, self.command_config.as_deref(), read).await
     }
 
     fn show(&self, plan: &Plan, steps: &[String]) {
         let moves = terminal::moves(plan, if self.dry_run { usize::MAX } else { terminal::MOVES_SHOWN });
-        for paragraph in [&terminal::brokers(plan)[..], &moves, steps].into_iter().filter(|lines| !lines.is_empty()) {
+        let brokers = if plan.brokers.is_empty() { Vec::new() } else { terminal::brokers(plan) };
+        for paragraph in [&brokers[..], &moves, steps].into_iter().filter(|lines| !lines.is_empty()) {
             say(paragraph.join("\n") + "\n");
         }
     }
@@ -101,17 +114,17 @@ impl Rebalance {
         say("If this command is interrupted, run it again: it continues, and removes the throttle.");
         Ok(true)
     }
+}
 
-    /// Runs a plan with a progress bar, and returns the number of moves made.
-    async fn execute(&self, client: &mut Client, plan: &Plan) -> Result<usize, Error> {
-        let mut meter = Meter::new();
-        let outcome = Box::pin(execute(client, plan, self.throttle, |progress| meter.show(progress))).await;
-        meter.end();
+/// Shows a progress bar and then the notes. Returns the number of moves made.
+async fn metered(work: impl AsyncFnOnce(&mut dyn FnMut(&Progress)) -> Result<Outcome, Error>) -> Result<usize, Error> {
+    let mut meter = Meter::new();
+    let outcome = Box::pin(work(&mut |progress| meter.show(progress))).await;
+    meter.end();
 
-        let outcome = outcome?;
-        outcome.notes.iter().for_each(say);
-        Ok(outcome.moved)
-    }
+    let outcome = outcome?;
+    outcome.notes.iter().for_each(say);
+    Ok(outcome.moved)
 }
 
 impl Decommission {
@@ -120,25 +133,11 @@ impl Decommission {
         let Self { id, ref options } = *self;
         run(async {
             let client = &mut options.connect("milena-decommission", read).await?;
-            let mut removal = decommission::plan(client, id, options.keep_free).await?;
+            let removal = plan_decommission(client, id, options.keep_free).await?;
             options.show(&removal.plan, &removal.summary());
-            if !options.is_confirmed()? {
-                return Ok(());
+            if options.is_confirmed()? {
+                metered(async |report| removal.run(client, options.throttle, report).await).await?;
             }
-
-            // New partitions may have reached the broker since the last plan, and voters may have failed.
-            loop {
-                removal.cordon(client).await?;
-                options.execute(client, &removal.plan).await?;
-                removal = decommission::plan_again(client, id, options.keep_free).await?;
-                if removal.is_drained() {
-                    break;
-                }
-            }
-
-            removal.remove(client).await?;
-            let advice = if removal.state == Some(State::Down) { "" } else { " Stop it now." };
-            say(format!("Done: node {id} is no longer part of the cluster.{advice}"));
             Ok(())
         })
     }

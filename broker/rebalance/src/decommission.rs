@@ -14,11 +14,12 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::{
+    execute::{Outcome, Progress, execute},
     layout::{Layout, State},
     plan::{Plan, counted, size, some},
     planner, refusal,
     survey::{CORDONED_LOG_DIRS, survey},
-    throttle::throttled,
+    throttle,
 };
 
 /// How long the other voters have to show that they are alive.
@@ -28,17 +29,20 @@ const BROKER_ID_NOT_REGISTERED: i16 = 102;
 const VOTER_NOT_FOUND: i16 = 127;
 
 /// The steps that remove a node.
-pub(crate) struct Decommission {
-    pub(crate) id: i32,
-    pub(crate) plan: Plan,
+#[derive(Debug)]
+pub struct Decommission {
+    id: i32,
+    /// The moves that empty the broker.
+    pub plan: Plan,
     /// The state of the broker. `None` if the node is only a controller.
-    pub(crate) state: Option<State>,
+    state: Option<State>,
     /// The node's directory id in the quorum. `None` if the node is not a voter.
-    pub(crate) vote: Option<Uuid>,
+    vote: Option<Uuid>,
+    keep_free_percent: u8,
 }
 
 /// Plans the removal of a node, or refuses it. Changes nothing.
-pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
+pub async fn plan_decommission(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
     let survey = survey(client, keep_free_percent).await?;
     let (layout, state) = (&survey.layout, survey.layout.broker(id).map(|broker| broker.state));
     if survey.has_hidden_topics {
@@ -64,16 +68,16 @@ pub(crate) async fn plan(client: &mut Client, id: i32, keep_free_percent: u8) ->
         }
         await_majority(client, id).await?;
     }
-    plan.throttled_topics = throttled(client).await?.listed;
-    Ok(Decommission { id, plan, state, vote })
+    throttle::note(client, &mut plan).await?;
+    Ok(Decommission { id, plan, state, vote, keep_free_percent })
 }
 
 /// Plans again after moves. Retries errors for a while, because brokers learn of the last move later than the
 /// controller.
-pub(crate) async fn plan_again(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
+async fn plan_again(client: &mut Client, id: i32, keep_free_percent: u8) -> Result<Decommission, Error> {
     let give_up = Instant::now() + SETTLING;
     loop {
-        match plan(client, id, keep_free_percent).await {
+        match plan_decommission(client, id, keep_free_percent).await {
             Err(_) if Instant::now() < give_up => sleep(SETTLING / 20).await,
             outcome => return outcome,
         }
@@ -82,7 +86,7 @@ pub(crate) async fn plan_again(client: &mut Client, id: i32, keep_free_percent: 
 
 impl Decommission {
     /// Describes the steps in order.
-    pub(crate) fn summary(&self) -> Vec<String> {
+    pub fn summary(&self) -> Vec<String> {
         let id = self.id;
         let first = (self.state == Some(State::Open)).then(|| format!("Keep new partitions off broker {id}."));
         let vote = self.vote.map(|_| format!("Remove node {id} from the voters of the quorum."));
@@ -90,13 +94,39 @@ impl Decommission {
         first.into_iter().chain(self.plan.summary()).chain(vote).chain(last).collect()
     }
 
+    /// Empties the broker and removes the node. The last note says that it is done. See [`execute`] for the arguments.
+    pub async fn run(
+        mut self,
+        client: &mut Client,
+        throttle: Option<u64>,
+        mut report: impl FnMut(&Progress),
+    ) -> Result<Outcome, Error> {
+        let (id, mut all) = (self.id, Outcome::default());
+        // New partitions may have reached the broker since the last plan, and voters may have failed.
+        loop {
+            self.cordon(client).await?;
+            let Outcome { moved, notes } = Box::pin(execute(client, &self.plan, throttle, &mut report)).await?;
+            all.moved += moved;
+            all.notes.extend(notes);
+            self = plan_again(client, id, self.keep_free_percent).await?;
+            if self.is_drained() {
+                break;
+            }
+        }
+
+        self.remove(client).await?;
+        let advice = if self.state == Some(State::Down) { "" } else { " Stop it now." };
+        all.notes.push(format!("Done: node {id} is no longer part of the cluster.{advice}"));
+        Ok(all)
+    }
+
     /// Returns whether the broker has no replicas, and no running reassignment involves it.
-    pub(crate) fn is_drained(&self) -> bool {
-        self.plan.moves.is_empty() && self.plan.running.is_empty()
+    fn is_drained(&self) -> bool {
+        self.plan.moves.is_empty() && self.plan.running.is_empty() && self.plan.cancelled.is_empty()
     }
 
     /// Keeps new partitions off the broker.
-    pub(crate) async fn cordon(&self, client: &mut Client) -> Result<(), Error> {
+    async fn cordon(&self, client: &mut Client) -> Result<(), Error> {
         if self.state == Some(State::Open) {
             alter(client, Resource::Broker(self.id), &[(CORDONED_LOG_DIRS, Some("*"))]).await?;
         }
@@ -104,7 +134,7 @@ impl Decommission {
     }
 
     /// Removes the voter and unregisters the broker. Ignores "not found" errors, which a retried request can get.
-    pub(crate) async fn remove(&self, client: &mut Client) -> Result<(), Error> {
+    async fn remove(&self, client: &mut Client) -> Result<(), Error> {
         assert!(self.is_drained(), "the broker has no replicas");
         let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
         if let Some(directory_id) = self.vote {
@@ -120,6 +150,15 @@ impl Decommission {
 
 /// Plans the moves that empty a broker. The error says why it cannot be emptied.
 fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
+    // A copy to this broker is useless, and never ends if the broker is dead.
+    let (mut layout, mut cancelled) = (layout.clone(), Vec::new());
+    for partition in layout.partitions.iter_mut().filter(|partition| partition.adding.contains(&id)) {
+        partition.replicas.retain(|replica| !partition.adding.contains(replica));
+        partition.replicas.append(&mut partition.removing);
+        cancelled.push(partition.name.clone());
+    }
+
+    let layout = &layout;
     if layout.brokers.iter().all(|broker| broker.id == id || broker.state == State::Down) {
         return Err(refusal(format!("Broker {id} is the last broker that runs.")));
     }
@@ -150,6 +189,7 @@ fn moves(layout: &Layout, id: i32) -> Result<Plan, Error> {
     })?;
     let mut plan = Plan::new(layout, &target);
     plan.elections.clear();
+    plan.cancelled = cancelled;
     let awaited =
         layout.partitions.iter().filter(|it| it.is_moving && (it.replicas.contains(&id) || it.removing.contains(&id)));
     plan.running = awaited.map(|partition| partition.name.clone()).collect();

@@ -27,8 +27,11 @@ pub(crate) const PARTITIONS_MAX: usize = 1_000;
 /// The shortest pause between two polls of the cluster. The pause doubles while no move ends.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long a broker may show the old replicas of a move that has ended.
+const METADATA_LAG_MAX: Duration = Duration::from_secs(10);
 const PREFERRED: i8 = 0;
 const INVALID_REPLICATION_FACTOR: i16 = 38;
+const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 
 /// The progress of a plan. Reassignments that the plan waits for count as moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,7 +60,7 @@ pub struct Outcome {
 /// Makes the moves of a plan, elects preferred leaders and removes throttles. It waits for a broker that is down.
 ///
 /// `throttle` is in bytes per second for each broker. A move is skipped if its partition has changed since the plan was
-/// made. The function is cancel-safe: running moves continue, and the next plan covers the rest.
+/// made, and the function fails if somebody cancels a move. It is cancel-safe: running moves continue, and the next plan covers the rest.
 pub async fn execute(
     client: &mut Client,
     plan: &Plan,
@@ -68,6 +71,7 @@ pub async fn execute(
         Some(rate) => Some(Throttle::new(client, rate).await?),
         None => None,
     };
+    cancel(client, &plan.cancelled).await?;
     let mut waiting: Vec<&Move> = plan.moves.iter().collect();
     // The planned bytes of each move under way. They are unknown for the moves of an earlier run.
     let mut active: BTreeMap<&TopicPartition, Option<u64>> = plan.running.iter().map(|name| (name, None)).collect();
@@ -75,8 +79,11 @@ pub async fn execute(
     let (mut skipped, mut bytes_done) = (Vec::new(), 0);
     let (mut pause, mut next_measurement) = (PAUSE_MIN, Instant::now());
 
+    let mut ongoing = Ongoing::new();
     loop {
-        let ongoing = reassignments::ongoing(client).await?;
+        let mut ended = std::mem::replace(&mut ongoing, reassignments::ongoing(client).await?);
+        ended.retain(|name, it| active.contains_key(name) && !ongoing.contains_key(name) && !it.adding.is_empty());
+        refuse_if_cancelled(client, ended).await?;
         for (name, planned) in active.extract_if(.., |name, _| !ongoing.contains_key(name)) {
             let measured = progress.running.iter().find(|it| it.partition == *name).map(|it| it.bytes);
             bytes_done += measured.max(planned).unwrap_or_default();
@@ -101,7 +108,7 @@ pub async fn execute(
         pause = (pause * 2).min(PAUSE_MAX);
     }
 
-    throttle::remove(client).await?;
+    throttle::remove(client, plan).await?;
     let mut outcome = Outcome { moved: plan.moves.len() - skipped.len(), notes: Vec::new() };
     if !skipped.is_empty() {
         outcome.notes.push(format!("Not moved, because they have changed since the plan: {}.", some(&skipped)));
@@ -111,6 +118,35 @@ pub async fn execute(
         outcome.notes.push(format!("The preferred leader is not in sync for {}.", some(&unelected)));
     }
     Ok(outcome)
+}
+
+/// Fails if somebody else has cancelled one of these moves. That may have removed the throttle, too.
+async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<(), Error> {
+    let give_up = Instant::now() + METADATA_LAG_MAX;
+    while !ended.is_empty() {
+        let current = reassignments::assignment(client, &ended.keys().map(|it| &*it.topic).collect()).await?;
+        ended.retain(|name, it| current.get(name).is_some_and(|now| !it.adding.iter().any(|id| now.contains(id))));
+        if let Some(name) = ended.keys().next() {
+            if Instant::now() >= give_up {
+                return Err(refusal(format!("The move of {name} was cancelled. No further move is started.")));
+            }
+            sleep(PAUSE_MIN * 4).await;
+        }
+    }
+    Ok(())
+}
+
+async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), Error> {
+    for some in partitions.chunks(PARTITIONS_MAX) {
+        for (partition, error) in
+            reassignments::alter(client, reassignments::changes(some.iter().map(|it| (it, None)))).await?
+        {
+            if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(NO_REASSIGNMENT_IN_PROGRESS) {
+                return Err(refusal(format!("The controller refuses to cancel the move of {partition}: {error}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Progress {

@@ -40,6 +40,8 @@ pub(crate) struct Partition {
     pub(crate) bytes: u64,
     /// Whether a reassignment is under way.
     pub(crate) is_moving: bool,
+    /// The brokers that get a replica by that reassignment.
+    pub(crate) adding: Vec<i32>,
     /// The brokers that lose their replicas at the end of that reassignment.
     pub(crate) removing: Vec<i32>,
 }
@@ -72,6 +74,7 @@ impl Layout {
             leader: replicas.first().copied(),
             bytes: 0,
             is_moving: false,
+            adding: Vec::new(),
             removing: Vec::new(),
         };
         Self {

@@ -17,9 +17,10 @@ mod running;
 mod survey;
 mod throttle;
 
+pub use decommission::{Decommission, plan_decommission};
 pub use execute::{Outcome, Progress, execute};
 pub use plan::{BrokerChange, Load, Move, Plan};
-pub use rebalance::plan_rebalance;
+pub use rebalance::{plan_cancellation, plan_rebalance};
 pub use running::{RunningMove, running_moves};
 
 /// The default percentage of each disk that a plan leaves free.

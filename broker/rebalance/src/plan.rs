@@ -18,10 +18,14 @@ pub struct Plan {
     pub brokers: Vec<BrokerChange>,
     /// Reassignments that are already running. The plan waits for them and does not change them.
     pub running: Vec<TopicPartition>,
+    /// Reassignments that the plan cancels first.
+    pub cancelled: Vec<TopicPartition>,
     /// Partitions that only need an election of their preferred leader.
     pub elections: Vec<TopicPartition>,
     /// Topics with throttled replicas. Their throttles are removed at the end.
     pub throttled_topics: Vec<String>,
+    /// Brokers with a throttled rate that no topic uses. It is removed at the end.
+    pub throttled_brokers: Vec<i32>,
     /// Whether a rebalance copies nothing only because the disks lack room.
     pub lacks_room: bool,
     /// Messages about the limitations of the plan.
@@ -114,7 +118,9 @@ impl Plan {
         self.moves.is_empty()
             && self.running.is_empty()
             && self.elections.is_empty()
+            && self.cancelled.is_empty()
             && self.throttled_topics.is_empty()
+            && self.throttled_brokers.is_empty()
     }
 
     /// Returns the total bytes that the moves copy.
@@ -131,10 +137,12 @@ impl Plan {
     pub fn summary(&self) -> Vec<String> {
         let reordered = self.moves.iter().filter(|change| change.added().next().is_none()).count();
         let steps = [
+            (self.cancelled.len(), "Cancel", "running reassignment", format!(": {}", some(&self.cancelled))),
             (self.running.len(), "Wait for", "running reassignment", String::new()),
             (self.copies(), "Move", "replica", format!(", with {}", size(self.bytes()))),
             (reordered + self.elections.len(), "Change the leader of", "partition", " without copying".to_owned()),
             (self.throttled_topics.len(), "Remove the throttles of", "topic", " at the end".to_owned()),
+            (self.throttled_brokers.len(), "Remove the unused rates of", "broker", String::new()),
         ];
 
         let steps = steps.into_iter().filter(|(count, ..)| *count > 0);

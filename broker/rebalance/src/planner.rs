@@ -83,6 +83,8 @@ struct Broker {
     /// How many replicas of each topic it holds.
     by_topic: Vec<i64>,
     leaders: i64,
+    /// How many partitions of each topic prefer it as their leader.
+    leaders_by_topic: Vec<i64>,
     weight: i64,
 }
 
@@ -111,6 +113,7 @@ impl Model {
                 is_open: known.is_some_and(|broker| broker.state == State::Open),
                 room_bytes: known.map_or(0, |broker| broker.room_bytes),
                 by_topic: vec![0; topics.len()],
+                leaders_by_topic: vec![0; topics.len()],
                 ..Broker::default()
             }
         });
@@ -149,7 +152,10 @@ impl Model {
             let broker = &mut self.brokers[*id];
             broker.by_topic[partition.topic] += sign;
             broker.weight += sign * partition.weight;
-            broker.leaders += if position == 0 { sign } else { 0 };
+            if position == 0 {
+                broker.leaders += sign;
+                broker.leaders_by_topic[partition.topic] += sign;
+            }
 
             let copied = if partition.before.contains(id) { 0 } else { partition.bytes };
             if sign > 0 {

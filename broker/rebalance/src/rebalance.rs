@@ -1,13 +1,13 @@
 //! The plan of `milena rebalance`.
 
-use milena_client::{Client, Error};
+use milena_client::{Client, Error, reassignments};
 
 use crate::{
     layout::{Layout, State},
     plan::{Plan, counted, some},
     planner, refusal,
     survey::survey,
-    throttle::throttled,
+    throttle,
 };
 
 /// Plans the moves that even out the brokers, and changes nothing.
@@ -16,10 +16,17 @@ use crate::{
 pub async fn plan_rebalance(client: &mut Client, keep_free_percent: u8) -> Result<Plan, Error> {
     let survey = survey(client, keep_free_percent).await?;
     let mut plan = decide(&survey.layout)?;
-    plan.throttled_topics = throttled(client).await?.listed;
+    throttle::note(client, &mut plan).await?;
     if survey.has_hidden_topics {
         plan.notes.push("The plan leaves out the topics that this user may not describe.".to_owned());
     }
+    Ok(plan)
+}
+
+/// Plans to cancel all running reassignments and to remove their throttle, and changes nothing.
+pub async fn plan_cancellation(client: &mut Client) -> Result<Plan, Error> {
+    let mut plan = Plan { cancelled: reassignments::ongoing(client).await?.into_keys().collect(), ..Plan::default() };
+    throttle::note(client, &mut plan).await?;
     Ok(plan)
 }
 

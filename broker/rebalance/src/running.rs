@@ -20,6 +20,10 @@ pub struct RunningMove {
     pub adding: Vec<i32>,
     /// The replicas that will be removed when the new ones are in sync.
     pub removing: Vec<i32>,
+    /// The brokers among `adding` that are down.
+    pub down: Vec<i32>,
+    /// The old replicas, if all of them are down.
+    pub down_sources: Vec<i32>,
     /// The current size of the new replicas.
     pub bytes_copied: u64,
     /// The size of the new replicas when they are complete.
@@ -34,7 +38,8 @@ pub async fn running_moves(client: &mut Client) -> Result<Vec<RunningMove>, Erro
 
 pub(crate) async fn measure(client: &mut Client, ongoing: &Ongoing) -> Vec<RunningMove> {
     let mut sizes = BTreeMap::<i32, BTreeMap<TopicPartition, u64>>::new();
-    for id in refresh_brokers(client).await.unwrap_or_default() {
+    let up = refresh_brokers(client).await.unwrap_or_default();
+    for id in up.iter().copied() {
         if ongoing.values().any(|reassignment| reassignment.replicas.contains(&id)) {
             let dirs = brokers::log_dirs(client, id).await.unwrap_or_default();
             sizes.insert(id, replica_sizes(&dirs).filter(|(name, _)| ongoing.contains_key(name)).collect());
@@ -43,11 +48,15 @@ pub(crate) async fn measure(client: &mut Client, ongoing: &Ongoing) -> Vec<Runni
 
     let moves = ongoing.iter().map(|(partition, it)| {
         let size = |id: &i32| sizes.get(id).and_then(|sizes| sizes.get(partition)).copied().unwrap_or_default();
+        let is_down = |id: &i32| !up.is_empty() && !up.contains(id);
+        let sources: Vec<i32> = it.replicas.iter().copied().filter(|id| !it.adding.contains(id)).collect();
         RunningMove {
             partition: partition.clone(),
             replicas: it.replicas.clone(),
             adding: it.adding.clone(),
             removing: it.removing.clone(),
+            down: it.adding.iter().copied().filter(is_down).collect(),
+            down_sources: if sources.iter().all(is_down) { sources } else { Vec::new() },
             bytes_copied: it.adding.iter().map(size).sum(),
             bytes: it.replicas.iter().map(size).max().unwrap_or_default() * it.adding.len() as u64,
         }

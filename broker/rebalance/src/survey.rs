@@ -7,11 +7,14 @@ use std::{
 
 use kafka_protocol::messages::{
     ApiKey, DescribeConfigsRequest, MetadataResponse, describe_configs_request::DescribeConfigsResource,
-    describe_log_dirs_response::DescribeLogDirsResult,
+    describe_configs_response::DescribeConfigsResourceResult, describe_log_dirs_response::DescribeLogDirsResult,
 };
 use milena_client::{Client, Error, To, TopicPartition, brokers, check, reassignments, text};
 
-use crate::layout::{Broker, Layout, Partition, State};
+use crate::{
+    layout::{Broker, Layout, Partition, State},
+    refusal,
+};
 
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
@@ -35,7 +38,13 @@ async fn attempt(
     keep_free_percent: u8,
 ) -> Result<Survey, Error> {
     refresh_brokers(client).await?;
-    let mut layout = layout_of(&client.metadata(None).await?);
+    let metadata = client.metadata(None).await?;
+    if let Some(id) = brokers::without_listener(&metadata).first() {
+        return Err(refusal(format!(
+            "Broker {id} runs, but lacks the listener of this address. Use one that all brokers have."
+        )));
+    }
+    let mut layout = layout_of(&metadata);
 
     let mut sizes = BTreeMap::<TopicPartition, u64>::new();
     for broker in &mut layout.brokers {
@@ -55,6 +64,7 @@ async fn attempt(
         partition.bytes = sizes.remove(&partition.name).unwrap_or_default();
         if let Some(reassignment) = ongoing.get(&partition.name) {
             partition.is_moving = true;
+            partition.adding.clone_from(&reassignment.adding);
             partition.removing.clone_from(&reassignment.removing);
             partition.replicas =
                 reassignment.replicas.iter().copied().filter(|id| !reassignment.removing.contains(id)).collect();
@@ -68,6 +78,18 @@ async fn attempt(
     let unlisted: BTreeSet<&str> = sizes.keys().map(|name| &*name.topic).collect();
     let rows = client.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
     Ok(Survey { layout, has_hidden_topics: rows.iter().any(|row| row.error_code == TOPIC_AUTHORIZATION_FAILED) })
+}
+
+/// Marks the brokers that accept no new replicas, as far as this user may see that.
+pub(crate) async fn note_cordons(client: &mut Client, layout: &mut Layout) {
+    for broker in &mut layout.brokers {
+        if let (Ok(dirs), Ok(cordoned)) =
+            (brokers::log_dirs(client, broker.id).await, cordoned(client, broker.id).await)
+            && room(&dirs, &cordoned, 0).is_none()
+        {
+            broker.state = State::Cordoned;
+        }
+    }
 }
 
 /// Refreshes the client's list of running brokers, and returns their ids.
@@ -91,6 +113,7 @@ pub(crate) fn layout_of(metadata: &MetadataResponse) -> Layout {
             leader: Some(row.leader_id.0).filter(|id| *id >= 0),
             bytes: 0,
             is_moving: false,
+            adding: Vec::new(),
             removing: Vec::new(),
         }));
     }
@@ -134,15 +157,23 @@ pub(crate) fn replica_sizes(dirs: &[DescribeLogDirsResult]) -> impl Iterator<Ite
 
 /// Reads a broker's `cordoned.log.dirs`.
 async fn cordoned(client: &mut Client, id: i32) -> Result<String, Error> {
+    let entries = configs(client, id, &[CORDONED_LOG_DIRS]).await?;
+    Ok(entries.into_iter().find_map(|entry| entry.value).map(|value| value.to_string()).unwrap_or_default())
+}
+
+/// Reads some configs of a broker.
+pub(crate) async fn configs(
+    client: &mut Client,
+    id: i32,
+    keys: &[&str],
+) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name(text(&id.to_string()))
-        .with_configuration_keys(Some(vec![text(CORDONED_LOG_DIRS)]));
+        .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()));
     let answer = client.ask(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))?;
-
-    let entry = answer.results.iter().flat_map(|row| &row.configs).find(|entry| *entry.name == *CORDONED_LOG_DIRS);
-    Ok(entry.and_then(|entry| entry.value.as_ref()).map(ToString::to_string).unwrap_or_default())
+    Ok(answer.results.into_iter().flat_map(|row| row.configs).filter(|entry| keys.contains(&&*entry.name)).collect())
 }
 
 /// Returns how many bytes a broker may receive, or `None` if none of its log dirs accepts new replicas.

@@ -16,16 +16,19 @@ use milena_client::{
 };
 
 use crate::{
-    plan::{Move, some},
+    plan::{Move, Plan, some},
     refusal,
-    survey::refresh_brokers,
+    survey::{configs, refresh_brokers},
 };
+
+/// The source of a dynamic config of one broker.
+const DYNAMIC_BROKER: i8 = 2;
 
 /// The topics with throttled replicas.
 #[derive(Default)]
-pub(crate) struct Throttled {
+struct Throttled {
     /// Topics that throttle individual replicas.
-    pub(crate) listed: Vec<String>,
+    listed: Vec<String>,
     /// Topics that throttle all replicas with `*`.
     lasting: Vec<String>,
 }
@@ -73,18 +76,31 @@ impl Throttle {
 }
 
 /// Removes the throttles of topics without a running reassignment, and the rates if no other throttle needs them.
-pub(crate) async fn remove(client: &mut Client) -> Result<(), Error> {
+pub(crate) async fn remove(client: &mut Client, plan: &Plan) -> Result<(), Error> {
     let (Throttled { listed, lasting }, ongoing) = (throttled(client).await?, reassignments::ongoing(client).await?);
     let moving: BTreeSet<&String> = ongoing.keys().map(|partition| &partition.topic).collect();
     let (needed, unneeded): (Vec<_>, Vec<_>) = listed.iter().partition(|topic| moving.contains(topic));
 
-    if !unneeded.is_empty() && needed.is_empty() && lasting.is_empty() {
+    if (!unneeded.is_empty() || !plan.throttled_brokers.is_empty()) && needed.is_empty() && lasting.is_empty() {
         set_rates(client, None, &mut BTreeSet::new()).await?;
     }
     for topic in unneeded {
         let lists = [(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)];
         unless_deleted(throttles::alter(client, Resource::Topic(topic), &lists).await)?;
     }
+    Ok(())
+}
+
+/// Notes in a plan which throttles it removes. A broker that was down at the last removal still has its rates.
+pub(crate) async fn note(client: &mut Client, plan: &mut Plan) -> Result<(), Error> {
+    let Throttled { listed, lasting } = throttled(client).await?;
+    if listed.is_empty() && lasting.is_empty() {
+        for id in refresh_brokers(client).await? {
+            let rates = configs(client, id, &[LEADER_RATE, FOLLOWER_RATE]).await.unwrap_or_default();
+            plan.throttled_brokers.extend(rates.iter().any(|rate| rate.config_source == DYNAMIC_BROKER).then_some(id));
+        }
+    }
+    plan.throttled_topics = listed;
     Ok(())
 }
 
@@ -104,7 +120,7 @@ async fn set_rates(client: &mut Client, rate: Option<&str>, done: &mut BTreeSet<
     client.operation("incrementalAlterConfigs", attempt).await
 }
 
-pub(crate) async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
+async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
     let described = client.operation("describeConfigs", async |client| {
         let topics = client.topics(None, false).await?;
         let resources = topics.keys().map(|name| {

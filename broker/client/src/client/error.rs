@@ -57,6 +57,8 @@ pub mod code {
     pub const NOT_CONTROLLER: i16 = 41;
     /// The group does not exist.
     pub const GROUP_ID_NOT_FOUND: i16 = 69;
+    /// The leader lacks the listener that the client uses.
+    pub const LISTENER_NOT_FOUND: i16 = 72;
     /// The partition has the wanted leader already.
     pub const ELECTION_NOT_NEEDED: i16 = 84;
     /// The client sends more than its quota allows.

@@ -14,7 +14,7 @@ use crate::{
     execute::PARTITIONS_MAX,
     plan::{Move, Plan},
     planner, refusal,
-    survey::layout_of,
+    survey::{layout_of, note_cordons},
 };
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -50,7 +50,8 @@ impl Replicate {
         loop {
             // Wait first, because a partition that is being reassigned lists replicas that it will not keep.
             wait(client).await?;
-            let layout = layout_of(&client.operation("metadata", async |client| client.metadata(None).await).await?);
+            let mut layout =
+                layout_of(&client.operation("metadata", async |client| client.metadata(None).await).await?);
             if let Some(unknown) =
                 self.topic.iter().find(|name| !layout.partitions.iter().any(|it| it.name.topic == **name))
             {
@@ -61,9 +62,18 @@ impl Replicate {
                 return Err(refusal(format!("{factor} replicas need {factor} brokers, and {alive} are there")));
             }
 
+            note_cordons(client, &mut layout).await;
             let is_wanted = |name: &TopicPartition| self.topic.is_empty() || self.topic.contains(&name.topic);
             let moves = Plan::new(&layout, &planner::replicate(&layout, is_wanted, factor)).moves;
             if moves.is_empty() {
+                if let Some(short) =
+                    layout.partitions.iter().find(|it| it.replicas.len() < factor && is_wanted(&it.name))
+                {
+                    return Err(refusal(format!(
+                        "{} gets no more replicas: the other brokers are cordoned",
+                        short.name
+                    )));
+                }
                 say(format!("every partition has at least {factor} replicas"));
                 return Ok(());
             }

@@ -1,6 +1,7 @@
 //! The output and prompts of the commands. A terminal gets a progress bar; a pipe or a file gets periodic lines.
 
 use std::{
+    collections::BTreeSet,
     fmt::Display,
     io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _},
     time::{Duration, Instant},
@@ -80,26 +81,46 @@ fn table<const N: usize>(headers: [&str; N], rows: impl Iterator<Item = [String;
 /// Shows the progress of a plan.
 pub(super) struct Meter {
     is_on_terminal: bool,
-    /// The completed moves and bytes at the last progress, and the time of that progress.
+    /// The moves and bytes that were left at the last progress, and the time of that progress.
     last_change: ((usize, u64), Instant),
+    /// The brokers that were named as down.
+    down: BTreeSet<i32>,
     next_line: Instant,
 }
 
 impl Meter {
     pub(super) fn new() -> Self {
         let now = Instant::now();
-        Self { is_on_terminal: io::stderr().is_terminal(), last_change: ((0, 0), now), next_line: now + LINE_EVERY }
+        Self {
+            is_on_terminal: io::stderr().is_terminal(),
+            last_change: ((0, 0), now),
+            down: BTreeSet::new(),
+            next_line: now + LINE_EVERY,
+        }
     }
 
     pub(super) fn show(&mut self, progress: &Progress) {
-        let (done, now) = ((progress.moves_done, progress.bytes_copied), Instant::now());
-        if done != self.last_change.0 {
-            self.last_change = (done, now);
+        let sources: BTreeSet<i32> = progress.running.iter().flat_map(|it| &it.down_sources).copied().collect();
+        let down = &sources | &progress.running.iter().flat_map(|it| &it.down).copied().collect();
+        for id in down.difference(&self.down) {
+            self.end();
+            let advice = if sources.contains(id) {
+                "Start it: no running broker has these records.".to_owned()
+            } else {
+                format!("Start it, or interrupt this command and run: milena decommission {id}")
+            };
+            say(format!("Broker {id} is down, and its moves wait. {advice}"));
+        }
+        self.down = down;
+
+        let (left, now) = (left(progress), Instant::now());
+        if left.0 != self.last_change.0.0 || left.1 < self.last_change.0.1 {
+            self.last_change = (left, now);
         } else if now >= self.last_change.1 + STUCK {
             self.end();
-            let left: Vec<_> = progress.running.iter().map(|it| &it.partition).collect();
-            say(format!("No progress for a minute with {}. Do all their brokers run?", some(&left)));
-            self.last_change.1 = now;
+            let stuck: Vec<_> = progress.running.iter().map(|it| &it.partition).collect();
+            say(format!("No progress for a minute with {}. Do all their brokers run?", some(&stuck)));
+            self.last_change = (left, now);
         }
 
         if self.is_on_terminal {
@@ -116,6 +137,11 @@ impl Meter {
             let _ = io::stderr().write_all(ERASE_LINE.as_bytes());
         }
     }
+}
+
+/// The copied bytes would not show progress: they also grow with new records on a replica that has caught up.
+fn left(progress: &Progress) -> (usize, u64) {
+    (progress.moves - progress.moves_done, progress.bytes.saturating_sub(progress.bytes_copied))
 }
 
 fn bar(&Progress { moves_done, moves, bytes_copied, bytes, .. }: &Progress) -> String {

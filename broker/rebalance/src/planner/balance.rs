@@ -1,7 +1,7 @@
 //! Evens out the open brokers by single moves from a fuller broker to an emptier one.
 //!
 //! The search ends because each move lowers one of these values and raises no earlier one: the replicas of a partition
-//! that share a rack, the excess of bytes, and the spread of replica counts. Whether a move is allowed depends only on
+//! that share a rack, the excess of bytes, the spread of replica counts, of each topic's leaders and of all leaders. Whether a move is allowed depends only on
 //! the current layout, so a second search on the result finds no move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
@@ -57,7 +57,26 @@ impl Model {
             + self.even_out(Goal::Bytes, &open, band)
             > 0
         {}
-        while self.even_out(Goal::Leaders, &open, band) > 0 {}
+        while self.even_out(Goal::Leaders, &open, band) + self.spread_leaders_of_topics() > 0 {}
+    }
+
+    /// One busy topic can have all the traffic, so even totals are not enough. Returns the number of changes.
+    fn spread_leaders_of_topics(&mut self) -> usize {
+        let mut changes = 0;
+        for index in 0..self.partitions.len() {
+            let partition = &self.partitions[index];
+            let leads = |broker: usize| self.brokers[broker].leaders_by_topic[partition.topic];
+            let open = partition.replicas.iter().copied().filter(|broker| self.brokers[*broker].is_open);
+            if let Some(to) = open.min_by_key(|broker| (leads(*broker), self.brokers[*broker].leaders))
+                && !partition.is_pinned
+                && self.brokers[partition.replicas[0]].is_open
+                && leads(partition.replicas[0]) > leads(to) + 1
+            {
+                self.change(index, |replicas| replicas.sort_by_key(|broker| *broker != to));
+                changes += 1;
+            }
+        }
+        changes
     }
 
     /// Moves replicas that share a rack to a rack with fewer replicas of their partition. Returns the number of moves.
@@ -140,7 +159,10 @@ impl Model {
 
         !partition.is_pinned
             && match goal {
-                Goal::Leaders => partition.replicas[0] == from && partition.replicas.contains(&to),
+                Goal::Leaders => {
+                    let leads = |broker: usize| self.brokers[broker].leaders_by_topic[partition.topic];
+                    partition.replicas[0] == from && partition.replicas.contains(&to) && leads(from) > leads(to)
+                }
                 // A larger replica would leave the gap almost as wide as it is, in the other direction.
                 Goal::Bytes => weight > 0 && weight * 4 <= (source - sink) * 3 && can_move(),
                 Goal::Replicas => {

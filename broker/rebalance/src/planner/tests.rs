@@ -190,6 +190,15 @@ fn leaders_are_evened_out_without_copies() {
 }
 
 #[test]
+fn the_leaders_of_each_topic_are_even_too() {
+    let mut layout = Layout::of("--", &[[&[1, 2][..]; 4], [&[2, 1][..]; 4]].concat());
+    layout.partitions[4..].iter_mut().for_each(|partition| partition.name.topic = "u".to_owned());
+    for topic in rebalance(&layout).chunks(4) {
+        assert_eq!(leaders(&topic.to_vec()), [2, 2]);
+    }
+}
+
+#[test]
 fn ten_thousand_partitions_need_a_short_search_for_each_copy() {
     for racks in ["-----", "abcaab"] {
         let layout =

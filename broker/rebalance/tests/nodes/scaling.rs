@@ -13,7 +13,7 @@ use milena_client::{
     properties::Properties,
 };
 use milena_rebalance::running_moves;
-use milena_test_nodes::{Nodes, Voters, until};
+use milena_test_nodes::{Nodes, Process, Voters, until};
 
 use crate::{ANY_DISK, Background, Row, are_in_sync, block_on, client, metadata, until_all_see};
 
@@ -203,4 +203,51 @@ fn a_voter_leaves_with_the_partitions_that_it_got_after_the_plan() {
     assert!(said.starts_with("2 partitions get more replicas\n"), "{said}");
     assert!(said.ends_with("every partition has at least 2 replicas\n"), "{said}");
     assert!(metadata(&nodes, 1).1.iter().all(|row| row.replicas.len() == 2));
+}
+
+/// The decommission waited for ever for the copies to the broker that it removed.
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn moves_are_cancelled_on_request_and_for_a_new_broker_that_dies() {
+    let mut nodes = Nodes::started(1, SMALL_FETCHES);
+    fill(&nodes);
+    nodes.add_broker();
+    nodes.start_all();
+    until_all_see(&nodes, &[1, 2], are_in_sync);
+    let begin = |nodes: &Nodes| {
+        let command =
+            Process::spawn("rebalance", &mut nodes.command(&format!("rebalance --yes --throttle 1000 {ANY_DISK}")));
+        until_half_way(nodes);
+        command
+    };
+
+    drop(begin(&nodes));
+    let said = nodes.run("rebalance --cancel --yes");
+    assert!(said.contains("Cancel 6 running reassignments"), "{said}");
+    until_all_see(&nodes, &[1, 2], |rows| count(rows, 2) == 0);
+    until("the throttle is gone", || (!has_throttle(&nodes)).then_some(()));
+
+    // As on a broker that was down when the throttle was removed.
+    nodes.run("configs --alter --broker 2 --add-config leader.replication.throttled.rate=1");
+    assert!(nodes.run("rebalance --cancel --yes").contains("Remove the unused rates of 1 broker"));
+    until("the rate is gone", || (!has_throttle(&nodes)).then_some(()));
+
+    let mut command = begin(&nodes);
+    nodes.kill(2);
+    command.until_printed("Broker 2 is down, and its moves wait");
+    drop(command);
+    Background::start(&nodes, &format!("decommission 2 --yes {ANY_DISK}")).succeeds();
+    until_all_see(&nodes, &[1], |rows| count(rows, 2) == 0);
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn more_replicas_go_to_no_cordoned_broker() {
+    let nodes = Nodes::started(3, "");
+    nodes.run("topics --create --topic t --replica-assignment 1,1");
+    nodes.run("configs --alter --broker 2 --add-config cordoned.log.dirs=*");
+    until_all_see(&nodes, &[1, 2, 3], |rows| rows.len() == 2);
+    nodes.run("replicate --replication-factor 2");
+    until_all_see(&nodes, &[1, 2, 3], |rows| count(rows, 3) == 2);
+    assert!(nodes.try_run("replicate --replication-factor 3").stderr.contains("the other brokers are cordoned"));
 }
