@@ -212,7 +212,7 @@ impl<'a> Form<'a> {
 
     /// Pipes this text into the command that the form shows.
     pub(crate) fn pipe(&mut self, input: &str) {
-        self.command = format!("echo {} | {}", quoted(input), self.command);
+        self.command = format!(r"printf '%s\n' {} | {}", quoted(input), self.command);
     }
 
     fn is_submitted(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::{
     cell::RefCell,
+    net::IpAddr,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -16,7 +17,7 @@ use crate::{
     pool::Pool,
     sessions::{self, Attempts, Sessions},
     view::{self, frame},
-    visit::{Account, Fields, LOGGER, Visit, redirect},
+    visit::{Account, Fields, Job, LOGGER, Visit, redirect},
 };
 
 const CONTENT_SECURITY_POLICY: &str =
@@ -41,6 +42,7 @@ pub(crate) struct Gate {
     sessions: RefCell<Sessions<Rc<Account>>>,
     attempts: RefCell<Attempts>,
     pages: Semaphore,
+    job: Rc<Job>,
 }
 
 impl Gate {
@@ -58,6 +60,7 @@ impl Gate {
             sessions: RefCell::new(Sessions::new()),
             attempts: RefCell::default(),
             pages: Semaphore::new(PAGES_AT_ONCE),
+            job: Rc::default(),
         }
     }
 
@@ -164,7 +167,7 @@ impl Gate {
         account: Rc<Account>,
     ) -> Response {
         let may_change = self.policy.may_change;
-        let visit = Visit { request, route, fields, user, account, may_change, servers: &self.servers };
+        let visit = Visit { request, route, fields, user, account, job: &self.job, may_change, servers: &self.servers };
         if visit.is_post() && !may_change {
             return Response::text(403, "This console is read-only.\n");
         }
@@ -184,7 +187,7 @@ impl Gate {
             return refuse(429, "Too many logins have failed. Wait for a minute.");
         }
 
-        let pool = match self.authenticate(mechanisms, user, password).await {
+        let pool = match self.authenticate(mechanisms, user, password, peer).await {
             Ok(Some(pool)) => pool,
             Ok(None) => {
                 // The user name is not logged, because users sometimes type their password into that field.
@@ -205,13 +208,25 @@ impl Gate {
     }
 
     /// Logs in and returns the user's pool. Returns `None` if every mechanism refuses the password.
-    async fn authenticate(&self, mechanisms: &[&str], user: &str, password: &str) -> Result<Option<Pool>, Error> {
-        for mechanism in mechanisms {
+    async fn authenticate(
+        &self,
+        mechanisms: &[&str],
+        user: &str,
+        password: &str,
+        peer: IpAddr,
+    ) -> Result<Option<Pool>, Error> {
+        for (refusals, mechanism) in mechanisms.iter().enumerate() {
             let pool = self.shared.pool.of_user(mechanism, user, password)?;
             match pool.read(async |client| client.metadata(Some(&[])).await).await {
                 Ok(_) => return Ok(Some(pool)),
                 Err(_) if pool.is_refused() => {}
-                Err(error) => return Err(error),
+                Err(error) => {
+                    // In an outage no broker has judged the password.
+                    if refusals == 0 {
+                        self.attempts.borrow_mut().forgive(peer);
+                    }
+                    return Err(error);
+                }
             }
         }
         Ok(None)
@@ -236,8 +251,9 @@ impl Gate {
         format!("milena-{}", self.policy.listener.port)
     }
 
+    /// `Lax` lets a link in a ticket open its page. GET changes nothing, and POST needs the console's `Origin`.
     fn cookie(&self, id: &str) -> String {
         let secure = if self.policy.is_https() { "; Secure" } else { "" };
-        format!("{}={id}; Path={}/; HttpOnly; SameSite=Strict{secure}", self.cookie_name(), self.policy.prefix())
+        format!("{}={id}; Path={}/; HttpOnly; SameSite=Lax{secure}", self.cookie_name(), self.policy.prefix())
     }
 }

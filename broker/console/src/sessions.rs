@@ -97,7 +97,7 @@ impl Attempts {
         has_room
     }
 
-    /// Removes one attempt from the count after a successful login.
+    /// Removes one attempt from the count, because it has not failed.
     pub(crate) fn forgive(&mut self, peer: IpAddr) {
         self.0.iter().rposition(|(_, address)| *address == peer).map(|last| self.0.remove(last));
     }

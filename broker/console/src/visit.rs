@@ -9,6 +9,7 @@ use std::{
 
 use milena_client::{Client, Error};
 use milena_http::{Request, Response};
+use tokio::task::AbortHandle;
 
 use crate::{pool::Pool, view::text::Text};
 
@@ -27,19 +28,22 @@ pub(crate) struct Account {
     pub(crate) lags: RefCell<BTreeMap<String, VecDeque<(i64, f64)>>>,
     /// The last rebalance plan that was shown to the user, with the share of each disk that it leaves free.
     pub(crate) plan: RefCell<Option<(u8, Rc<milena_rebalance::Plan>)>>,
-    /// The state of the last rebalance that this user started.
-    pub(crate) rebalance: RefCell<Option<Rebalance>>,
+    /// How the last rebalance or decommission of this user has ended: its notes, or the reason why it failed.
+    pub(crate) last_job: RefCell<Option<Result<String, String>>>,
 }
 
-/// A rebalance that a user has started.
-#[derive(Clone)]
-pub(crate) enum Rebalance {
-    Running {
-        done: usize,
-        all: usize,
-    },
-    /// The rebalance has ended. Holds its notes, or the reason why it failed.
-    Ended(Result<String, String>),
+/// The rebalance or decommission that this console runs, whoever has started it.
+#[derive(Default)]
+pub(crate) struct Job {
+    pub(crate) task: RefCell<Option<AbortHandle>>,
+    /// The moves that are done, and all moves.
+    pub(crate) moves: Cell<(usize, usize)>,
+}
+
+impl Job {
+    pub(crate) fn is_running(&self) -> bool {
+        self.task.borrow().as_ref().is_some_and(|task| !task.is_finished())
+    }
 }
 
 impl Account {
@@ -50,7 +54,7 @@ impl Account {
             is_examined: Cell::default(),
             lags: RefCell::default(),
             plan: RefCell::default(),
-            rebalance: RefCell::default(),
+            last_job: RefCell::default(),
         }
     }
 }
@@ -82,6 +86,7 @@ pub(crate) struct Visit<'a> {
     /// The user's name. `None` if the console has no login.
     pub(crate) user: Option<&'a str>,
     pub(crate) account: Rc<Account>,
+    pub(crate) job: &'a Rc<Job>,
     pub(crate) may_change: bool,
     /// The connection options for the shell commands that pages show.
     pub(crate) servers: &'a str,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use milena_client::{Address, Settings};
 use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection};
+use milena_protocol::principal::Principal;
 use milena_tls::Tls;
 
 use super::keys::{self, Defaults, flag, invalid, value};
@@ -83,7 +84,13 @@ impl ConsolePort {
 
         let node = Arc::clone(node);
         let has_host_acl = move |principal: &str| {
-            node.image().acls.iter().any(|acl| &*acl.host != "*" && [principal, "User:*"].contains(&&*acl.principal))
+            let authorizer = node.config.authorizer.as_ref().zip(Principal::parse(principal));
+            !authorizer.is_some_and(|(authorizer, principal)| authorizer.is_super_user(&principal))
+                && node
+                    .image()
+                    .acls
+                    .iter()
+                    .any(|acl| &*acl.host != "*" && [principal, "User:*"].contains(&&*acl.principal))
         };
         let cluster = Cluster {
             bootstrap: vec![Address { host: own.host.to_string(), port: own.port }],

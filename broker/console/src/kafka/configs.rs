@@ -17,19 +17,29 @@ pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
 pub(crate) type Config = DescribeConfigsResourceResult;
 
-pub(crate) async fn of_topic(pool: &Pool, name: &str) -> Result<Vec<Config>, Error> {
-    describe(pool, To::Any, TOPIC, name).await
+/// The owner of configs.
+#[derive(Clone, Copy)]
+pub(crate) enum Owner<'a> {
+    Topic(&'a str),
+    Broker(i32),
 }
 
-pub(crate) async fn of_broker(pool: &Pool, id: i32) -> Result<Vec<Config>, Error> {
-    describe(pool, To::Node(id), BROKER, &id.to_string()).await
+impl Owner<'_> {
+    /// The node to ask, and the type and name of the resource.
+    fn resource(self) -> (To, i8, String) {
+        match self {
+            Self::Topic(name) => (To::Any, TOPIC, name.to_owned()),
+            Self::Broker(id) => (To::Node(id), BROKER, id.to_string()),
+        }
+    }
 }
 
 /// Returns all configs with their documentation. Configs that are set come first.
-async fn describe(pool: &Pool, to: To, kind: i8, name: &str) -> Result<Vec<Config>, Error> {
+pub(crate) async fn describe(pool: &Pool, owner: Owner<'_>) -> Result<Vec<Config>, Error> {
+    let (to, kind, name) = owner.resource();
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
-        .with_resource_name(text(name))
+        .with_resource_name(text(&name))
         .with_configuration_keys(None);
     let request = |version| {
         DescribeConfigsRequest::default()
@@ -47,17 +57,17 @@ async fn describe(pool: &Pool, to: To, kind: i8, name: &str) -> Result<Vec<Confi
     Ok(configs)
 }
 
-/// Sets a config of a topic, or removes it.
-pub(crate) async fn alter(client: &mut Client, topic: &str, key: &str, value: Option<&str>) -> Result<(), Error> {
+/// Sets a config, or removes it.
+pub(crate) async fn alter(client: &mut Client, owner: Owner<'_>, key: &str, value: Option<&str>) -> Result<(), Error> {
+    let (to, kind, name) = owner.resource();
     let config = AlterableConfig::default()
         .with_name(text(key))
         .with_config_operation(value.is_none().into())
         .with_value(value.map(text));
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(topic))
+        .with_resource_type(kind)
+        .with_resource_name(text(&name))
         .with_configs(vec![config]);
-    let answer =
-        client.ask(To::Any, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
+    let answer = client.ask(to, |_| IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await?;
     answer.responses.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::{ListGroupsRequest, list_groups_response::ListedGroup};
 use milena_client::{
     Client, Error, To, TopicPartition, by_topic, check,
-    groups::{Group, GroupKind},
+    groups::{Group, GroupKind, Member},
     lag::Standing,
     timestamp,
 };
@@ -75,11 +75,11 @@ pub(crate) struct Summary {
     pub(crate) lag: Option<i64>,
 }
 
-/// Returns a summary of each group whose coordinator answers in time.
-pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<String, Summary> {
+/// Returns a summary of each group whose coordinator answers in time. With a `topic`, only its lag counts.
+pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup], topic: Option<&str>) -> BTreeMap<String, Summary> {
     let one = async |group: &&ListedGroup| {
         let standing = standing(pool, group).await.ok()?;
-        let members = describe(pool, group).await.ok().map(|group| group.members.len());
+        let members = describe(pool, group).await.ok().map(|group| group.members);
         Some((group.group_id.to_string(), members, standing))
     };
     let time_is_over = tokio::time::sleep(Duration::from_secs(6));
@@ -91,9 +91,18 @@ pub(crate) async fn summaries(pool: &Pool, groups: &[&ListedGroup]) -> BTreeMap<
         Ok(layout) => layout.offsets(pool, &partitions, timestamp::LATEST).await,
         Err(_) => Offsets::new(),
     };
-    let summary = |(id, members, standing): (String, Option<usize>, Standing)| {
-        let topics = by_topic(&standing.positions).into_keys().map(str::to_owned).collect();
-        (id, Summary { members, topics, lag: standing.total_lag(&ends) })
+    let summary = |(id, members, standing): (String, Option<Vec<Member>>, Standing)| {
+        let assigned = members.iter().flatten().flat_map(|member| &member.partitions);
+        let topics: BTreeSet<_> = standing.positions.keys().chain(assigned).map(|it| it.topic.clone()).collect();
+        let lag = match topic {
+            Some(topic) => {
+                let mut lags =
+                    standing.positions.keys().filter(|it| it.topic == topic).map(|it| standing.lag(it, &ends));
+                lags.try_fold(None, |sum: Option<i64>, lag| Some(Some(sum.unwrap_or(0).saturating_add(lag?)))).flatten()
+            }
+            None => standing.total_lag(&ends),
+        };
+        (id, Summary { members: members.map(|members| members.len()), topics: topics.into_iter().collect(), lag })
     };
     found.into_iter().flatten().map(summary).collect()
 }
@@ -122,7 +131,7 @@ pub(crate) async fn unread(
             while !reader.is_done() {
                 reader
                     .step(pool, |entry| {
-                        if entry.marker.is_some() {
+                        if entry.marker.is_some() && !entry.is_unreadable() {
                             return Flow::Continue;
                         }
                         found.insert(TopicPartition::new(name, entry.partition), Unread::Since(entry.record.timestamp));

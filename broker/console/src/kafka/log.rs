@@ -1,37 +1,42 @@
-//! Reads ranges of offsets without a group, in steps of bounded size, and produces single records.
+//! Reads ranges of offsets without a group, in steps of bounded size. It waits for quotas and follows leaders.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use kafka_protocol::messages::{
-    FetchRequest, ProduceRequest,
+    FetchRequest, FetchResponse,
     fetch_request::{FetchPartition, FetchTopic},
     fetch_response::PartitionData,
-    produce_request::{PartitionProduceData, TopicProduceData},
 };
 use milena_client::{
-    Client, Error, To, check,
+    Error, To, check,
     error::code,
-    records::{Batch, Record, corrupt},
+    records::{Batch, Record, Records, corrupt},
     topic_name,
 };
-use milena_protocol::{
-    control_record::ControlRecordType,
-    records::{BatchBuilder, Header},
-};
+use milena_protocol::control_record::ControlRecordType;
+use tokio::time::sleep;
 
-use super::cluster::Topic;
-use crate::{
-    pool::{CHANGE_TIME, Pool},
-    view::text::now_ms,
-    visit::missing,
-};
+use super::cluster::{Layout, Topic};
+use crate::{pool::Pool, visit::missing};
 
 const FETCH_BYTES: i32 = 2 << 20;
 /// Maximum decompressed size of one batch, and the approximate limit for one step.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 /// The first version of Fetch and Produce that identifies topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
+pub(super) const TOPIC_ID_VERSION: i16 = 13;
 const HEADERS_MAX: usize = 10_000;
+/// How long a page waits for a partition's new leader.
+const PAGE_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a reader waits for its quota without getting a record.
+const QUOTA_PATIENCE: Duration = Duration::from_mins(1);
+const RETRY: Duration = Duration::from_millis(200);
+/// The marker in the place of a batch whose records cannot be read.
+const UNREADABLE: &str = "batch too large or damaged";
+const ABORT_MARKER: &str = "abort marker";
 
 /// A range of offsets for each partition.
 pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
@@ -42,7 +47,15 @@ pub(crate) struct Entry<'a> {
     pub(crate) record: Record<'a>,
     /// The type of a control record. `None` for a data record.
     pub(crate) marker: Option<&'static str>,
-    pub(crate) is_transactional: bool,
+    /// For a record of a transaction: `committed`, `aborted`, or `undecided` from the last stable offset on.
+    pub(crate) outcome: Option<&'static str>,
+}
+
+impl Entry<'_> {
+    /// Whether it stands for a batch whose records cannot be read.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.marker == Some(UNREADABLE)
+    }
 }
 
 /// Tells a reader how to continue after an entry.
@@ -57,68 +70,137 @@ pub(crate) enum Flow {
 
 pub(crate) struct Reader<'a> {
     topic: &'a Topic,
+    leaders: BTreeMap<i32, i32>,
     /// The offsets that remain to be read. No range is empty.
     left: Ranges,
-    /// Partitions that could not be read to the end of their range.
-    pub(crate) failures: BTreeMap<i32, Error>,
+    /// Partitions that have reached their last stable offset. Only below it does a broker tell which records are aborted.
+    unstable: BTreeSet<i32>,
+    /// When the last answer brought something.
+    progressed: Instant,
+    /// Partitions that could not be read to the end of their range, each with its first unread offset.
+    pub(crate) failures: BTreeMap<i32, (i64, Error)>,
     pub(crate) partition_bytes: i32,
+    /// How long it waits for a new leader.
+    pub(crate) patience: Duration,
     /// The decompressed size of the batches read so far.
     pub(crate) bytes_read: usize,
+    pub(crate) was_throttled: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(topic: &'a Topic, mut ranges: Ranges) -> Self {
         ranges.retain(|_, range| !range.is_empty());
-        Self { topic, left: ranges, failures: BTreeMap::new(), partition_bytes: 256 << 10, bytes_read: 0 }
+        Self {
+            topic,
+            leaders: leaders(topic),
+            left: ranges,
+            unstable: BTreeSet::new(),
+            progressed: Instant::now(),
+            failures: BTreeMap::new(),
+            partition_bytes: 256 << 10,
+            patience: PAGE_PATIENCE,
+            bytes_read: 0,
+            was_throttled: false,
+        }
     }
 
     pub(crate) fn is_done(&self) -> bool {
         self.left.is_empty()
     }
 
-    /// Sends one Fetch request to one leader, and passes each entry to `take`. Each step makes progress.
+    /// Sends one Fetch request to one leader, and passes each entry to `take`. A step makes progress or waits.
     pub(crate) async fn step(&mut self, pool: &Pool, mut take: impl FnMut(&Entry<'_>) -> Flow) {
-        let topic = self.topic;
-        let leader_of = |index: &i32| topic.partitions.get(index).and_then(|partition| partition.leader);
-        let Some(leader) = self.left.keys().next().map(leader_of) else { return };
-        let asked: Vec<i32> = self.left.keys().copied().filter(|index| leader_of(index) == leader).collect();
+        let way = |index: &i32| (self.leaders.get(index).copied(), self.unstable.contains(index));
+        let Some(first @ (leader, is_unstable)) = self.left.keys().next().map(way) else { return };
+        let asked: Vec<i32> = self.left.keys().copied().filter(|index| way(index) == first).collect();
 
-        let rows = match self.fetch(pool, leader, &asked).await {
-            Ok(rows) => rows,
-            Err(error) => return asked.iter().for_each(|index| self.fail(*index, error.clone())),
+        let answer = match self.fetch(pool, leader, is_unstable, &asked).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                return self.on_errors(pool, asked.iter().map(|index| (*index, error.clone())).collect()).await;
+            }
         };
-        let (before, bytes_max) = (self.left.clone(), self.bytes_read + DECOMPRESSED_BYTES_MAX);
+        let rows: Vec<&PartitionData> = answer.responses.iter().flat_map(|topic| &topic.partitions).collect();
+        let (before, bytes_max, mut errors) = (self.left.clone(), self.bytes_read + DECOMPRESSED_BYTES_MAX, Vec::new());
         for row in &rows {
             let index = row.partition_index;
             let Some(mut range) = self.left.remove(&index) else { continue };
-            match self.read(row, &mut range, bytes_max, &mut take) {
-                Err(error) => self.fail(index, error),
-                Ok(flow) => {
-                    self.left.extend((!range.is_empty() && flow != Flow::NextPartition).then_some((index, range)));
-                    if flow == Flow::Pause {
-                        break;
-                    }
-                }
+            let flow = self.read(row, &mut range, bytes_max, &mut take);
+            self.left.extend((!range.is_empty() && flow != Ok(Flow::NextPartition)).then_some((index, range)));
+            match flow {
+                Err(error) => errors.push((index, error)),
+                Ok(Flow::Pause) => break,
+                Ok(_) => {}
             }
         }
 
-        // Nothing was read, so compaction has removed the rest of these ranges. But a new leader may not show them yet.
-        if self.left == before {
-            for row in &rows {
-                if before.get(&row.partition_index).is_some_and(|range| row.high_watermark < range.end) {
-                    self.fail(row.partition_index, Error::new(code::OFFSET_OUT_OF_RANGE, None));
+        if self.left != before {
+            self.progressed = Instant::now();
+        } else if rows.is_empty() {
+            // A throttled answer has no partitions.
+            if answer.throttle_time_ms <= 0 || self.progressed.elapsed() > QUOTA_PATIENCE {
+                for index in &asked {
+                    self.fail(*index, Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
                 }
             }
-            self.left.retain(|index, _| !asked.contains(index));
+        } else if errors.is_empty() {
+            errors.extend(rows.iter().filter_map(|row| self.on_empty(row)));
+        }
+        if answer.throttle_time_ms > 0 {
+            self.was_throttled = true;
+            sleep(Duration::from_millis(answer.throttle_time_ms as u64).min(QUOTA_PATIENCE)).await;
+        }
+        self.on_errors(pool, errors).await;
+    }
+
+    /// No partition of an answer had records. Returns an error if this one must be asked again.
+    fn on_empty(&mut self, row: &PartitionData) -> Option<(i32, Error)> {
+        let index = row.partition_index;
+        let end = self.left.get(&index)?.end;
+        if row.last_stable_offset < end && self.unstable.insert(index) {
+            return None;
+        }
+        if row.high_watermark < end {
+            return Some((
+                index,
+                Error::new(code::LEADER_NOT_AVAILABLE, Some("The leader does not show these offsets yet.")),
+            ));
+        }
+        // Compaction has removed the rest of the range.
+        self.left.remove(&index);
+        None
+    }
+
+    /// Asks for the leaders again, or gives up.
+    async fn on_errors(&mut self, pool: &Pool, errors: Vec<(i32, Error)>) {
+        let is_late = self.progressed.elapsed() > self.patience;
+        let (passing, lasting): (Vec<_>, Vec<_>) = errors
+            .into_iter()
+            .partition(|(_, error)| !is_late && (error.is_retriable || error.class.ends_with("TimeoutException")));
+        for (index, error) in lasting {
+            self.fail(index, error);
+        }
+        if !passing.is_empty() {
+            sleep(RETRY).await;
+            if let Ok((_, topic)) = Layout::of_topic(pool, &self.topic.name).await {
+                self.leaders = leaders(&topic);
+            }
         }
     }
 
     fn fail(&mut self, partition: i32, error: Error) {
-        self.left.remove(&partition);
-        self.failures.insert(partition, error);
+        if let Some(range) = self.left.remove(&partition) {
+            self.failures.insert(partition, (range.start, error));
+        }
     }
 
-    async fn fetch(&self, pool: &Pool, leader: Option<i32>, partitions: &[i32]) -> Result<Vec<PartitionData>, Error> {
+    async fn fetch(
+        &self,
+        pool: &Pool,
+        leader: Option<i32>,
+        is_unstable: bool,
+        partitions: &[i32],
+    ) -> Result<FetchResponse, Error> {
         let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
         let request = |version| {
             let row = |index: &i32| {
@@ -133,16 +215,14 @@ impl<'a> Reader<'a> {
             } else {
                 topic.with_topic_id(self.topic.id)
             };
-            FetchRequest::default().with_max_bytes(FETCH_BYTES).with_topics(vec![topic])
+            FetchRequest::default()
+                .with_max_bytes(FETCH_BYTES)
+                .with_isolation_level((!is_unstable).into())
+                .with_topics(vec![topic])
         };
 
         let answer = pool.read(async |client| client.ask(To::Node(leader), request).await).await?;
-        check(answer.error_code, None)?;
-        // A throttled response contains no partitions.
-        if answer.responses.is_empty() {
-            return Err(Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
-        }
-        Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).collect())
+        check(answer.error_code, None).map(|()| answer)
     }
 
     /// Passes the entries in `range` to `take`, and advances the start of `range` past each one.
@@ -154,25 +234,39 @@ impl<'a> Reader<'a> {
         take: &mut dyn FnMut(&Entry<'_>) -> Flow,
     ) -> Result<Flow, Error> {
         check(row.error_code, None)?;
-        let (mut bytes, mut scratch) = (row.records.as_deref().unwrap_or_default(), Vec::new());
+        let (partition, mut bytes, mut scratch) =
+            (row.partition_index, row.records.as_deref().unwrap_or_default(), Vec::new());
+        // The producers and first offsets of the aborted transactions whose markers are still to come.
+        let mut aborted: BTreeSet<_> =
+            row.aborted_transactions.iter().flatten().map(|it| (it.producer_id.0, it.first_offset)).collect();
         while let Some(batch) = Batch::parse(bytes)?.filter(|_| !range.is_empty()) {
             let header = batch.header();
             bytes = bytes.get(header.size_in_bytes()..).unwrap_or_default();
+            let begun = aborted
+                .range((header.producer_id, i64::MIN)..=(header.producer_id, header.base_offset))
+                .next()
+                .copied();
+            let outcome = header.attributes.is_transactional().then(|| match begun {
+                _ if self.unstable.contains(&partition) => "undecided",
+                Some(_) => "aborted",
+                None => "committed",
+            });
 
-            for record in batch.records_up_to(DECOMPRESSED_BYTES_MAX, &mut scratch)? {
+            let (records, unreadable) = match batch.records_up_to(DECOMPRESSED_BYTES_MAX, &mut scratch) {
+                Ok(records) => (records, None),
+                Err(_) => (stand_in(header.base_offset.max(range.start), header.max_timestamp), Some(UNREADABLE)),
+            };
+            for record in records {
                 let record = record?;
+                let marker = unreadable.or_else(|| header.attributes.is_control().then(|| marker(&record)));
+                if let (Some(ABORT_MARKER), Some(begun)) = (marker, begun) {
+                    aborted.remove(&begun);
+                }
                 if !range.contains(&record.offset) {
                     continue;
                 }
-                range.start = record.offset + 1;
-                let marker =
-                    header.attributes.is_control().then(|| match record.key.and_then(ControlRecordType::parse) {
-                        Some(ControlRecordType::Commit) => "commit marker",
-                        Some(ControlRecordType::Abort) => "abort marker",
-                        _ => "control record",
-                    });
-                let is_transactional = header.attributes.is_transactional();
-                match take(&Entry { partition: row.partition_index, record, marker, is_transactional }) {
+                range.start = if unreadable.is_some() { header.next_offset() } else { record.offset + 1 };
+                match take(&Entry { partition, record, marker, outcome }) {
                     Flow::Continue => {}
                     flow => return Ok(flow),
                 }
@@ -186,6 +280,25 @@ impl<'a> Reader<'a> {
         }
         Ok(Flow::Continue)
     }
+}
+
+fn leaders(topic: &Topic) -> BTreeMap<i32, i32> {
+    topic.partitions.iter().filter_map(|(index, partition)| Some((*index, partition.leader?))).collect()
+}
+
+fn marker(control: &Record<'_>) -> &'static str {
+    match control.key.and_then(ControlRecordType::parse) {
+        Some(ControlRecordType::Commit) => "commit marker",
+        Some(ControlRecordType::Abort) => ABORT_MARKER,
+        _ => "control record",
+    }
+}
+
+/// One empty record in the place of a batch.
+fn stand_in<'a>(offset: i64, timestamp: i64) -> Records<'a> {
+    let record =
+        Record { offset, timestamp, timestamp_type: None, key: None, value: None, headers: None, old_message: None };
+    Box::new(std::iter::once(Ok(record)))
 }
 
 /// The key, value and headers of a record.
@@ -209,61 +322,26 @@ pub(crate) async fn one(pool: &Pool, topic: &Topic, partition: i32, offset: i64)
     reader.partition_bytes = 1;
 
     let mut found = None;
-    let take = |Entry { record, marker, .. }: &Entry<'_>| {
+    let mut take = |Entry { record, marker, .. }: &Entry<'_>| {
         let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let headers = record.headers().take(HEADERS_MAX + 1).map(|header| (header.key.to_vec(), owned(header.value)));
         let content = Content { key: owned(record.key), value: owned(record.value), headers: headers.collect() };
         found = Some(Stored { content, timestamp: record.timestamp, marker: *marker });
         Flow::NextPartition
     };
-    reader.step(pool, take).await;
+    while !reader.is_done() {
+        reader.step(pool, &mut take).await;
+    }
 
     match (found, reader.failures.remove(&partition)) {
         (Some(stored), _) if stored.content.headers.len() > HEADERS_MAX => {
             Err(corrupt("The record has more headers than the console reads."))
         }
+        (Some(Stored { marker: Some(UNREADABLE), .. }), _) => {
+            Err(corrupt("Its batch is damaged, or larger than 16 MiB."))
+        }
         (Some(stored), _) => Ok(stored),
-        (None, Some(error)) if !error.is(code::OFFSET_OUT_OF_RANGE) => Err(error),
+        (None, Some((_, error))) if !error.is(code::OFFSET_OUT_OF_RANGE) => Err(error),
         (None, _) => Err(absent()),
     }
-}
-
-/// Produces a record with `acks=all`. If no partition is given, the key selects one.
-pub(crate) async fn produce(
-    client: &mut Client,
-    topic: &Topic,
-    partition: Option<i32>,
-    content: &Content,
-) -> Result<(), Error> {
-    let count = topic.partitions.len().max(1);
-    let by_key = content.key.as_deref().map(|key| milena_client::producer::partition_of(key, count) as i32);
-    let led = || {
-        let led: Vec<_> = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some()).collect();
-        led.get(rand::random_range(0..led.len().max(1))).map_or(0, |(index, _)| **index)
-    };
-    let index = partition.or(by_key).unwrap_or_else(led);
-    let leader = topic.partitions.get(&index).and_then(|partition| partition.leader);
-    let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
-
-    let headers = content.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() });
-    let mut batch = BatchBuilder::new();
-    let batch = batch.append(now_ms(), content.key.as_deref(), content.value.as_deref(), headers).build();
-    let row = PartitionProduceData::default().with_index(index).with_records(Some(batch.map_err(corrupt)?.freeze()));
-    let request = |version| {
-        let data = TopicProduceData::default().with_partition_data(vec![row]);
-        let data = if version < TOPIC_ID_VERSION {
-            data.with_name(topic_name(&topic.name))
-        } else {
-            data.with_topic_id(topic.id)
-        };
-        ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(CHANGE_TIME.as_millis() as i32)
-            .with_topic_data(vec![data])
-    };
-
-    let answer = client.ask(To::Node(leader), request).await?;
-    let row = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-    let row = row.ok_or_else(|| Error::new(-1, None))?;
-    check(row.error_code, row.error_message.as_ref())
 }

@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod groups;
 pub(crate) mod log;
+pub(crate) mod produce;
 pub(crate) mod search;
 pub(crate) mod security;
 pub(crate) mod topics;

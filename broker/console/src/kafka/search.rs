@@ -1,10 +1,11 @@
 //! Finds one page of records in the partitions of a topic, from the oldest or from the newest.
 //!
-//! A search reads a window of offsets from each partition, and widens the window until the page is full or the time is
-//! over. Offsets that it has not read or not shown stay in the ranges, and the next page continues from them.
+//! A search reads a window of offsets from each partition. It reads on, in wider windows, where a partition may have more rows
+//! for this page, until the time is over. Offsets that it has not read or not shown stay in the ranges, and the next page continues from them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Range,
     time::{Duration, Instant},
 };
 
@@ -57,9 +58,11 @@ impl Filter {
         }
     }
 
-    pub(crate) fn accepts(&self, Entry { record, marker, .. }: &Entry<'_>) -> bool {
+    pub(crate) fn accepts(&self, entry @ Entry { record, marker, .. }: &Entry<'_>) -> bool {
         match self {
             Self::All => true,
+            // It may hold a match.
+            _ if entry.is_unreadable() => true,
             _ if marker.is_some() => false,
             Self::Pattern(pattern) => {
                 let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
@@ -86,6 +89,13 @@ pub(crate) enum Order {
     NewestFirst,
 }
 
+impl Order {
+    /// A lower rank comes first.
+    fn rank(self, timestamp: i64) -> i64 {
+        if self == Self::OldestFirst { timestamp } else { !timestamp }
+    }
+}
+
 /// The columns of a record in the list of records.
 #[derive(Debug, Default)]
 pub(crate) struct Row {
@@ -95,75 +105,105 @@ pub(crate) struct Row {
     pub(crate) key: Option<String>,
     pub(crate) value: Option<String>,
     pub(crate) marker: Option<&'static str>,
-    pub(crate) is_transactional: bool,
+    pub(crate) outcome: Option<&'static str>,
 }
 
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) rows: Vec<Row>,
-    /// The offsets for further pages. No range is empty.
+    /// The offsets for further pages. No range is empty. They include what could not be read.
     pub(crate) left: Ranges,
     pub(crate) failures: BTreeMap<i32, Error>,
 }
 
+/// What a search has read of one partition.
+#[derive(Default)]
+struct Scanned {
+    /// The matches, in search order.
+    rows: VecDeque<Row>,
+    /// The rank of the entry at which it goes on. Unread entries are taken to come after it.
+    frontier: Option<i64>,
+}
+
 pub(crate) async fn search(pool: &Pool, topic: &Topic, mut left: Ranges, order: Order, filter: &Filter) -> Found {
     let (began, mut failures) = (Instant::now(), BTreeMap::new());
-    // The rows of each partition are in search order.
-    let mut matches: BTreeMap<i32, VecDeque<Row>> = BTreeMap::new();
+    let mut scanned: BTreeMap<i32, Scanned> = left.keys().map(|partition| (*partition, Scanned::default())).collect();
     let mut width = (2500 / left.len().max(1)).clamp(2, ROWS_MAX + 1) as i64;
 
-    while left.values().any(|range| !range.is_empty()) {
-        let mut reader = Reader::new(topic, take_windows(&mut left, width, order));
-        let mut window: BTreeMap<i32, VecDeque<Row>> = BTreeMap::new();
-        while !reader.is_done() {
-            reader.step(pool, |entry| keep(&mut window, entry, order, filter)).await;
-        }
-
-        for (partition, mut rows) in window {
-            matches.entry(partition).or_default().append(&mut rows);
-        }
-        left.retain(|partition, _| !reader.failures.contains_key(partition));
-        failures.append(&mut reader.failures);
-        if matches.values().map(VecDeque::len).sum::<usize>() >= ROWS_MAX || began.elapsed() > SEARCH_TIME {
+    loop {
+        let wanted = unfinished(&scanned, &left, order).filter(|partition| !failures.contains_key(partition));
+        let windows: Ranges = wanted.map(|partition| (partition, window(&left[&partition], width, order))).collect();
+        if windows.is_empty() {
             break;
         }
-        if reader.bytes_read < WINDOW_BYTES {
+        let (mut reader, mut found) = (Reader::new(topic, windows.clone()), BTreeMap::new());
+        while !reader.is_done() {
+            reader.step(pool, |entry| keep(found.entry(entry.partition).or_default(), entry, order, filter)).await;
+        }
+
+        for (partition, window) in windows {
+            let (Some(range), Some(all)) = (left.get_mut(&partition), scanned.get_mut(&partition)) else { continue };
+            let stop = reader.failures.remove(&partition).map(|(offset, error)| {
+                failures.insert(partition, error);
+                offset
+            });
+            match (order, stop) {
+                (Order::OldestFirst, _) => range.start = stop.unwrap_or(window.end),
+                (Order::NewestFirst, None) => range.end = window.start,
+                // The newest rows of this window are missing.
+                (Order::NewestFirst, Some(_)) => continue,
+            }
+            let Scanned { mut rows, frontier } = found.remove(&partition).unwrap_or_default();
+            all.rows.append(&mut rows);
+            all.frontier = frontier.or(all.frontier);
+        }
+        if began.elapsed() > SEARCH_TIME {
+            break;
+        }
+        if reader.bytes_read < WINDOW_BYTES && !reader.was_throttled {
             width = (width * 4).min(WINDOW_OFFSETS_MAX);
         }
     }
 
-    let rows = merge(matches, &mut left, order);
+    // A partition that cannot be read must not hold the others back.
+    for (_, all) in scanned.iter_mut().filter(|(partition, _)| failures.contains_key(partition)) {
+        all.frontier = Some(i64::MAX);
+    }
+    let rows = merge(scanned, &mut left, order);
     left.retain(|_, range| !range.is_empty());
     Found { rows, left, failures }
 }
 
-/// Removes `width` offsets from each range, on the side where the search begins, and returns them.
-fn take_windows(left: &mut Ranges, width: i64, order: Order) -> Ranges {
-    let windows = left.iter_mut().map(|(partition, range)| {
-        let width = width.min(range.end.saturating_sub(range.start)).max(0);
-        let window = if order == Order::OldestFirst {
-            range.start += width;
-            range.start - width..range.start
-        } else {
-            range.end -= width;
-            range.end..range.end + width
-        };
-        (*partition, window)
-    });
-    windows.collect()
+/// The partitions whose unread offsets may hold a row of this page.
+fn unfinished(scanned: &BTreeMap<i32, Scanned>, left: &Ranges, order: Order) -> impl Iterator<Item = i32> {
+    let mut ranks: Vec<i64> = scanned.values().flat_map(|it| &it.rows).map(|row| order.rank(row.timestamp)).collect();
+    ranks.sort_unstable();
+    let last = ranks.get(ROWS_MAX - 1).copied();
+    let is_open = move |it: &Scanned| it.rows.len() < ROWS_MAX && last.is_none_or(|last| it.frontier < Some(last));
+    scanned
+        .iter()
+        .filter(move |(partition, it)| !left[partition].is_empty() && is_open(it))
+        .map(|(partition, _)| *partition)
+}
+
+/// The `width` offsets of a range on the side where the search begins.
+fn window(range: &Range<i64>, width: i64, order: Order) -> Range<i64> {
+    let width = width.min(range.end.saturating_sub(range.start));
+    if order == Order::OldestFirst { range.start..range.start + width } else { range.end - width..range.end }
 }
 
 /// Keeps a matching entry. A partition keeps one more row than a page shows, which marks the start of the next page.
-fn keep(window: &mut BTreeMap<i32, VecDeque<Row>>, entry: &Entry<'_>, order: Order, filter: &Filter) -> Flow {
+fn keep(Scanned { rows, frontier }: &mut Scanned, entry: &Entry<'_>, order: Order, filter: &Filter) -> Flow {
+    let Entry { partition, ref record, marker, outcome } = *entry;
+    if order == Order::OldestFirst || frontier.is_none() {
+        *frontier = Some(order.rank(record.timestamp));
+    }
     if !filter.accepts(entry) {
         return Flow::Continue;
     }
-    let Entry { partition, ref record, marker, is_transactional } = *entry;
-    let (key, value) = (record.key.map(snippet), record.value.map(snippet));
-    let row =
-        Row { partition, offset: record.offset, timestamp: record.timestamp, key, value, marker, is_transactional };
 
-    let rows = window.entry(partition).or_default();
+    let (key, value) = (record.key.map(snippet), record.value.map(snippet));
+    let row = Row { partition, offset: record.offset, timestamp: record.timestamp, key, value, marker, outcome };
     if order == Order::OldestFirst {
         rows.push_back(row);
         return if rows.len() > ROWS_MAX { Flow::NextPartition } else { Flow::Continue };
@@ -173,20 +213,20 @@ fn keep(window: &mut BTreeMap<i32, VecDeque<Row>>, entry: &Entry<'_>, order: Ord
     Flow::Continue
 }
 
-/// Merges one page of rows by timestamp, and keeps the order within each partition. Other rows go back into `left`.
-fn merge(mut matches: BTreeMap<i32, VecDeque<Row>>, left: &mut Ranges, order: Order) -> Vec<Row> {
+/// Merges one page of rows by timestamp, and keeps the order within each partition. The page ends where unread offsets may
+/// come first. Other rows go back into `left`.
+fn merge(mut scanned: BTreeMap<i32, Scanned>, left: &mut Ranges, order: Order) -> Vec<Row> {
     let mut rows = Vec::new();
     while rows.len() < ROWS_MAX {
-        let heads = matches.values_mut().filter_map(|rows| Some((rows.front()?.timestamp, rows)));
-        let next = match order {
-            Order::OldestFirst => heads.min_by_key(|(timestamp, _)| *timestamp),
-            Order::NewestFirst => heads.max_by_key(|(timestamp, _)| *timestamp),
-        };
-        let Some(row) = next.and_then(|(_, rows)| rows.pop_front()) else { break };
+        let heads = scanned.iter_mut().filter_map(|(partition, it)| match it.rows.front() {
+            Some(row) => Some(((Some(order.rank(row.timestamp)), false), it)),
+            None => (!left[partition].is_empty()).then_some(((it.frontier, true), it)),
+        });
+        let Some(row) = heads.min_by_key(|(rank, _)| *rank).and_then(|(_, it)| it.rows.pop_front()) else { break };
         rows.push(row);
     }
 
-    for next in matches.values().filter_map(VecDeque::front) {
+    for next in scanned.values().filter_map(|it| it.rows.front()) {
         match (left.get_mut(&next.partition), order) {
             (Some(range), Order::OldestFirst) => range.start = next.offset,
             (Some(range), Order::NewestFirst) => range.end = next.offset + 1,
@@ -239,18 +279,18 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_do_not_fit_go_back_into_the_ranges() {
-        let rows = |partition, late: i64| {
-            (60..100)
-                .rev()
-                .map(|offset| Row { partition, offset, timestamp: offset + late, ..Row::default() })
-                .collect()
+    fn a_page_ends_where_unread_offsets_may_come_first() {
+        let order = Order::NewestFirst;
+        let scanned = |partition, late: i64| {
+            let row = |offset| Row { partition, offset, timestamp: offset + late, ..Row::default() };
+            (partition, Scanned { rows: (60..100).rev().map(row).collect(), frontier: Some(order.rank(60 + late)) })
         };
-        let mut left = read_ranges("0.0.100_1.0.100_x_2.-1.5");
-        assert_eq!(write_ranges(&take_windows(&mut left, 40, Order::NewestFirst)), "0.60.100_1.60.100");
-
-        let page = merge(BTreeMap::from([(0, rows(0, 0)), (1, rows(1, 1000))]), &mut left, Order::NewestFirst);
-        assert_eq!((page.len(), page[0].partition, page[49].offset), (50, 1, 90));
-        assert_eq!(write_ranges(&left), "0.0.90_1.0.60");
+        for (ranges, length, rest) in
+            [("0.0.60_1.60.60_x_2.-1.5", 50, "0.0.90_1.60.60"), ("0.0.60_1.0.60", 40, "0.0.100_1.0.60")]
+        {
+            let mut left = read_ranges(ranges);
+            let page = merge(BTreeMap::from([scanned(0, 0), scanned(1, 1000)]), &mut left, order);
+            assert_eq!((page.len(), page[0].partition, write_ranges(&left).as_str()), (length, 1, rest));
+        }
     }
 }

@@ -87,16 +87,18 @@ pub(crate) async fn acls(pool: &Pool) -> Result<Vec<Acl>, Error> {
     Ok(acls)
 }
 
-pub(crate) async fn create_acl(client: &mut Client, acl: &Acl) -> Result<(), Error> {
-    let creation = AclCreation::default()
-        .with_resource_type(acl.resource_type.id())
-        .with_resource_name(text(&acl.resource_name))
-        .with_resource_pattern_type(acl.pattern_type.id())
-        .with_principal(text(&acl.principal))
-        .with_host(text(&acl.host))
-        .with_operation(acl.operation.id())
-        .with_permission_type(acl.permission.id());
-    let answer = client.ask(To::Any, |_| CreateAclsRequest::default().with_creations(vec![creation])).await?;
+pub(crate) async fn create_acls(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
+    let creations = acls.iter().map(|acl| {
+        AclCreation::default()
+            .with_resource_type(acl.resource_type.id())
+            .with_resource_name(text(&acl.resource_name))
+            .with_resource_pattern_type(acl.pattern_type.id())
+            .with_principal(text(&acl.principal))
+            .with_host(text(&acl.host))
+            .with_operation(acl.operation.id())
+            .with_permission_type(acl.permission.id())
+    });
+    let answer = client.ask(To::Any, |_| CreateAclsRequest::default().with_creations(creations.collect())).await?;
     answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
 }
 

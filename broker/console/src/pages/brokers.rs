@@ -10,8 +10,8 @@ use milena_client::{Error, activity::Activity, quorum};
 use super::{Outcome, configs, live, rebalance, still};
 use crate::{
     kafka::{
-        self,
         cluster::{Each, Layout},
+        configs::Owner,
     },
     view::{
         self, badge, cell,
@@ -120,7 +120,11 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
     let layout = Layout::read(visit.pool(), None).await?;
     let (nodes, moves) = join(Nodes::read(visit, &layout), rebalance::moves(visit)).await;
     let content = html! {
-        (heading(None, "Brokers", view::action(visit, "primary", "Rebalance", "./rebalance")))
+        (heading(None, "Brokers", html! {
+            (view::action(visit, "risky", "Decommission", "./decommission"))
+            (view::action(visit, "risky", "Cancel moves", "./cancel-moves"))
+            (view::action(visit, "primary", "Rebalance", "./rebalance"))
+        }))
         (view::card("", nodes.table(visit, &layout)))
         (view::card("Running moves", moves))
     };
@@ -141,7 +145,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         (view::tabs(visit, &broker_link(id), &[("", "Log dirs"), ("configs", "Configs")]))
     };
     if visit.text("tab") == "configs" {
-        let configs = configs::list(visit, kafka::configs::of_broker(pool, id).await, None);
+        let configs = configs::list(visit, Owner::Broker(id)).await;
         return Ok(still(visit, &title, html! { (top) (configs) }));
     }
     let dirs = layout.log_dirs(pool, None).await.remove(&id).unwrap_or_else(|| Ok(Vec::new()));

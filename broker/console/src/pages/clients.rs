@@ -31,7 +31,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     let list = match visit.text("tab") {
         "transactions" => transactions(visit, &layout).await,
         "refusals" => from_brokers(&layout.activities(visit.pool()).await, |all| refusals(visit, all)),
-        _ => from_brokers(&layout.activities(visit.pool()).await, |all| connections(visit, all)),
+        _ => from_brokers(&layout.activities(visit.pool()).await, |all| connections(visit, &layout, all)),
     };
     let content = html! {
         (heading(None, "Clients", html! {}))
@@ -59,12 +59,16 @@ fn texts(peer: &Peer) -> [&str; 5] {
     [&peer.client_id, &peer.software, &peer.principal, &peer.host, &peer.listener]
 }
 
-fn connections(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
+fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity)]) -> Markup {
     let mut clients: BTreeMap<[&str; 5], Vec<&Connection>> = BTreeMap::new();
     for connection in activities.iter().flat_map(|(_, activity)| &activity.connections) {
         clients.entry(texts(&connection.peer)).or_default().push(connection);
     }
-    let clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
+    let mut clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
+    // A broker gives its id as its client id, and names no software.
+    let is_broker =
+        |id: &str, software: &str| software.is_empty() && id.parse().is_ok_and(|id| layout.brokers.contains_key(&id));
+    clients.sort_by_key(|([id, software, ..], _)| id.is_empty() || is_broker(id, software));
     let unlisted =
         |(_, activity): &(i32, &Activity)| activity.connection_count.saturating_sub(activity.connections.len());
     let unlisted: usize = activities.iter().map(unlisted).sum();
@@ -73,7 +77,10 @@ fn connections(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
     let rows = html! {
         @for ([client_id, software, principal, host, listener], connections) in shown { tr {
             @let sum = |value: fn(&Connection) -> f64| connections.iter().map(|it| value(it)).sum::<f64>();
-            td.wrap { span.name { (Text(client_id)) } small { (Text(software)) } }
+            td.wrap {
+                @if client_id.is_empty() { i.faint { "no client id" } } @else { span.name { (Text(client_id)) } }
+                small { @if is_broker(client_id, software) { "a broker" } @else { (Text(software)) } }
+            }
             td.wrap { (Text(principal)) small { (Text(host)) " on " (Text(listener)) } }
             td.number { (count(connections.len())) }
             td.number { (rate(sum(|it| it.requests))) }

@@ -1,23 +1,28 @@
-//! The configs of a topic or a broker, with their sources and documentation.
+//! The configs of a topic or a broker, with their sources and documentation, and the forms that change them.
 
 use std::sync::LazyLock;
 
 use maud::{Markup, html};
-use milena_client::Error;
+use milena_client::text;
 use regex::Regex;
 
+use super::Outcome;
 use crate::{
-    kafka::configs::{Config, DEFAULT_SOURCE},
+    form::Form,
+    kafka::configs::{Config, DEFAULT_SOURCE, Owner, alter, describe},
     view::{
         self, badge,
         text::{Lines, Text, bytes, span},
     },
-    visit::{Visit, link},
+    visit::{Visit, link, missing},
 };
 
-/// Renders a table of configs. If `topic` is given, each config has an Edit button.
-pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic: Option<&str>) -> Markup {
-    let configs = match configs {
+/// Changing a config with one of these endings can delete records.
+const RETENTION_KEYS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+
+/// Renders a table of configs.
+pub(super) async fn list(visit: &Visit<'_>, owner: Owner<'_>) -> Markup {
+    let configs = match describe(visit.pool(), owner).await {
         Ok(configs) => configs,
         Err(error) => return view::card("", view::failure(&error)),
     };
@@ -28,8 +33,11 @@ pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic
             }
             td.wrap { (value(config)) }
             td { (badge(if config.config_source == DEFAULT_SOURCE { "plain" } else { "accent" }, source(config))) }
-            td.number { @if let Some(name) = topic {
-                @let form = link("configure-topic", &[("name", name), ("key", &config.name)]);
+            td.number { @if is_editable(config) {
+                @let form = match owner {
+                    Owner::Topic(name) => link("configure-topic", &[("name", name), ("key", &config.name)]),
+                    Owner::Broker(id) => link("configure-broker", &[("node", &id.to_string()), ("key", &config.name)]),
+                };
                 (view::action(visit, "small", "Edit", &form))
             } }
         } }
@@ -40,8 +48,65 @@ pub(super) fn list(visit: &Visit<'_>, configs: Result<Vec<Config>, Error>, topic
     }
 }
 
+pub(super) async fn change_topic(visit: &Visit<'_>) -> Outcome {
+    let name = visit.text("name");
+    change(visit, Owner::Topic(name), ("topic", name), &link("topic", &[("name", name), ("tab", "configs")])).await
+}
+
+pub(super) async fn change_broker(visit: &Visit<'_>) -> Outcome {
+    let id =
+        visit.text("node").parse().ok().filter(|id| *id >= 0).ok_or_else(|| missing("The link names no broker."))?;
+    let name = i32::to_string(&id);
+    change(visit, Owner::Broker(id), ("broker", &name), &link("broker", &[("id", &name), ("tab", "configs")])).await
+}
+
+async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str), back: &str) -> Outcome {
+    let key = visit.text("key");
+    let config = describe(visit.pool(), owner).await?.into_iter().find(|it| *it.name == *key && is_editable(it));
+    let config = config.ok_or_else(|| missing("There is no such config that the console can change."))?;
+
+    let mut form = Form::new(visit, format!("Change {key} of {kind} {name}"), back);
+    let new = form.line("value", "Value", config.value.as_deref().unwrap_or_default());
+    let is_set = form.choice("change", "Change", [("set", "Set this value"), ("remove", "Use the default")]) == "set";
+    let new = is_set.then(|| new.trim());
+    let can_delete = RETENTION_KEYS.iter().any(|ending| key.ends_with(ending));
+    form.effect(html! {
+        p { "Now: " (value(&config)) }
+        @if let Some(new) = new { p { "New: " (value(&config.clone().with_value(Some(text(new))))) } }
+        p.faint { (documentation(&config)) }
+        @if can_delete { p.notice.bad { "The broker deletes for good the records that the new value does not keep." } }
+    });
+    if can_delete || matches!(owner, Owner::Broker(_)) {
+        form.confirm(name);
+    }
+    let (option, entry) = match new {
+        Some(list) if list.contains(',') => ("--add-config", format!("{key}=[{list}]")),
+        Some(new) => ("--add-config", format!("{key}={new}")),
+        None => ("--delete-config", key.to_owned()),
+    };
+    form.command("configs", &["--alter", &format!("--{kind}"), name, option, &entry]);
+
+    if form.is_ready() {
+        match visit
+            .change(&format!("change config {key} of {kind} {name}"), async |client| {
+                alter(client, owner, key, new).await
+            })
+            .await
+        {
+            Ok(()) => return Ok(form.done(back)),
+            Err(error) => form.refuse("value", &error),
+        }
+    }
+    Ok(form.show("Save"))
+}
+
+/// A form would show a secret in its command.
+fn is_editable(config: &Config) -> bool {
+    !config.read_only && !config.is_sensitive
+}
+
 /// Renders the exact value, and a readable form of a large number of bytes or milliseconds.
-pub(super) fn value(config: &Config) -> Markup {
+fn value(config: &Config) -> Markup {
     let number = config.value.as_ref().and_then(|value| value.parse::<i64>().ok());
     let meaning = number.filter(|number| (1000..i64::MAX).contains(number)).and_then(|number| {
         match config.name.rsplit('.').next() {
@@ -60,7 +125,7 @@ pub(super) fn value(config: &Config) -> Markup {
 }
 
 /// Renders the documentation of a config, without the HTML tags that Apache Kafka sends.
-pub(super) fn documentation(config: &Config) -> Markup {
+fn documentation(config: &Config) -> Markup {
     static TAG: LazyLock<Regex> = LazyLock::new(|| Regex::new("</?[a-z][^>]*>").expect("the pattern is valid"));
     let text = config.documentation.as_deref().unwrap_or("The broker has no documentation for this config.");
     html! { (Lines(&TAG.replace_all(text, ""))) }

@@ -15,7 +15,7 @@ use super::Outcome;
 use crate::{
     form::Form,
     kafka::{
-        cluster::{Layout, Offsets},
+        cluster::{Layout, Offsets, Topic},
         groups,
     },
     view::{
@@ -45,6 +45,9 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, format!("Reset the offsets of {id}"), &back);
     let topics = by_topic(&committed).into_keys().map(|topic| (topic, topic));
     let topic = form.choice("topic", "Topic", [("", "All of the group")].into_iter().chain(topics));
+    let index = form.number("index", "Partition", 0..=i32::MAX.into(), "").map(|index| index as i32);
+    form.hint("Empty for all partitions.");
+    form.require("index", index.is_none() || !topic.is_empty(), "Choose a topic first.");
     let targets = TARGETS.into_iter().take(if kind == GroupKind::Share { SHARE_TARGETS } else { TARGETS.len() });
     let target = form.choice("target", "Reset to", targets);
     let text = form.line("at", "Time, offset or number", "");
@@ -56,9 +59,17 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     form.require("at", number.is_some(), problem);
     let number = number.unwrap_or_default();
 
-    let partitions: BTreeSet<_> =
-        committed.keys().filter(|it| topic.is_empty() || it.topic == topic).cloned().collect();
-    let layout = Layout::around(pool, &partitions).await?;
+    let known: BTreeSet<_> = committed.keys().filter(|it| topic.is_empty() || it.topic == topic).cloned().collect();
+    let layout = Layout::around(pool, &known).await?;
+    // These are the partitions that the group's tool takes.
+    let takes_all = kind == GroupKind::Share || kind != GroupKind::Streams && !topic.is_empty();
+    let mut partitions =
+        if takes_all { layout.topics.values().flat_map(Topic::all_partitions).collect() } else { known };
+    partitions.retain(|it| index.is_none_or(|index| it.partition == index));
+    form.require("index", index.is_none() || !partitions.is_empty(), "The group reads no such partition.");
+    let can_shift = target != "--shift-by" || partitions.iter().all(|it| committed.contains_key(it));
+    form.require("target", can_shift, "A partition has no offset to shift. Choose a single partition.");
+
     let offsets = |time| layout.offsets(pool, &partitions, time);
     let (starts, ends) = Box::pin(join(offsets(timestamp::EARLIEST), offsets(timestamp::LATEST))).await;
     let at_time = if target == "--to-datetime" { offsets(number).await } else { Offsets::new() };
@@ -68,7 +79,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
             "--to-latest" => end,
             "--to-datetime" => Some(*at_time.get(it)?).filter(|offset| *offset >= 0).unwrap_or(end),
             "--to-offset" => number,
-            "--shift-by" => committed[it].offset.saturating_add(number),
+            "--shift-by" => committed.get(it)?.offset.saturating_add(number),
             _ => start,
         };
         Some((it.clone(), wanted.min(end).max(start)))
@@ -82,7 +93,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         @for (partition, offset) in shown { tr {
             td { (Text(&partition.to_string())) }
-            td.number { (count(committed[partition].offset)) }
+            td.number { (committed.get(partition).map_or_else(|| "none".to_owned(), |it| count(it.offset))) }
             td.number { b { (count(**offset)) } }
             td.number { (count(ends[partition].saturating_sub(**offset))) }
         } }
@@ -91,7 +102,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
     let obstacles = [
         (is_active(&group.group_state), ACTIVE),
         (partitions.is_empty(), "The group has committed no offsets."),
-        (new.len() < partitions.len(), "A partition has no leader that answers."),
+        (can_shift && new.len() < partitions.len(), "A partition has no leader that answers."),
     ];
     form.effect(if form.is_valid() {
         html! { (table) (more) }
@@ -105,11 +116,15 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
 
     let time = Timestamp::from_millisecond(number).unwrap_or_default().strftime("%Y-%m-%dT%H:%M:%S.%3f").to_string();
     let (number, mut arguments) = (number.to_string(), vec!["--reset-offsets", "--execute", "--group", id]);
+    let listed = by_topic(&new).into_iter().map(|(topic, partitions)| {
+        format!("{topic}:{}", partitions.iter().map(|(index, _)| index.to_string()).collect::<Vec<_>>().join(","))
+    });
+    let listed: Vec<String> = listed.collect();
     match kind {
         // --all-input-topics would leave out the repartition topics.
-        GroupKind::Streams => arguments.extend(by_topic(&new).into_keys().flat_map(|topic| ["--input-topic", topic])),
+        GroupKind::Streams => arguments.extend(listed.iter().flat_map(|topic| ["--input-topic", topic])),
         _ if topic.is_empty() => arguments.push("--all-topics"),
-        _ => arguments.extend(["--topic", &topic]),
+        _ => arguments.extend(["--topic", listed.first().filter(|_| index.is_some()).unwrap_or(&topic)]),
     }
     arguments.extend(match target.as_str() {
         "--to-datetime" => vec![target.as_str(), &time],

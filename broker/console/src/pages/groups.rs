@@ -1,11 +1,11 @@
 //! The list of groups, and one group with its members and its lag.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::{
-    TopicPartition, by_topic,
+    Error, TopicPartition, by_topic,
     groups::{Group, GroupKind, Member},
     lag, timestamp,
 };
@@ -31,12 +31,32 @@ const SAMPLES_MAX: usize = 180;
 const SAMPLE_MS: i64 = 4000;
 
 pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
-    let listing = groups::list(visit.pool()).await?;
-    let wanted: Vec<_> = listing.groups.iter().filter(|group| view::is_wanted(visit, &[&group.group_id])).collect();
-    let (shown, pager) = view::paged(visit, &wanted);
-    let summaries =
-        if visit.wants_all() { Box::pin(groups::summaries(visit.pool(), shown)).await } else { BTreeMap::new() };
+    let table = Box::pin(table(visit, None)).await?;
+    Ok(live(visit, "Groups", html! { (heading(None, "Groups", html! {})) (table) }))
+}
 
+/// Lists all groups, or those of a topic with their lag in that topic.
+pub(super) async fn table(visit: &Visit<'_>, topic: Option<&str>) -> Result<Markup, Error> {
+    let listing = groups::list(visit.pool()).await?;
+    let mut wanted: Vec<_> = listing.groups.iter().filter(|group| view::is_wanted(visit, &[&group.group_id])).collect();
+    let is_by_lag = visit.text("sort") == "lag";
+    let asked = match (topic, is_by_lag) {
+        (None, false) if visit.wants_all() => view::paged(visit, &wanted).0,
+        (None, false) => &[],
+        _ => &wanted,
+    };
+    let summaries = groups::summaries(visit.pool(), asked, topic).await;
+    let unanswered = if topic.is_some() || is_by_lag { asked.len() - summaries.len() } else { 0 };
+    if let Some(topic) = topic {
+        wanted.retain(|group| {
+            summaries.get(group.group_id.as_str()).is_some_and(|it| it.topics.iter().any(|it| it == topic))
+        });
+    }
+    if is_by_lag {
+        wanted.sort_by_key(|group| Reverse(summaries.get(group.group_id.as_str()).and_then(|summary| summary.lag)));
+    }
+
+    let (shown, pager) = view::paged(visit, &wanted);
     let rows = html! {
         @for group in shown { tr {
             @let summary = summaries.get(group.group_id.as_str());
@@ -54,15 +74,14 @@ pub(super) async fn list(visit: &Visit<'_>) -> Outcome {
         view::empty("No group matches", "")
     };
     let table = view::table(&["Group", "State", "Protocol", "Topics", ">Members", ">Lag"], rows, none);
-    let content = html! {
-        (heading(None, "Groups", html! {}))
-        (view::filter(visit, "Filter groups", html! {}))
+    Ok(html! {
+        (view::filter(visit, "Filter groups", view::select(visit, "sort", &[("", "By name"), ("lag", "By lag")])))
+        @if unanswered > 0 { p.notice.warn { "This list may be wrong about " (counted(unanswered, "group")) ", which could not be read." } }
         @for (broker, error) in &listing.failures {
             p.notice.warn { "The groups of node " (broker) " are missing: " (Lines(&error.message)) }
         }
         (view::card("", html! { (table) (pager) }))
-    };
-    Ok(live(visit, "Groups", content))
+    })
 }
 
 pub(super) async fn show(visit: &Visit<'_>) -> Outcome {

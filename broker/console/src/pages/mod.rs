@@ -54,7 +54,7 @@ const PAGES: &[(&str, Handler)] = routes! {
 
 const ACTIONS: &[(&str, Handler)] = routes! {
     "create-topic" => topic_actions::create,
-    "configure-topic" => topic_actions::configure,
+    "configure-topic" => configs::change_topic,
     "add-partitions" => topic_actions::add_partitions,
     "delete-records" => topic_actions::delete_records,
     "delete-topic" => topic_actions::delete,
@@ -68,7 +68,11 @@ const ACTIONS: &[(&str, Handler)] = routes! {
     "delete-acl" => security_actions::delete_acl,
     "set-quota" => security_actions::set_quota,
     "delete-quota" => security_actions::delete_quota,
+    "grant" => security_actions::grant,
+    "configure-broker" => configs::change_broker,
     "rebalance" => rebalance::start,
+    "decommission" => rebalance::decommission,
+    "cancel-moves" => rebalance::cancel,
 };
 
 pub(crate) fn is_page(route: &str) -> bool {

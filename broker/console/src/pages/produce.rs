@@ -9,10 +9,11 @@ use crate::{
     form::Form,
     kafka::{
         cluster::{Layout, Topic},
-        log::{self, Content},
+        log::Content,
+        produce::produce,
     },
     view::{payload::snippet, text::Text},
-    visit::{Visit, link},
+    visit::{Visit, link, redirect},
 };
 
 const HEADERS_MAX: usize = 1000;
@@ -45,10 +46,38 @@ pub(super) async fn new(visit: &Visit<'_>) -> Outcome {
     form.require("headers", headers.is_some(), "Write each line as name=value.");
     let content = Content { key, value, headers: headers.unwrap_or_default() };
     form.require("headers", content.headers.len() <= HEADERS_MAX, "These are too many.");
-    form.command("console-producer", &["--topic", name, "--reader-property", "parse.key=true"]);
+    if let Some((line, properties)) = as_line(&content).filter(|_| partition.is_none()) {
+        let properties = properties.into_iter().flat_map(|property| ["--reader-property", property]);
+        form.command("console-producer", &["--topic", name].into_iter().chain(properties).collect::<Vec<_>>());
+        form.pipe(&line);
+    }
 
     let sent = send(visit, &mut form, &topic, partition, &content, "value").await;
     Ok(sent.unwrap_or_else(|| form.show("Produce")))
+}
+
+/// The input and the reader's properties with which `console-producer` sends this record, if it can.
+fn as_line(Content { key, value, headers }: &Content) -> Option<(String, Vec<&'static str>)> {
+    const NULL: &str = "<null>";
+    let text = |bytes: &[u8], separators: &str| {
+        let is_plain =
+            |text: &&str| *text != NULL && !text.contains(|it: char| separators.contains(it) || it.is_control());
+        str::from_utf8(bytes).ok().filter(is_plain).map(str::to_owned)
+    };
+    let (mut parts, mut properties) = (Vec::new(), Vec::new());
+    if !headers.is_empty() {
+        let pairs =
+            headers.iter().map(|(key, value)| Some(format!("{}:{}", text(key, ",:")?, text(value.as_ref()?, ",")?)));
+        parts.push(pairs.collect::<Option<Vec<_>>>()?.join(","));
+        properties.push("parse.headers=true");
+    }
+    if let Some(key) = key {
+        parts.push(text(key, "")?);
+        properties.push("parse.key=true");
+    }
+    parts.push(value.as_ref().map_or(Some(NULL.to_owned()), |value| text(value, ""))?);
+    properties.extend(value.is_none().then_some("null.marker=<null>"));
+    Some((parts.join("\t"), properties))
 }
 
 pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
@@ -57,18 +86,23 @@ pub(super) async fn again(visit: &Visit<'_>) -> Outcome {
 
     let mut form = Form::new(visit, "Send the record again", link("topic", &[("name", name)]));
     let target = form.required("target", "To topic", name);
+    let partition = form.number("to_partition", "To partition", 0..=i32::MAX.into(), "").map(|index| index as i32);
+    form.hint("Empty to keep the partition. In another topic, the key then chooses it as in Java's producer.");
+    // Other clients hash keys in other ways.
+    let partition = partition.or_else(|| visit.text("partition").parse().ok().filter(|_| target == name));
     form.require("", stored.marker.is_none(), "A marker cannot be sent.");
     let start = |bytes: &Option<Vec<u8>>| bytes.as_deref().map_or_else(|| "null".to_owned(), snippet);
     form.effect(html! {
-        p { "The key, the value and the headers keep their bytes. "
-            "The key chooses the partition, and the timestamp is new." }
+        p { "The key, the value and the headers keep their bytes. The timestamp is new." }
         pre.payload { (Text(&start(&content.key))) "\n" (Text(&start(&content.value))) }
     });
 
     if form.is_ready() {
         match Layout::of_topic(visit.pool(), &target).await {
             Ok((_, topic)) => {
-                if let Some(sent) = send(visit, &mut form, &topic, None, content, "target").await {
+                let exists = partition.is_none_or(|index| topic.partitions.contains_key(&index));
+                form.require("to_partition", exists, "The topic has no such partition.");
+                if let Some(sent) = send(visit, &mut form, &topic, partition, content, "target").await {
                     return Ok(sent);
                 }
             }
@@ -90,8 +124,9 @@ async fn send(
     if !form.is_ready() {
         return None;
     }
-    let produce = async |client: &mut _| log::produce(client, topic, partition, content).await;
-    let produced = visit.change(&format!("produce a record to topic {}", topic.name), produce).await;
-    produced.map_err(|error| form.refuse(field, &error)).ok()?;
-    Some(form.done(&link("topic", &[("name", &topic.name)])))
+    let action = format!("produce a record to topic {}", topic.name);
+    let produced = visit.change(&action, async |client| produce(client, topic, partition, content).await).await;
+    let (partition, offset) = produced.map_err(|error| form.refuse(field, &error)).ok()?;
+    let done = format!("{}.{partition}.{offset}", visit.route);
+    Some(redirect(&link("topic", &[("name", &topic.name), ("done", &done)])))
 }

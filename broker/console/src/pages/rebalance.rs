@@ -1,21 +1,26 @@
-//! Shows running reassignments, and previews and starts a rebalance.
+//! Shows running reassignments, starts a rebalance or a decommission, and cancels moves.
 
 use std::rc::Rc;
 
 use maud::{Markup, html};
-use milena_rebalance::{KEEP_FREE_PERCENT, Plan, Progress, execute, plan_rebalance, running_moves};
+use milena_client::{Client, Error, reassignments};
+use milena_rebalance::{
+    KEEP_FREE_PERCENT, Plan, Progress, execute, plan_cancellation, plan_decommission, plan_rebalance, running_moves,
+};
 
 use super::Outcome;
 use crate::{
     form::Form,
     view::{
-        self,
+        self, badge,
         text::{Lines, Text, bytes, count},
     },
-    visit::{LOGGER, Rebalance, Visit},
+    visit::{LOGGER, Visit},
 };
 
-/// Renders the state of the user's rebalance and all running reassignments.
+const BUSY: &str = "This console is moving replicas already. Wait, or cancel the moves.";
+
+/// Renders the state of the console's job and all running reassignments.
 pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     if !visit.wants_all() {
         return html! { .empty { span.loading {} } };
@@ -30,7 +35,7 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
         @for it in shown { tr {
             td.name { (Text(&it.partition.to_string())) }
             td { (ids(&it.removing)) }
-            td { (ids(&it.adding)) }
+            td { (ids(&it.adding)) @for id in it.down.iter().chain(&it.down_sources) { " " (badge("bad", format!("node {id} is down"))) } }
             td { span.gauge {
                 progress max=(it.bytes.max(1)) value=(it.bytes_copied) {}
                 (bytes(it.bytes_copied as f64)) " of " (bytes(it.bytes as f64))
@@ -39,12 +44,11 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     };
     let none = view::empty("No replica is moving", "A rebalance spreads replicas and leaders evenly over the brokers.");
     html! {
-        @match visit.account.rebalance.borrow().as_ref() {
-            Some(Rebalance::Running { done, all }) => p.notice {
-                "Rebalancing: " (count(*done)) " of " (count(*all)) " moves are done."
-            },
-            Some(Rebalance::Ended(Ok(notes))) => p.notice.good { "The rebalance has finished. " (Lines(notes)) },
-            Some(Rebalance::Ended(Err(reason))) => p.notice.bad { "The rebalance has stopped: " (Lines(reason)) },
+        @let (done, all) = visit.job.moves.get();
+        @match visit.account.last_job.borrow().as_ref() {
+            _ if visit.job.is_running() => p.notice { (count(done)) " of " (count(all)) " moves are done." },
+            Some(Ok(notes)) => p.notice.good { (Lines(notes)) },
+            Some(Err(reason)) => p.notice.bad { (Lines(reason)) },
             None => {},
         }
         (view::table(&["Partition", "From", "To", "Copied"], rows, none))
@@ -52,13 +56,34 @@ pub(super) async fn moves(visit: &Visit<'_>) -> Markup {
     }
 }
 
+/// The fields that a rebalance and a decommission share.
+struct Limits {
+    throttle: Option<u64>,
+    keep_free: u8,
+}
+
+impl Limits {
+    fn add_to(form: &mut Form<'_>) -> Self {
+        let throttle = form.number("throttle", "Throttle", 1..=i64::MAX, "").map(i64::unsigned_abs);
+        form.hint("Bytes a second for each broker. Empty for no limit.");
+        let keep_free = form.number("keep_free", "Keep free", 0..=100, &KEEP_FREE_PERCENT.to_string());
+        form.hint("The percentage of each disk that copies leave free.");
+        Self { throttle, keep_free: keep_free.map_or(KEEP_FREE_PERCENT, |percent| percent as u8) }
+    }
+
+    fn show_command(&self, form: &mut Form<'_>, tool: &str, node: Option<i32>) {
+        let options = [
+            node.map(|id| id.to_string()),
+            self.throttle.map(|rate| format!("--throttle {rate}")),
+            (self.keep_free != KEEP_FREE_PERCENT).then(|| format!("--keep-free {}", self.keep_free)),
+        ];
+        form.command(tool, &options.iter().flatten().flat_map(|option| option.split(' ')).collect::<Vec<_>>());
+    }
+}
+
 pub(super) async fn start(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Rebalance", "./brokers");
-    let throttle = form.number("throttle", "Throttle", 1..=i64::MAX, "");
-    form.hint("Bytes a second for each broker. Empty for no limit.");
-    let keep_free = form.number("keep_free", "Keep free", 0..=100, &KEEP_FREE_PERCENT.to_string());
-    let keep_free = keep_free.and_then(|percent| u8::try_from(percent).ok()).unwrap_or(KEEP_FREE_PERCENT);
-    form.hint("The percentage of each disk that copies leave free.");
+    let limits @ Limits { throttle, keep_free } = Limits::add_to(&mut form);
 
     // Run the plan that the user saw, even if partition sizes have changed since.
     let shown = visit.account.plan.borrow().clone().filter(|(percent, _)| visit.is_post() && *percent == keep_free);
@@ -68,41 +93,93 @@ pub(super) async fn start(visit: &Visit<'_>) -> Outcome {
     };
     visit.account.plan.replace(Some((keep_free, Rc::clone(&plan))));
 
-    let is_running = matches!(*visit.account.rebalance.borrow(), Some(Rebalance::Running { .. }));
-    form.require("", !is_running, "A rebalance is running already.");
+    form.require("", !visit.job.is_running(), BUSY);
     form.require("", !plan.is_empty(), "There is nothing to do.");
-    form.effect(preview(&plan));
+    form.effect(preview(&plan, &plan.summary()));
     form.depends_on(plan.moves.iter().map(|it| (it.partition.to_string(), &it.to)).collect::<Vec<_>>());
     form.confirm("rebalance");
-    let options = [
-        throttle.map(|rate| format!("--throttle {rate}")),
-        (keep_free != KEEP_FREE_PERCENT).then(|| format!("--keep-free {keep_free}")),
-    ];
-    form.command("rebalance", &options.iter().flatten().flat_map(|option| option.split(' ')).collect::<Vec<_>>());
+    limits.show_command(&mut form, "rebalance", None);
     if !form.is_ready() {
         return Ok(form.show("Rebalance"));
     }
 
     visit.announce(&format!("rebalance with {} moves", plan.moves.len()));
     visit.account.plan.take();
-    visit.account.rebalance.replace(Some(Rebalance::Running { done: 0, all: plan.moves.len() }));
-    let account = Rc::clone(&visit.account);
-    tokio::task::spawn_local(async move {
-        let report = |progress: &Progress| {
-            account.rebalance.replace(Some(Rebalance::Running { done: progress.moves_done, all: progress.moves }));
-        };
-        let throttle = throttle.map(i64::unsigned_abs);
-        let outcome = Box::pin(execute(&mut account.pool.client(), &plan, throttle, report)).await;
-        let outcome = outcome.map(|outcome| outcome.notes.join(" ")).map_err(|error| error.message);
-        if let Err(reason) = &outcome {
-            tracing::info!(target: LOGGER, "The rebalance has stopped: {reason}");
-        }
-        account.rebalance.replace(Some(Rebalance::Ended(outcome)));
-    });
+    spawn(visit, "rebalance", async move |client, report| execute(client, &plan, throttle, report).await);
     Ok(form.done("./brokers"))
 }
 
-fn preview(plan: &Plan) -> Markup {
+pub(super) async fn decommission(visit: &Visit<'_>) -> Outcome {
+    let mut form = Form::new(visit, "Decommission a node", "./brokers");
+    let node = form.number("node", "Node", 0..=i32::MAX.into(), "").map(|id| id as i32);
+    form.require("node", node.is_some(), "Enter the id of the node.");
+    let limits @ Limits { throttle, keep_free } = Limits::add_to(&mut form);
+    form.confirm("decommission");
+    let Some(id) = node else { return Ok(form.show("Decommission")) };
+
+    limits.show_command(&mut form, "decommission", node);
+    match visit.pool().once(async |client| plan_decommission(client, id, keep_free).await).await {
+        Ok(removal) => {
+            form.effect(preview(&removal.plan, &removal.summary()));
+            form.require("", !visit.job.is_running(), BUSY);
+            if form.is_ready() {
+                visit.announce(&format!("decommission node {id}"));
+                spawn(visit, "decommission", async move |client, report| removal.run(client, throttle, report).await);
+                return Ok(form.done("./brokers"));
+            }
+        }
+        Err(error) => form.refuse("", &error),
+    }
+    Ok(form.show("Decommission"))
+}
+
+pub(super) async fn cancel(visit: &Visit<'_>) -> Outcome {
+    let mut form = Form::new(visit, "Cancel moves", "./brokers");
+    let steps = visit.pool().once(plan_cancellation).await?.summary();
+    form.effect(html! {
+        p.notice { @if steps.is_empty() { "No replica is moving." } @else { (Lines(&steps.join("\n"))) } }
+        p { "The partitions keep their old replicas. A running rebalance or decommission stops." }
+        p { "A broker that was being decommissioned gets no new partitions until you delete its config cordoned.log.dirs." }
+    });
+    form.confirm("cancel");
+    form.command("rebalance", &["--cancel"]);
+
+    if form.is_ready() {
+        let cancel = async |client: &mut Client| {
+            // The job may be another user's, so the controller first checks that this one may cancel.
+            reassignments::alter(client, reassignments::changes(std::iter::empty())).await?;
+            visit.job.task.take().inspect(tokio::task::AbortHandle::abort);
+            let plan = plan_cancellation(client).await?;
+            execute(client, &plan, None, |_| ()).await
+        };
+        match visit.change("cancel all moves", cancel).await {
+            Ok(_) => return Ok(form.done("./brokers")),
+            Err(error) => form.refuse("", &error),
+        }
+    }
+    Ok(form.show("Cancel the moves"))
+}
+
+/// Runs the console's job with the user's credentials. It goes on when the user leaves.
+fn spawn(
+    visit: &Visit<'_>,
+    name: &'static str,
+    work: impl AsyncFnOnce(&mut Client, &mut dyn FnMut(&Progress)) -> Result<milena_rebalance::Outcome, Error> + 'static,
+) {
+    let (account, job) = (Rc::clone(&visit.account), Rc::clone(visit.job));
+    account.last_job.take();
+    job.moves.take();
+    let task = tokio::task::spawn_local(async move {
+        let mut report = |progress: &Progress| job.moves.set((progress.moves_done, progress.moves));
+        let outcome = Box::pin(work(&mut account.pool.client(), &mut report)).await;
+        let outcome = outcome.map(|outcome| format!("The {name} has finished. {}", outcome.notes.join(" ")));
+        let outcome = outcome.map_err(|error| format!("The {name} has stopped: {error}"));
+        account.last_job.replace(Some(outcome.inspect_err(|reason| tracing::info!(target: LOGGER, "{reason}"))));
+    });
+    visit.job.task.replace(Some(task.abort_handle()));
+}
+
+fn preview(plan: &Plan, steps: &[String]) -> Markup {
     let change = |before: String, after: String| {
         html! {
             @if before == after { (after) } @else { span.faint { (before) " → " } b { (after) } }
@@ -125,7 +202,7 @@ fn preview(plan: &Plan) -> Markup {
         } }
     };
     html! {
-        p.notice { (Lines(&plan.summary().join("\n"))) }
+        p.notice { (Lines(&steps.join("\n"))) }
         (view::table(&["Broker", ">Replicas", ">Leaders", ">Data"], brokers, Markup::default()))
         (view::table(&["Partition", "Replicas", ">To copy"], moves, Markup::default()))
         (more)

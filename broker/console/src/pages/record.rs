@@ -8,16 +8,19 @@ use super::{Outcome, records::attachment, still};
 use crate::{
     kafka::{
         cluster::Layout,
-        log::{self, Stored},
+        log::{self, Content, Stored},
     },
     view::{
         self,
         frame::heading,
-        payload::{preview, snippet},
+        payload::{SNIPPET_BYTES_MAX, preview, snippet},
         text::{self, Text, bytes},
     },
     visit::{Visit, link, missing},
 };
+
+/// Maximum headers that get a preview of their own. Further long ones have only their download.
+const LONG_HEADERS_MAX: usize = 8;
 
 /// Reads the record that the parameters `name`, `partition` and `offset` identify.
 pub(super) async fn read(visit: &Visit<'_>) -> Result<Stored, Error> {
@@ -47,10 +50,18 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         }
     };
     let (headers, more) = view::first(&content.headers);
+    let mut long = 0..LONG_HEADERS_MAX;
     let headers = html! {
-        @for (key, value) in headers { tr {
+        @for (index, (key, value)) in headers.iter().enumerate() { tr {
             td { code { (Text(&snippet(key))) } }
-            td.wrap { @match value { Some(value) => code { (Text(&snippet(value))) }, None => i.faint { "null" }, } }
+            td.wrap { @match value.as_deref() {
+                Some(value) if value.len() > SNIPPET_BYTES_MAX => {
+                    @if long.next().is_some() { (preview(Some(value), format)) } @else { code { (Text(&snippet(value))) } " " }
+                    a href=(to("download", &[("part", &index.to_string())])) download { "Download" }
+                }
+                Some(value) => code { (Text(&snippet(value))) },
+                None => i.faint { "null" },
+            } }
         } }
     };
     let detail = html! {
@@ -81,8 +92,12 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
 }
 
 pub(super) async fn download(visit: &Visit<'_>) -> Outcome {
-    let content = read(visit).await?.content;
-    let (part, payload) = if visit.text("part") == "key" { ("key", content.key) } else { ("value", content.value) };
+    let Content { key, value, headers } = read(visit).await?.content;
+    let (part, payload) = match visit.text("part").parse() {
+        Ok(index) => ("header", headers.into_iter().nth(index).and_then(|(_, value)| value)),
+        Err(_) if visit.text("part") == "key" => ("key", key),
+        Err(_) => ("value", value),
+    };
     let name = format!("{}-{}-{}.{part}", visit.text("name"), visit.text("partition"), visit.text("offset"));
     let response = Response::new(200, "application/octet-stream", payload.unwrap_or_default());
     Ok(response.with_header("content-disposition", attachment(&name)))

@@ -1,6 +1,6 @@
 //! The records of a topic: a page of them, the live tail, and the export.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::future::join;
@@ -27,6 +27,8 @@ use crate::{
 /// Maximum partitions in one search, because a link must hold the position in each of them.
 const PARTITIONS_MAX: usize = 500;
 const EXPORT_CHUNK_BYTES: usize = 2 << 20;
+/// How long an export waits for a new leader.
+const EXPORT_PATIENCE: Duration = Duration::from_mins(1);
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
 /// A search for records, parsed from the parameters of a request.
@@ -93,12 +95,19 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
         Err(problem) => return controls(visit, Some(&problem)),
     };
     let ranges = visit.fields.get("rest").map_or_else(|| query.ranges.clone(), |rest| query.within(rest));
-    let Found { rows, left, mut failures } = search(visit.pool(), topic, ranges, query.order, &query.filter).await;
+    let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
+    let read_before = visit.text("read").parse().unwrap_or(0).max(0);
+    let all = offsets(&ranges).saturating_add(read_before);
+    let Found { rows, mut left, mut failures } = search(visit.pool(), topic, ranges, query.order, &query.filter).await;
+    let searched = all - offsets(&left);
+
+    // The next page tries the partitions without a leader again.
+    let rest = visit.fields.get("rest").map(read_ranges);
+    let unread = |index| rest.as_ref().map_or(Some(0..i64::MAX), |rest| rest.get(index).cloned());
+    left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
     failures.append(&mut query.failures);
 
-    let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
-    let (all, searched) = (offsets(&query.ranges), offsets(&query.ranges) - offsets(&left));
-    let other = |route: &str| visit.link_with(&[("rest", "")]).replacen("./topic", route, 1);
+    let other = |route: &str| visit.link_with(&[("rest", ""), ("read", "")]).replacen("./topic", route, 1);
     let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
     let none = match failures.values().next() {
         Some(error) => view::failure(error),
@@ -133,7 +142,7 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
             @if rows.is_empty() { (none) }
             nav.pager {
                 @if !left.is_empty() {
-                    a.button.small href=(visit.link_with(&[("rest", &write_ranges(&left))])) data-more { "More" }
+                    a.button.small href=(visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string())])) data-more { "More" }
                 }
             }
         }
@@ -152,7 +161,7 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
     let rows = html! {
         .rows data-rest=(write_ranges(&rest)) {
             @for it in &found.rows { (row(&topic, it)) }
-            @if !found.left.is_empty() {
+            @if found.left.keys().any(|index| !found.failures.contains_key(index)) {
                 p.gap { "Records arrive faster than they are shown. Some are left out here." }
             }
         }
@@ -167,7 +176,13 @@ pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
     // Read once before streaming, so that a denial appears as an error page instead of a broken download.
     let mut probe = Reader::new(&topic, query.ranges.clone());
     probe.step(visit.pool(), |_| Flow::Pause).await;
-    if let Some((_, error)) = probe.failures.pop_first().or_else(|| query.failures.pop_first()) {
+    if let Some(error) = probe
+        .failures
+        .into_values()
+        .map(|(_, error)| error)
+        .chain(std::mem::take(&mut query.failures).into_values())
+        .next()
+    {
         return Err(error);
     }
     let turn = EXPORTS.try_acquire().map_err(|_| invalid(("", "Too many exports are running.".to_owned())))?;
@@ -180,10 +195,11 @@ pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
 
 async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: Chunks, _turn: SemaphorePermit<'_>) {
     let mut reader = Reader::new(&topic, query.ranges);
+    reader.patience = EXPORT_PATIENCE;
     while !reader.is_done() {
         let mut lines = String::new();
         let take = |entry: &Entry<'_>| {
-            if entry.marker.is_none() && query.filter.accepts(entry) {
+            if (entry.marker.is_none() || entry.is_unreadable()) && query.filter.accepts(entry) {
                 write_line(&mut lines, entry);
             }
             if lines.len() < EXPORT_CHUNK_BYTES { Flow::Continue } else { Flow::Pause }
@@ -199,7 +215,7 @@ async fn write_lines(account: Rc<Account>, topic: Topic, query: Query, chunks: C
     }
 }
 
-fn write_line(lines: &mut String, Entry { partition, record, is_transactional, .. }: &Entry<'_>) {
+fn write_line(lines: &mut String, Entry { partition, record, marker, outcome }: &Entry<'_>) {
     let field = |name: &str, bytes: Option<&[u8]>| match bytes.map(|bytes| plain_text(bytes).ok_or(bytes)) {
         None => format!(r#""{name}":null"#),
         Some(Ok(text)) => format!(r#""{name}":{}"#, Value::from(text)),
@@ -207,8 +223,11 @@ fn write_line(lines: &mut String, Entry { partition, record, is_transactional, .
     };
     let (offset, timestamp) = (record.offset, record.timestamp);
     let place = format!(r#"{{"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#);
-    let kind = if *is_transactional { r#""transactional":true,"# } else { "" };
-    lines.extend([&place, kind, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
+    if let Some(reason) = marker {
+        return lines.extend([&*place, r#""unread":""#, reason, "\"}\n"]);
+    }
+    let kind = outcome.map(|outcome| format!(r#""transactional":true,"outcome":"{outcome}","#)).unwrap_or_default();
+    lines.extend([&*place, &kind, &field("key", record.key), ",", &field("value", record.value), r#","headers":["#]);
     for (index, header) in record.headers().enumerate() {
         let start = if index == 0 { "{" } else { ",{" };
         lines.extend([start, &field("key", Some(header.key)), ",", &field("value", header.value), "}"]);
@@ -272,7 +291,7 @@ fn row(topic: &Topic, row: &Row) -> Markup {
                     span {} span { (badge("plain", marker)) }
                 } @else {
                     code { (shown(&row.key)) }
-                    code { @if row.is_transactional { (badge("plain", "transactional")) " " } (shown(&row.value)) }
+                    code { @if let Some(outcome) = row.outcome { (badge(if outcome == "aborted" { "warn" } else { "plain" }, outcome)) " " } (shown(&row.value)) }
                 }
             }
             .detail { a href=(record) { "Open the record" } }

@@ -24,8 +24,12 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         "quotas" => (quotas(visit).await, "Set quota", "./set-quota"),
         _ => (users(visit).await, "Create user", "./set-user"),
     };
+    let actions = html! { @if list.is_ok() {
+        @if visit.text("tab") == "acls" { (action(visit, "", "Allow a client", "./grant")) " " }
+        (action(visit, "primary", label, form))
+    } };
     let content = html! {
-        (heading(None, "Security", html! { @if list.is_ok() { (action(visit, "primary", label, form)) } }))
+        (heading(None, "Security", actions))
         (view::tabs(visit, "./security", &[("", "Users"), ("acls", "ACLs"), ("quotas", "Quotas")]))
         (view::filter(visit, "Filter", html! {}))
         (view::card("", list.unwrap_or_else(|error| view::failure(&error))))

@@ -78,8 +78,7 @@ pub(super) async fn delete_user(visit: &Visit<'_>) -> Outcome {
 
 pub(super) async fn create_acl(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Create an ACL", ACLS);
-    let principal = form.required("principal", "Principal", "User:");
-    form.require("principal", principal.split_once(':').is_some_and(|it| !it.1.is_empty()), "Write it as User:name.");
+    let principal = principal_field(&mut form);
     let permission =
         pick(&mut form, "permission", "Permission", &[Permission::Allow, Permission::Deny], Permission::name);
     let operations = [&AclOperation::ALL[3..], &[AclOperation::All]].concat();
@@ -94,19 +93,77 @@ pub(super) async fn create_acl(visit: &Visit<'_>) -> Outcome {
     form.require("resource", !name.is_empty(), "Enter a name.");
     let pattern_type = pick(&mut form, "pattern", "Pattern", &PatternType::ALL[3..], PatternType::name);
     let host = form.required("host", "Host", "*");
-    form.hint("Any other host than * locks the principal out of the built-in console.");
+    form.hint("Any other host than * locks the principal out of the built-in console, unless it is a super user.");
 
     let (principal, resource_name, host) = (principal.into(), name.into(), host.into());
     let acl = Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission };
     acl_command(&mut form, "--add", &acl);
     if form.is_ready() {
-        let create = async |client: &mut _| security::create_acl(client, &acl).await;
+        let create = async |client: &mut _| security::create_acls(client, std::slice::from_ref(&acl)).await;
         match visit.change(&format!("create the ACL {}", sentence(&acl)), create).await {
             Ok(()) => return Ok(form.done(ACLS)),
             Err(error) => form.refuse("", &error),
         }
     }
     Ok(form.show("Create"))
+}
+
+/// Creates the ACLs of `kafka-acls.sh --producer` or `--consumer`.
+pub(super) async fn grant(visit: &Visit<'_>) -> Outcome {
+    use AclOperation::{Create, Describe, Read, Write};
+    let mut form = Form::new(visit, "Allow a client", ACLS);
+    let principal = principal_field(&mut form);
+    let role = form.choice("role", "It is", [("--consumer", "A consumer"), ("--producer", "A producer")]);
+    let topic = form.required("topic", "Topic", "");
+    let own = form.line("own", "Group or transactional id", "").trim().to_owned();
+    form.hint("Empty for a producer without transactions.");
+    form.require("own", role == "--producer" || !own.is_empty(), "Enter the consumer's group.");
+    let pattern_type = pick(&mut form, "pattern", "Pattern", &PatternType::ALL[3..], PatternType::name);
+
+    let (on_topic, (option, own_type, on_own)): (&[_], (_, _, &[_])) = if role == "--producer" {
+        (&[Write, Describe, Create], ("--transactional-id", ResourceType::TransactionalId, &[Write, Describe]))
+    } else {
+        (&[Read, Describe], ("--group", ResourceType::Group, &[Read]))
+    };
+    let (mut arguments, mut acls) = (vec!["--add", "--allow-principal", &principal, &role], Vec::new());
+    for (option, resource_type, name, operations) in
+        [("--topic", ResourceType::Topic, &topic, on_topic), (option, own_type, &own, on_own)]
+    {
+        if !name.is_empty() {
+            arguments.extend([option, name]);
+            acls.extend(operations.iter().map(|&operation| {
+                let (resource_name, principal, host) = (name.as_str().into(), principal.as_str().into(), "*".into());
+                Acl {
+                    resource_type,
+                    resource_name,
+                    pattern_type,
+                    principal,
+                    host,
+                    operation,
+                    permission: Permission::Allow,
+                }
+            }));
+        }
+    }
+    arguments.extend(["--resource-pattern-type", pattern_type.name()]);
+    form.command("acls", &arguments);
+    let sentences: Vec<String> = acls.iter().map(sentence).collect();
+    form.effect(html! { @for it in &sentences { p { (Text(it)) } } });
+
+    if form.is_ready() {
+        let create = async |client: &mut _| security::create_acls(client, &acls).await;
+        match visit.change(&format!("create the ACLs {}", sentences.join("; ")), create).await {
+            Ok(()) => return Ok(form.done(ACLS)),
+            Err(error) => form.refuse("", &error),
+        }
+    }
+    Ok(form.show("Allow"))
+}
+
+fn principal_field(form: &mut Form<'_>) -> String {
+    let principal = form.required("principal", "Principal", "User:");
+    form.require("principal", principal.split_once(':').is_some_and(|it| !it.1.is_empty()), "Write it as User:name.");
+    principal
 }
 
 pub(super) async fn delete_acl(visit: &Visit<'_>) -> Outcome {

@@ -1,14 +1,14 @@
-//! One topic: its records, partitions and configs.
+//! One topic: its records, partitions, groups and configs.
 
 use futures_util::future::join4;
 use maud::{Markup, html};
 use milena_client::timestamp;
 
-use super::{Outcome, configs, live, records, still, topics};
+use super::{Outcome, configs, groups, live, records, still, topics};
 use crate::{
     kafka::{
-        self,
         cluster::{self, Layout, Topic},
+        configs::Owner,
     },
     view::{
         self, action, badge,
@@ -30,15 +30,13 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
     };
     let top = html! {
         (heading(Some(("./topics", "Topics")), html! { (Text(name)) " " (topics::health(&topic)) }, actions))
-        (view::tabs(visit, &to("topic"), &[("", "Records"), ("partitions", "Partitions"), ("configs", "Configs")]))
+        (view::tabs(visit, &to("topic"), &[("", "Records"), ("partitions", "Partitions"), ("groups", "Groups"), ("configs", "Configs")]))
     };
 
     Ok(match visit.text("tab") {
         "partitions" => live(visit, name, html! { (top) (Box::pin(partitions(visit, &layout, &topic)).await) }),
-        "configs" => {
-            let configs = kafka::configs::of_topic(visit.pool(), name).await;
-            live(visit, name, html! { (top) (configs::list(visit, configs, Some(name))) })
-        }
+        "groups" => live(visit, name, html! { (top) (Box::pin(groups::table(visit, Some(name))).await?) }),
+        "configs" => live(visit, name, html! { (top) (configs::list(visit, Owner::Topic(name)).await) }),
         _ => still(visit, name, html! { (top) (Box::pin(records::list(visit, &topic)).await) }),
     })
 }

@@ -1,4 +1,4 @@
-//! Creates, configures, grows, empties and deletes topics.
+//! Creates, grows, empties and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::timestamp;
 
-use super::{Outcome, configs};
+use super::Outcome;
 use crate::{
     form::Form,
     kafka::{
-        self,
         cluster::{Layout, Topic},
         topics,
     },
@@ -18,13 +17,11 @@ use crate::{
         self,
         text::{Text, count, counted},
     },
-    visit::{Visit, link, missing},
+    visit::{Visit, link},
 };
 
 const PARTITIONS_MAX: i64 = 100_000;
 const CONFIGS_MAX: usize = 100;
-/// Changing one of these configs can delete records.
-const RETENTION_KEYS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
 pub(super) async fn create(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, "Create a topic", "./topics");
@@ -62,42 +59,6 @@ pub(super) async fn create(visit: &Visit<'_>) -> Outcome {
     Ok(form.show("Create"))
 }
 
-pub(super) async fn configure(visit: &Visit<'_>) -> Outcome {
-    let (name, key) = (visit.text("name"), visit.text("key"));
-    let config = kafka::configs::of_topic(visit.pool(), name).await?.into_iter().find(|config| *config.name == *key);
-    let config = config.ok_or_else(|| missing("Topics have no such config."))?;
-    let back = link("topic", &[("name", name), ("tab", "configs")]);
-
-    let mut form = Form::new(visit, format!("Change {key} of {name}"), &back);
-    let value = form.line("value", "Value", config.value.as_deref().unwrap_or_default());
-    let is_set = form.choice("change", "Change", [("set", "Set this value"), ("remove", "Use the default")]) == "set";
-    let value = is_set.then(|| value.trim());
-    let can_delete = RETENTION_KEYS.contains(&key);
-    form.effect(html! {
-        p { "Now: " (configs::value(&config)) }
-        p.faint { (configs::documentation(&config)) }
-        @if can_delete { p.notice.bad { "The broker deletes for good the records that the new value does not keep." } }
-    });
-    if can_delete {
-        form.confirm(name);
-    }
-    let (option, entry) = match value {
-        Some(list) if list.contains(',') => ("--add-config", format!("{key}=[{list}]")),
-        Some(value) => ("--add-config", format!("{key}={value}")),
-        None => ("--delete-config", key.to_owned()),
-    };
-    form.command("configs", &["--alter", "--topic", name, option, &entry]);
-
-    if form.is_ready() {
-        let alter = async |client: &mut _| kafka::configs::alter(client, name, key, value).await;
-        match visit.change(&format!("change config {key} of topic {name}"), alter).await {
-            Ok(()) => return Ok(form.done(&back)),
-            Err(error) => form.refuse("value", &error),
-        }
-    }
-    Ok(form.show("Save"))
-}
-
 pub(super) async fn add_partitions(visit: &Visit<'_>) -> Outcome {
     let name = visit.text("name");
     let now = Layout::of_topic(visit.pool(), name).await?.1.partitions.len() as i64;
@@ -112,7 +73,7 @@ pub(super) async fn add_partitions(visit: &Visit<'_>) -> Outcome {
             "Partitions cannot be removed, and most keys will go to another partition than before." }
     });
     form.confirm(name);
-    form.command("topics", &["--alter", "--topic", name, "--partitions", &total.to_string()]);
+    form.command("topics", &["--alter", "--topic", &as_pattern(name), "--partitions", &total.to_string()]);
 
     if form.is_ready() {
         let add = async |client: &mut _| topics::add_partitions(client, name, total as i32).await;
@@ -189,8 +150,7 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     });
     form.depends_on(topic.id);
     form.confirm(name);
-    // The tool takes a regular expression.
-    form.command("topics", &["--delete", "--topic", &name.replace('.', r"\.")]);
+    form.command("topics", &["--delete", "--topic", &as_pattern(name)]);
 
     if form.is_ready() {
         match visit.change(&format!("delete topic {name}"), async |client| topics::delete(client, name).await).await {
@@ -204,6 +164,11 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
 /// Adds an optional field for a partition of the topic, and returns its value.
 pub(super) fn partition_field(form: &mut Form<'_>, topic: &Topic) -> Option<i32> {
     form.number("partition", "Partition", 0..=topic.partitions.len() as i64 - 1, "").map(|index| index as i32)
+}
+
+/// `milena topics` takes a regular expression.
+fn as_pattern(name: &str) -> String {
+    name.replace('.', r"\.")
 }
 
 async fn bounds(visit: &Visit<'_>, topic: &Topic) -> (BTreeMap<i32, i64>, BTreeMap<i32, i64>) {

@@ -22,7 +22,7 @@ const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
 ];
 
 /// The message after each action. A link names only the action, so it cannot inject its own text.
-const REPORTS: [(&str, &str); 16] = [
+const REPORTS: [(&str, &str); 20] = [
     ("create-topic", "The topic was created."),
     ("configure-topic", "The config was changed."),
     ("add-partitions", "The partitions were added."),
@@ -38,7 +38,11 @@ const REPORTS: [(&str, &str); 16] = [
     ("delete-acl", "The ACL was deleted."),
     ("set-quota", "The quota was set."),
     ("delete-quota", "The quota was deleted."),
+    ("grant", "The ACLs were created."),
+    ("configure-broker", "The config was changed."),
     ("rebalance", "The rebalance has begun."),
+    ("decommission", "The decommission has begun."),
+    ("cancel-moves", "The moves were cancelled."),
 ];
 
 /// Renders a page that the script refreshes.
@@ -70,7 +74,10 @@ pub(crate) fn heading(above: Option<(&str, &str)>, title: impl Render, actions: 
 }
 
 fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
-    let report = REPORTS.iter().find(|(action, _)| *action == visit.text("done"));
+    // A record's partition and offset follow the action, as in `produce.3.17`.
+    let mut done = visit.text("done").split('.');
+    let report = done.next().and_then(|done| REPORTS.iter().find(|(action, _)| *action == done));
+    let place: Vec<i64> = done.take(2).filter_map(|number| number.parse().ok()).collect();
     let body = html! {
         aside {
             a.brand href="./" { img src="icon.svg" alt=""; "Milena" }
@@ -95,7 +102,10 @@ fn page(visit: &Visit<'_>, title: &str, main: Markup) -> Markup {
             }
         }
         (main)
-        @if let Some((_, report)) = report { p.toast role="status" { (report) } }
+        @if let Some((_, report)) = report { p.toast role="status" {
+            (report)
+            @if let [partition, offset] = place[..] { " It has offset " (offset) " in partition " (partition) "." }
+        } }
         p.toast.stale role="alert" hidden { "The console does not answer. This page is out of date." }
         dialog {}
     };

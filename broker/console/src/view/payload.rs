@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::text::{Lines, bytes};
 
 const PREVIEW_BYTES_MAX: usize = 64 * 1024;
-const SNIPPET_BYTES_MAX: usize = 200;
+pub(crate) const SNIPPET_BYTES_MAX: usize = 200;
 /// Maximum indentation depth of JSON.
 const INDENT_MAX: usize = 16;
 

@@ -3,11 +3,12 @@
 use std::process::Stdio;
 
 use milena_console::start;
-use milena_test_nodes::{Nodes, until};
+use milena_test_nodes::{Nodes, Voters, until};
 
 use crate::{
     browser::Browser,
-    setup::{PASSWORD, Running, Secured, consume, kcat, keys, produce, until_output},
+    http::Http,
+    setup::{PASSWORD, Running, Secured, consume, kcat, keys, open_console, produce, until_output},
 };
 
 /// HTML that pages must escape. It has no spaces, so that it is one word in a command.
@@ -33,16 +34,52 @@ fn every_action_works_in_a_browser() {
     groups(nodes, browser);
     deletions(nodes, browser);
     security(nodes, browser);
-    rebalance(nodes, browser);
+    brokers(nodes, browser, console.url());
 
     browser.follow("button", "Log out");
     browser.wait_for_text("button", "Log in");
     assert_eq!(browser.complaints, Vec::<serde_json::Value>::new());
 }
 
+#[test]
+#[ignore = "needs MILENA_BIN and chromium"]
+fn a_slow_decommission_keeps_other_sessions_out_and_can_be_cancelled() {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    nodes.add_broker();
+    nodes.start_all();
+    nodes.run("topics --create --topic t --replica-assignment 2,2");
+    produce(&nodes, "-t t -p 0", format!("k:{}\n", "x".repeat(100_000)).repeat(200).as_bytes());
+    let console = open_console(&nodes, &keys());
+    let browser = &mut Browser::start(nodes.dir());
+    browser.open(&format!("{}brokers", console.url()));
+
+    let fields = [("node", "2"), ("keep_free", "0"), ("confirm", "decommission")];
+    act(browser, "Decommission", &[&fields[..], &[("throttle", "1000")]].concat());
+    browser.wait_for_text("main td", "t-0");
+    Http::to(&console).act("rebalance", &[("confirm", "rebalance")]).expect(422, "");
+    Http::to(&console).act("decommission", &fields).expect(422, "moving replicas already");
+
+    act(browser, "Cancel moves", &[("confirm", "cancel")]);
+    until_output(&nodes, "reassign-partitions --list", "No partition reassignments", true);
+    until_output(&nodes, "topics --describe --topic t", "Partition: 0\tLeader: 2\tReplicas: 2\t", true);
+    until_output(&nodes, "configs --describe --entity-type brokers", "throttled", false);
+
+    // The form's command stops the console's job, too.
+    act(browser, "Decommission", &[&fields[..], &[("throttle", "1000")]].concat());
+    browser.wait_for_text("main td", "t-0");
+    nodes.run("rebalance --cancel --yes");
+    browser.wait_for_text("main", "was cancelled");
+    until_output(&nodes, "reassign-partitions --list", "No partition reassignments", true);
+
+    act(browser, "Decommission", &fields);
+    browser.wait_for_text("main", "The decommission has finished");
+    until_output(&nodes, "topics --describe --topic t", "Replicas: 2", false);
+    assert_eq!(consume(&nodes, "t").lines().count(), 200);
+}
+
 /// Opens the dialog of an action, and fills its fields.
 #[track_caller]
-fn begin(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
+pub(crate) fn begin(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
     browser.click("[data-dialog]", action);
     for (name, value) in fields {
         browser.fill(&format!("dialog [name={name}]"), value);
@@ -51,14 +88,14 @@ fn begin(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
 }
 
 #[track_caller]
-fn finish(browser: &mut Browser) {
+pub(crate) fn finish(browser: &mut Browser) {
     browser.wait(PREVIEW_IS_CURRENT);
     browser.follow("dialog .primary", "");
     browser.wait_for_text(".toast", "The ");
 }
 
 #[track_caller]
-fn act(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
+pub(crate) fn act(browser: &mut Browser, action: &str, fields: &[(&str, &str)]) {
     begin(browser, action, fields);
     finish(browser);
 }
@@ -154,6 +191,16 @@ fn groups(nodes: &Nodes, browser: &mut Browser) {
     browser.follow("td a", "readers");
     browser.wait_for_text(".figure", "Lag61");
 
+    nodes.run("consumer-groups --reset-offsets --group a-quick-one --topic retry --to-latest --execute");
+    browser.follow("aside a", "Topics");
+    browser.follow("td a", "retry");
+    browser.follow(".tabs a", "Groups");
+    let names = "[...document.querySelectorAll('td a.name')].map(it => it.textContent).join()";
+    browser.wait(&format!("{names} == 'a-quick-one,readers'"));
+    browser.fill("main [name=sort]", "lag");
+    browser.wait(&format!("{names} == 'readers,a-quick-one'"));
+    browser.follow("td a", "readers");
+
     begin(browser, "Reset offsets", &[("target", "--shift-by"), ("at", "42"), ("confirm", "readers")]);
     browser.wait_for_text("dialog td b", "42");
     finish(browser);
@@ -191,6 +238,10 @@ fn security(nodes: &Nodes, browser: &mut Browser) {
     act(browser, "Delete", &[("confirm", "User:carol")]);
     until_output(nodes, "acls --list", "carol", false);
 
+    act(browser, "Allow a client", &[("principal", "User:dave"), ("topic", "orders"), ("own", "billing")]);
+    until_output(nodes, "acls --list --group billing", "principal=User:dave, host=*, operation=READ", true);
+    until_output(nodes, "acls --list --topic orders", "principal=User:dave, host=*, operation=READ", true);
+
     browser.follow(".tabs a", "Quotas");
     act(browser, "Set quota", &[("user", "<default>"), ("key", "producer_byte_rate"), ("limit", "5000000")]);
     until_output(nodes, users, "default user-principal are producer_byte_rate=5000000", true);
@@ -198,7 +249,7 @@ fn security(nodes: &Nodes, browser: &mut Browser) {
     until_output(nodes, users, "producer_byte_rate", false);
 }
 
-fn rebalance(nodes: &Nodes, browser: &mut Browser) {
+fn brokers(nodes: &Nodes, browser: &mut Browser, url: &str) {
     nodes.run("topics --create --topic lopsided --replica-assignment 1,1,1,1");
     until("the topic is known", || nodes.try_run("topics --describe --topic lopsided").code.filter(|code| *code == 0));
     browser.follow("aside a", "Brokers");
@@ -211,4 +262,8 @@ fn rebalance(nodes: &Nodes, browser: &mut Browser) {
     finish(browser);
     until_output(nodes, "topics --describe --topic lopsided", "Replicas: 2\t", true);
     browser.wait_for_text("main", "The rebalance has finished");
+
+    browser.open(&format!("{url}broker?id=2&tab=configs&q=log.cleaner.backoff.ms"));
+    act(browser, "Edit", &[("value", "12345"), ("confirm", "2")]);
+    until_output(nodes, "configs --describe --broker 2", "log.cleaner.backoff.ms=12345", true);
 }

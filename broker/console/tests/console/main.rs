@@ -7,7 +7,9 @@
 
 mod browser;
 mod clicks;
+mod commands;
 mod groups;
+mod hard_logs;
 mod http;
 mod reading;
 mod safety;

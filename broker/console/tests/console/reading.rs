@@ -105,6 +105,7 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     fill(&nodes);
     nodes.run("topics --create --topic t --replica-assignment 1,3 --config min.insync.replicas=1");
     produce(&nodes, "-t t -p 0", b"a:survivor");
+    produce(&nodes, "-t t -p 1", b"b:returned");
     let console = open_console(&nodes, &keys());
     let http = Http::to(&console);
     until("the record is there", || http.get("topic?name=t").body.contains("survivor").then_some(()));
@@ -117,11 +118,19 @@ fn a_dead_broker_blanks_only_its_own_cells() {
     for (view, text) in [("topics?all=1&kind=unwell", "1 offline"), ("brokers?all=1", ">down<")] {
         until(text, || http.get(view).body.contains(text).then_some(()));
     }
+    let more =
+        http.get("topic?name=t").between("<nav class=\"pager\"><a class=\"button small\" href=\"", "\"").remove(0);
     http.get("export?name=t").expect(502, "No leader");
     for view in views().iter().filter(|view| !view.starts_with("rebalance")) {
         assert!(http.get(view).status < 500, "{view}");
     }
 
+    // "More" has not forgotten the partition that the first page could not read.
+    nodes.start(3);
+    until("the next page has its record", || http.get(&more).body.contains("returned").then_some(()));
+    http.get(&more).expect(200, "2 of 2 offsets read");
+
+    nodes.kill(3);
     nodes.kill(1);
     nodes.kill(2);
     http.get("topics").expect(502, "The cluster does not answer");

@@ -20,40 +20,10 @@ use milena_tls::Tls;
 use crate::{
     http::Http,
     setup::{
-        PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console, produce, routes, state, views,
+        CHANGES, PARAMETERS, PASSWORD, Secured, cluster, consume, fill, kcat, keys, open_console, produce, routes,
+        state, views,
     },
 };
-
-/// Valid form fields for every action except the rebalance.
-const CHANGES: [(&str, &[(&str, &str)]); 15] = [
-    ("create-topic", &[("topic", "new")]),
-    ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
-    ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
-    ("produce", &[("value", "secret-record")]),
-    ("send-again", &[("target", "orders")]),
-    ("reset-offsets", &[("target", "--to-latest"), ("confirm", "readers")]),
-    ("delete-group", &[("confirm", "readers")]),
-    ("delete-records", &[("confirm", "orders")]),
-    ("delete-topic", &[("confirm", "orders")]),
-    ("set-user", &[("user", "dave"), ("password", "daves-password")]),
-    ("delete-user", &[("confirm", "carol")]),
-    ("create-acl", &[("principal", "User:dave"), ("resource", "x")]),
-    (
-        "delete-acl",
-        &[
-            ("principal", "User:dave"),
-            ("permission", "ALLOW"),
-            ("operation", "READ"),
-            ("type", "TOPIC"),
-            ("resource", "x"),
-            ("pattern", "LITERAL"),
-            ("host", "*"),
-            ("confirm", "User:dave"),
-        ],
-    ),
-    ("set-quota", &[("key", "consumer_byte_rate"), ("limit", "5")]),
-    ("delete-quota", &[("key", "producer_byte_rate"), ("confirm", "producer_byte_rate")]),
-];
 
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -72,7 +42,7 @@ impl Write for Log {
 /// Tries every action, and expects one of these statuses.
 #[track_caller]
 fn try_all(http: &Http, statuses: &[u16]) {
-    assert_eq!(CHANGES.len() + 1, routes("ACTIONS").len());
+    assert_eq!(CHANGES.len() + 2, routes("ACTIONS").len());
     for (route, fields) in CHANGES {
         let answer = http.act(&format!("{route}?{PARAMETERS}"), fields);
         assert!(statuses.contains(&answer.status), "{route}: {answer:?}");
@@ -121,7 +91,7 @@ fn only_a_user_with_a_login_and_acls_reads_or_changes_anything() {
     try_all(&nobody, &[403, 404]);
     for origin in ["", "null", "http://other.test", "http://127.0.0.1:1", "http://127.0.0.1"] {
         try_all(&admin.with("origin", origin), &[403]);
-        for route in ["login", "logout", "rebalance"] {
+        for route in ["login", "logout", "rebalance", "decommission"] {
             admin.with("origin", origin).post(route, &[("user", "admin"), ("password", PASSWORD)]).expect(403, "page");
         }
     }
@@ -155,7 +125,7 @@ fn a_session_ends_with_its_password_a_host_acl_or_a_logout() {
 
     let login = http.post("login", &[("user", "admin"), ("password", PASSWORD), ("next", "//other.test/")]);
     let (id, attributes) = login.header("set-cookie").split_once('=').unwrap().1.split_once("; ").unwrap();
-    assert_eq!((id.len(), attributes, login.header("location")), (43, "Path=/; HttpOnly; SameSite=Strict", "./"));
+    assert_eq!((id.len(), attributes, login.header("location")), (43, "Path=/; HttpOnly; SameSite=Lax", "./"));
     let admin = http.after(&login);
 
     assert!(http.post("login", &[("next", &"\"".repeat(80_000))]).body.len() < 20_000);
@@ -203,8 +173,12 @@ fn the_built_in_console_of_a_secured_node_needs_a_login_and_refuses_host_acls() 
     http.log_in("nobody", PASSWORD).expect(403, "ACL with a host");
     admin.get("topics").expect(200, "");
 
+    // No ACL applies to a super user.
+    nodes.run("acls --remove --force --topic t");
+    let nobody = until("the ACL is gone", || Some(http.log_in("nobody", PASSWORD)).filter(|it| it.status == 303));
     nodes.run("acls --add --deny-principal User:* --deny-host 192.0.2.1 --operation Read --topic t");
-    until("the ACL for all users applies", || (admin.get("topics").status == 403).then_some(()));
+    until("the ACL for all users applies", || (http.after(&nobody).get("topics").status == 403).then_some(()));
+    admin.get("topics").expect(200, "");
 }
 
 #[test]
@@ -219,7 +193,7 @@ fn beyond_loopback_a_login_needs_https_or_a_proxy() {
     Http::to(&console).log_in("admin", PASSWORD).expect(403, "page");
     let proxy = Http::to(&console).with("host", "proxy.test").with("origin", "https://proxy.test");
     let login = proxy.post("kafka/login", &[("user", "admin"), ("password", PASSWORD), ("next", "topics?q=a")]);
-    assert!(login.header("set-cookie").ends_with("; Path=/kafka/; HttpOnly; SameSite=Strict; Secure"));
+    assert!(login.header("set-cookie").ends_with("; Path=/kafka/; HttpOnly; SameSite=Lax; Secure"));
     assert_eq!((login.header("location"), proxy.get("kafka").header("location")), ("./topics?q=a", "/kafka/"));
     for path in ["kafka/topics", "topics"] {
         let page = proxy.after(&login).get(path);
@@ -411,6 +385,21 @@ fn large_and_dense_records_cost_little() {
     }
 
     produce(17 << 20);
-    http.get("record?name=large&partition=0&offset=1").expect(400, "not available");
-    http.get("topic?name=large").expect(200, "cannot be read");
+    http.get("record?name=large&partition=0&offset=1").expect(400, "larger than 16 MiB");
+    assert_eq!(http.get("topic?name=large").body.matches('~').count(), 200);
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_login_during_an_outage_does_not_count_as_failed() {
+    let mut secured = Secured::start(1);
+    let console = start(&keys(), None, secured.cluster()).unwrap();
+    let http = Http::to(&console);
+
+    secured.nodes.kill(1);
+    for _ in 0..12 {
+        http.log_in("admin", PASSWORD).expect(502, "");
+    }
+    secured.nodes.start(1);
+    http.log_in("admin", PASSWORD).expect(303, "");
 }

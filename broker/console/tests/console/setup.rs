@@ -68,6 +68,40 @@ pub(crate) fn fill(nodes: &Nodes) {
 /// Query parameters that give every route something to show or to change.
 pub(crate) const PARAMETERS: &str = "name=orders&id=readers&partition=0&offset=0&user=carol&rest=0.0.9&all=1";
 
+/// Valid form fields for every action except the rebalance and the decommission, with [`PARAMETERS`].
+pub(crate) const CHANGES: [(&str, &[(&str, &str)]); 18] = [
+    ("create-topic", &[("topic", "new")]),
+    ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
+    ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
+    ("produce", &[("value", "secret-record"), ("partition", "")]),
+    ("send-again", &[("target", "orders")]),
+    ("reset-offsets", &[("target", "--to-latest"), ("confirm", "readers")]),
+    ("delete-group", &[("confirm", "readers")]),
+    ("delete-records", &[("confirm", "orders")]),
+    ("delete-topic", &[("confirm", "orders")]),
+    ("set-user", &[("user", "dave"), ("password", "daves-password")]),
+    ("delete-user", &[("confirm", "carol")]),
+    ("create-acl", &[("principal", "User:dave"), ("resource", "x")]),
+    (
+        "delete-acl",
+        &[
+            ("principal", "User:dave"),
+            ("permission", "ALLOW"),
+            ("operation", "READ"),
+            ("type", "TOPIC"),
+            ("resource", "x"),
+            ("pattern", "LITERAL"),
+            ("host", "*"),
+            ("confirm", "User:dave"),
+        ],
+    ),
+    ("set-quota", &[("key", "consumer_byte_rate"), ("limit", "5")]),
+    ("delete-quota", &[("key", "producer_byte_rate"), ("confirm", "producer_byte_rate")]),
+    ("grant", &[("principal", "User:erin"), ("topic", "orders"), ("own", "readers")]),
+    ("configure-broker", &[("node", "1"), ("key", "log.retention.ms"), ("value", "999999999"), ("confirm", "1")]),
+    ("cancel-moves", &[("confirm", "cancel")]),
+];
+
 /// Returns every route of the list `PAGES` or `ACTIONS` in the source.
 pub(crate) fn routes(list: &str) -> Vec<&'static str> {
     let source = include_str!("../../src/pages/mod.rs").split_once(&format!("const {list}")).unwrap().1;
@@ -78,9 +112,17 @@ pub(crate) fn routes(list: &str) -> Vec<&'static str> {
 
 /// Returns the links to every page, every tab, and the form of every action.
 pub(crate) fn views() -> Vec<String> {
-    let tabs = ["topic?tab=partitions", "topic?tab=configs", "broker?id=1", "broker?id=1&tab=configs"];
+    let tabs = [
+        "topic?tab=partitions",
+        "topic?tab=configs",
+        "topic?tab=groups",
+        "groups?sort=lag",
+        "broker?id=1",
+        "broker?id=1&tab=configs",
+    ];
     let more = ["clients?tab=refusals", "clients?tab=transactions", "security?tab=acls", "security?tab=quotas"];
-    let views = [routes("PAGES"), routes("ACTIONS"), tabs.into(), more.into()].concat();
+    let forms = ["configure-broker?node=1&key=log.retention.ms", "decommission?node=1"];
+    let views = [routes("PAGES"), routes("ACTIONS"), tabs.into(), more.into(), forms.into()].concat();
     views.iter().map(|view| format!("{view}{}{PARAMETERS}", if view.contains('?') { '&' } else { '?' })).collect()
 }
 
