@@ -31,6 +31,8 @@ pub struct Brokers {
     replicas: Arc<Replicas>,
     /// Connections that wait for their next request, by broker and its epoch: a broker that restarted is another one.
     idle: Mutex<BTreeMap<(i32, i64), Vec<PeerStream>>>,
+    /// Why the last connection of a fetcher failed, by the id of its leader.
+    pub(crate) unreachable_leaders: Mutex<BTreeMap<i32, String>>,
 }
 
 impl Brokers {
@@ -42,6 +44,7 @@ impl Brokers {
             connector,
             replicas: Arc::clone(replicas),
             idle: Mutex::default(),
+            unreachable_leaders: Mutex::default(),
         })
     }
 
@@ -94,6 +97,15 @@ impl Brokers {
             biased;
             opened = connector.open(&host, port) => opened,
             _ = changes.wait_for(has_gone) => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    /// Says where this broker looks for another one.
+    pub(crate) fn place_of(&self, broker: i32) -> String {
+        let listener = &self.listener;
+        match self.address(broker) {
+            Ok((_, host, port)) => format!("{listener}://{host}:{port}"),
+            Err(_) => format!("it is fenced, or has no listener {listener}"),
         }
     }
 

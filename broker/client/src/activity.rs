@@ -4,6 +4,8 @@
 //! version 1 and no body. The answer has header version 0, an error code of two bytes, and an [`Activity`] as JSON.
 //! A reader ignores fields that it does not know, and takes the default for those that are missing.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Client, Error, To, check};
@@ -37,6 +39,12 @@ pub struct Activity {
     pub tiering: Option<Tiering>,
     /// The log dirs in which records lie aside.
     pub aside: Vec<Aside>,
+    /// The log dirs whose disk does not answer.
+    pub hanging: Vec<String>,
+    /// Why this broker cannot connect to a leader that it follows, by the leader's id.
+    pub unreachable_leaders: BTreeMap<i32, String>,
+    /// The listeners on which a user has a password that everybody knows. Only a client with ALTER on the cluster learns them.
+    pub default_passwords: Vec<String>,
 }
 
 /// What lies aside in a log dir.

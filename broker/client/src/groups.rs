@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
-        ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest,
-        ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+        ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, ConsumerProtocolSubscription, DeleteGroupsRequest,
+        DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
         consumer_group_describe_response::Assignment,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -146,6 +146,8 @@ pub struct Member {
     pub client_id: String,
     /// Its address as the coordinator sees it.
     pub host: String,
+    /// The topics that a member of a consumer group has subscribed to by name.
+    pub topics: Vec<String>,
     /// The partitions that the member owns now.
     pub partitions: Vec<TopicPartition>,
     /// Its epoch and what it is to own; `None` with the classic protocol.
@@ -185,6 +187,7 @@ async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result
         instance_id: member.instance_id.as_ref().map(ToString::to_string),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
+        topics: member.subscribed_topic_names.iter().map(|name| name.to_string()).collect(),
         partitions: partitions(&member.assignment),
         target: Some((member.member_epoch, partitions(&member.target_assignment))),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
@@ -215,6 +218,7 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
         instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
+        topics: subscribed(member.member_metadata.clone()).unwrap_or_default(),
         partitions: assigned(member.member_assignment.clone()).unwrap_or_default(),
         ..Member::default()
     };
@@ -242,6 +246,11 @@ pub(crate) fn assigned(bytes: Bytes) -> Option<Vec<TopicPartition>> {
     let topics = assignment.assigned_partitions.iter();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.topic, *it)));
     Some(partitions.collect())
+}
+
+fn subscribed(bytes: Bytes) -> Option<Vec<String>> {
+    let subscription: ConsumerProtocolSubscription = embedded("ConsumerProtocolSubscription", bytes)?;
+    Some(subscription.topics.iter().map(ToString::to_string).collect())
 }
 
 /// Reads a subscription or an assignment of the classic protocol: a version, then the message of this name.

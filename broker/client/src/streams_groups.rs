@@ -54,6 +54,7 @@ impl StreamsGroup {
             names.collect::<Vec<_>>()
         };
         let member = |member: &DescribedMember| Member {
+            topics: Vec::new(),
             id: member.member_id.to_string(),
             instance_id: member.instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),

@@ -1,13 +1,17 @@
-//! Checks that the client has the ACLs that a producer or a consumer needs, for `--topic` and `--group`.
+//! Checks that the client has the ACLs that a producer, a consumer or an admin tool needs.
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{HeartbeatRequest, MetadataRequest, metadata_request::MetadataRequestTopic};
-use milena_client::{Client, Error, To, check, error::code, text, topic_name};
+use kafka_protocol::messages::{
+    DescribeClusterRequest, DescribeTransactionsRequest, HeartbeatRequest, MetadataRequest,
+    metadata_request::MetadataRequestTopic,
+};
+use milena_client::{Client, Error, Settings, To, check, error::code, text, topic_name};
 
 use crate::{
     CLIENT_ID,
-    errors::{GROUP_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED},
+    cluster::Application,
+    errors::{GROUP_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED, TRANSACTIONAL_ID_AUTHORIZATION_FAILED},
     kinds,
     report::{Observations, Report, tool, word},
 };
@@ -16,6 +20,8 @@ const INVALID_TOPIC: i16 = 17;
 /// Bits of the authorized operations (KIP-430).
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
+const DESCRIBE: i32 = 1 << 8;
+const DESCRIBE_CONFIGS: i32 = 1 << 10;
 /// The first version of Metadata with authorized operations.
 const OPERATIONS_VERSION: i16 = 8;
 
@@ -28,44 +34,76 @@ enum TopicAccess {
     Operations(i32),
 }
 
-/// Checks each topic and group. `principal` appears in the suggested commands.
-pub(crate) async fn examine(
-    client: &mut Client,
-    principal: &str,
-    topics: &[String],
-    groups: &[String],
-    report: &mut Report,
-) {
+/// Checks each topic, each group and the transactional id. Removes the groups that the client may not use.
+pub(crate) async fn examine(client: &mut Client, principal: &str, application: &mut Application, report: &mut Report) {
     let (mut seen, mut gaps) = (Observations::default(), Vec::new());
-    for topic in topics {
+    for topic in &application.topics {
         match topic_access(client, topic).await {
             Ok(access) => judge_topic(&mut seen, principal, topic, access),
             Err(error) => gaps.push(format!("topic {topic}: {error}")),
         }
     }
 
-    for group in groups {
-        match may_read_group(client, group).await {
-            Ok(true) => {}
+    for group in std::mem::take(&mut application.groups) {
+        match may_read_group(client, &group).await {
+            Ok(true) => application.groups.push(group),
             Ok(false) => {
-                let command = allow(principal, "Read", "group", group);
-                seen.add(&kinds::GROUP_DENIED, format!("Read on group {group} is denied"), [command]);
+                let commands = [allow(principal, "Read", "group", &group), matching("group", &group)];
+                seen.add(&kinds::GROUP_DENIED, format!("Read on group {group} is denied to {principal}"), commands);
             }
             Err(error) => gaps.push(format!("group {group}: {error}")),
+        }
+    }
+
+    if let Some(id) = application.text("transactional.id") {
+        match may_describe_transactions(client, id).await {
+            Ok(true) => {}
+            Ok(false) => {
+                let evidence = format!("Describe and Write on transactional id {id} are denied to {principal}");
+                seen.add(
+                    &kinds::TRANSACTIONAL_ID_DENIED,
+                    evidence,
+                    [allow(principal, "Write", "transactional-id", id)],
+                );
+            }
+            Err(error) => gaps.push(format!("transactional id {id}: {error}")),
         }
     }
     report.add("permissions", seen.findings(), gaps);
 }
 
+/// Checks the permissions that an admin tool, such as the doctor, needs on the cluster.
+pub(crate) async fn examine_cluster(client: &mut Client, principal: &str, report: &mut Report) {
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let allowed = client.ask(To::Any, |_| request).await.and_then(|answer| {
+        check(answer.error_code, answer.error_message.as_ref()).map(|()| answer.cluster_authorized_operations)
+    });
+
+    let findings = allowed.map(|allowed| {
+        let mut seen = Observations::default();
+        for (bit, operation) in [(DESCRIBE, "Describe"), (DESCRIBE_CONFIGS, "DescribeConfigs")] {
+            if allowed & bit == 0 {
+                let options = format!("--add --allow-principal {} --operation {operation} --cluster", word(principal));
+                let evidence = format!("{operation} on the cluster is denied to {principal}");
+                seen.add(&kinds::CLUSTER_DENIED, evidence, [tool("acls", options)]);
+            }
+        }
+        seen.findings()
+    });
+    report.add_outcome("permissions", findings);
+}
+
 /// Derives the client's principal from its properties. Returns `User:NAME` if they do not show it.
-pub(crate) fn principal(properties: &BTreeMap<String, String>) -> String {
-    let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
+pub(crate) fn principal(properties: &BTreeMap<String, String>, settings: &Settings) -> String {
     let user = || {
         let (_, rest) = properties.get("sasl.jaas.config")?.split_once(" username=\"")?;
-        Some(rest.split_once('"')?.0)
+        Some(rest.split_once('"')?.0.to_owned())
     };
-    let name = if protocol.eq_ignore_ascii_case("PLAINTEXT") { Some("ANONYMOUS") } else { user() };
-    format!("User:{}", name.unwrap_or("NAME"))
+    let subject = || settings.connector.tls.as_ref()?.configs().ok()?.subject();
+    match settings.connector.sasl {
+        Some(_) => format!("User:{}", user().as_deref().unwrap_or("NAME")),
+        None => format!("User:{}", subject().as_deref().unwrap_or("ANONYMOUS")),
+    }
 }
 
 async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Error> {
@@ -100,6 +138,13 @@ async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error>
     Ok(client.ask(To::Any, |_| request).await?.error_code != GROUP_AUTHORIZATION_FAILED)
 }
 
+/// Asks any broker, which checks authorization first. InitProducerId would fence the running producer.
+async fn may_describe_transactions(client: &mut Client, id: &str) -> Result<bool, Error> {
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+    let states = client.ask(To::Any, |_| request).await?.transaction_states;
+    Ok(states.iter().all(|state| state.error_code != TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
+}
+
 fn judge_topic(seen: &mut Observations, principal: &str, topic: &str, access: TopicAccess) {
     let (kind, denied, missing): (_, _, &[&str]) = match access {
         TopicAccess::Missing => {
@@ -115,9 +160,14 @@ fn judge_topic(seen: &mut Observations, principal: &str, topic: &str, access: To
         },
     };
 
-    let list = tool("acls", format_args!("--list --topic {} --resource-pattern-type match", word(topic)));
     let commands = missing.iter().map(|operation| allow(principal, operation, "topic", topic));
-    seen.add(kind, format!("{denied} denied on topic {topic}"), commands.chain([list]));
+    let evidence = format!("{denied} denied on topic {topic} to {principal}");
+    seen.add(kind, evidence, commands.chain([matching("topic", topic)]));
+}
+
+/// Returns the command that lists the ACLs which apply to a resource.
+fn matching(resource: &str, name: &str) -> String {
+    tool("acls", format_args!("--list --{resource} {} --resource-pattern-type match", word(name)))
 }
 
 fn allow(principal: &str, operation: &str, resource: &str, name: &str) -> String {
@@ -132,12 +182,13 @@ mod tests {
     #[test]
     fn the_principal_comes_from_the_properties() {
         let of = |pairs: &[(&str, &str)]| {
-            principal(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+            let properties = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+            principal(&properties, &Settings::read(&properties).unwrap())
         };
-        let jaas = ("sasl.jaas.config", r#"Module required username="shop" password="secret";"#);
+        let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="shop" password="x";"#;
+        let (jaas, plain) = (("sasl.jaas.config", jaas), ("sasl.mechanism", "PLAIN"));
 
-        assert_eq!(of(&[jaas]), "User:ANONYMOUS");
-        assert_eq!(of(&[("security.protocol", "SASL_SSL"), jaas]), "User:shop");
-        assert_eq!(of(&[("security.protocol", "SSL")]), "User:NAME");
+        assert_eq!(of(&[jaas, plain]), "User:ANONYMOUS");
+        assert_eq!(of(&[("security.protocol", "SASL_PLAINTEXT"), jaas, plain]), "User:shop");
     }
 }

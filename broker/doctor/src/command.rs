@@ -18,7 +18,9 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
 /// Finds out why a client cannot connect, and what is wrong with a cluster
 #[derive(Debug, clap::Args)]
-#[command(after_help = "It changes nothing. Exit codes: 0 no error, 1 errors, 2 no connection.")]
+#[command(
+    after_help = "It changes nothing. Exit codes: 0 no error, 1 errors, 2 no connection, 3 a check could not run."
+)]
 pub struct Arguments {
     /// The addresses that the client uses
     #[arg(long, default_value = "localhost:9092", value_name = "host:port,…")]

@@ -1,17 +1,21 @@
 //! Runs all checks in order: the client's connection, its permissions, and the cluster.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use milena_client::{Client, Error, Servers, Settings, addresses};
 
 use crate::{
-    Arguments, CLIENT_ID, access, cluster,
+    Arguments, CLIENT_ID, access,
+    cluster::{self, Application},
+    librdkafka,
     report::{Report, Severity, word},
     way::Way,
 };
 
 /// The exit code if no bootstrap server can be used.
 pub(crate) const NO_CONNECTION: u8 = 2;
+/// The exit code if no finding is an error, but a check could not run.
+const INCOMPLETE: u8 = 3;
 
 /// Default client properties. The timeouts are shorter than usual, because a person is waiting for the report.
 const DEFAULTS: [(&str, &str); 3] =
@@ -27,10 +31,17 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// Returns 0 if there are no errors, 1 if there are errors, and 2 if there is no connection.
+    /// Returns 1 if there are errors, 2 if there is no connection, 3 if a check could not run, and otherwise 0.
     pub fn exit_code(&self) -> u8 {
-        let has_errors = self.report.findings.iter().any(|finding| finding.severity == Severity::Error);
-        if self.is_connected { has_errors.into() } else { NO_CONNECTION }
+        if !self.is_connected {
+            NO_CONNECTION
+        } else if self.report.findings.iter().any(|finding| finding.severity == Severity::Error) {
+            1
+        } else if self.report.skipped.iter().any(|skipped| skipped.is_needed) {
+            INCOMPLETE
+        } else {
+            0
+        }
     }
 }
 
@@ -42,35 +53,49 @@ pub async fn diagnose(arguments: &Arguments, mut properties: BTreeMap<String, St
     for (key, value) in DEFAULTS {
         properties.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
+    let written = properties.clone();
+    librdkafka::translate(&mut properties)?;
+    let is_translated = properties != written;
     let settings = Settings::read(&properties)?;
 
     let mut report = Report::default();
     let way = Way::gather(&settings, &addresses(&arguments.bootstrap_server)?).await;
-    report.add("connection", way.findings(), Vec::new());
+    way.report(&mut report);
     let Some(entrance) = way.entrance() else {
         report.skip("cluster", "no bootstrap server can be used");
         return Ok(Diagnosis { is_connected: false, report });
     };
 
+    let principal = access::principal(&properties, &settings);
     let mut client = Client::new(settings, vec![entrance.clone()], Servers::Brokers, |_| ());
-    if !arguments.topic.is_empty() || !arguments.group.is_empty() {
-        let principal = access::principal(&properties);
-        access::examine(&mut client, &principal, &arguments.topic, &arguments.group, &mut report).await;
-        // Changing ACLs needs an administrator's credentials, not the client's.
-        let admin = if arguments.command_config.is_some() { " --command-config ADMIN.properties" } else { "" };
-        report.name_servers(&format!("--bootstrap-server {}{admin}", word(&entrance.to_string())));
+    let mut application = Application::new(properties, &arguments.topic, &arguments.group);
+    let is_about_client = application.is_named();
+    if is_about_client {
+        access::examine(&mut client, &principal, &mut application, &mut report).await;
+    } else {
+        access::examine_cluster(&mut client, &principal, &mut report).await;
     }
+    // Changing ACLs needs an administrator's credentials, not the client's.
+    let admin = if arguments.command_config.is_some() { " --command-config ADMIN.properties" } else { "" };
+    report.name_servers(&format!("--bootstrap-server {}{admin}", word(&entrance.to_string())));
 
     if let Some(reason) = way.confusion() {
         report.skip("cluster", reason);
         return Ok(Diagnosis { is_connected: true, report });
     }
 
-    let mut of_cluster = cluster::examine_with(&mut client, arguments.min_free_disk, &way.unusable_brokers()).await;
-    let file =
-        arguments.command_config.as_ref().map(|file| format!(" --command-config {}", word(&file.to_string_lossy())));
+    let unusable = way.unusable_brokers();
+    let mut of_cluster = cluster::examine_with(&mut client, &application, arguments.min_free_disk, &unusable).await;
+    // The other tools read only Java's form.
+    let name =
+        |file: &PathBuf| if is_translated { "JAVA.properties".to_owned() } else { word(&file.to_string_lossy()) };
+    let file = arguments.command_config.as_ref().map(|file| format!(" --command-config {}", name(file)));
     of_cluster.name_servers(&format!("--bootstrap-server {}{}", word(&entrance.to_string()), file.unwrap_or_default()));
-
     report.append(of_cluster);
+
+    // A producer or a consumer needs no permission to look at the cluster.
+    if is_about_client {
+        report.excuse("uthorization failed");
+    }
     Ok(Diagnosis { is_connected: true, report })
 }

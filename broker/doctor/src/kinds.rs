@@ -1,18 +1,24 @@
 //! Every kind of finding. An id never changes: scripts and alerts rely on it. `docs/doctor.md` has a row for each one.
+//!
+//! A cause stands before its effects, and the report keeps this order.
 
 use crate::report::{
     Kind,
     Severity::{Error, Note, Warning},
 };
 
-/// Declares a constant for each kind, and a list of all kinds for the test of `docs/doctor.md`.
+/// Declares a constant for each kind, and a list of all kinds.
 macro_rules! kinds {
     ($($name:ident $id:literal $severity:ident { $($field:ident: $text:literal,)* })*) => {
         $(pub(crate) const $name: Kind = Kind { id: $id, severity: $severity, $($field: $text,)* };)*
 
-        #[cfg(test)]
         const ALL: &[Kind] = &[$($name),*];
     };
+}
+
+/// Returns the place of a kind in the list.
+pub(crate) fn rank(id: &str) -> Option<usize> {
+    ALL.iter().position(|kind| kind.id == id)
 }
 
 kinds! {
@@ -120,6 +126,12 @@ kinds! {
         cure: "Give each broker its own host or port in advertised.listeners. A load balancer can serve only as \
             a bootstrap server.",
     }
+    ADVERTISED_WRONG_BROKER "advertised-wrong-broker" Error {
+        title: "The address of a broker leads to another broker",
+        consequence: "Requests reach the wrong broker, and producers and consumers time out.",
+        cure: "Correct the port mapping, the DNS entry or the load balancer's rule, or the broker's \
+            advertised.listeners.",
+    }
     TWO_CLUSTERS "two-clusters" Error {
         title: "The addresses lead to different clusters",
         consequence: "Clients see other topics and offsets from one connection to the next.",
@@ -137,7 +149,7 @@ kinds! {
         title: "This client may neither read nor write the topic",
         consequence: "Its requests fail with TOPIC_AUTHORIZATION_FAILED.",
         cure: "As an administrator, allow what the client needs. A DENY wins over an ALLOW, so list the topic's \
-            ACLs, too.",
+            ACLs, too. The broker's mapping rules can change the principal.",
     }
     TOPIC_NOT_READABLE "topic-not-readable" Warning {
         title: "This client may not read the topic",
@@ -152,15 +164,85 @@ kinds! {
     GROUP_DENIED "group-denied" Error {
         title: "This client may not use the group",
         consequence: "A consumer fails with GROUP_AUTHORIZATION_FAILED.",
-        cure: "As an administrator, allow Read on the group.",
+        cure: "As an administrator, allow Read on the group. A prefixed ACL for * matches only names that begin with \
+            an asterisk.",
+    }
+    TRANSACTIONAL_ID_DENIED "transactional-id-denied" Error {
+        title: "This client may not use its transactional id",
+        consequence: "The producer fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED.",
+        cure: "As an administrator, allow Write on the transactional id.",
+    }
+    CLUSTER_DENIED "cluster-denied" Note {
+        title: "This client may not look at the cluster",
+        consequence: "Admin tools fail with CLUSTER_AUTHORIZATION_FAILED, and the doctor cannot check the cluster.",
+        cure: "For an admin tool, allow these operations as an administrator. For a producer or a consumer, run the \
+            doctor with --topic and --group.",
+    }
+    AUTO_CREATION_OFF "auto-creation-off" Note {
+        title: "The brokers do not create topics automatically",
+        consequence: "A missing topic stays missing, whatever the client's allow.auto.create.topics is.",
+        cure: "Create the topic.",
+    }
+    SESSION_TIMEOUT_REFUSED "session-timeout-refused" Error {
+        title: "The brokers refuse the client's session timeout",
+        consequence: "The consumer cannot join its group: INVALID_SESSION_TIMEOUT.",
+        cure: "Set session.timeout.ms within the brokers' limits.",
+    }
+    TRANSACTION_TIMEOUT_REFUSED "transaction-timeout-refused" Error {
+        title: "The brokers refuse the client's transaction timeout",
+        consequence: "The producer cannot start: INVALID_TRANSACTION_TIMEOUT.",
+        cure: "Lower transaction.timeout.ms in the client, or raise transaction.max.timeout.ms and restart the \
+            brokers.",
+    }
+    COORDINATOR_OFFLINE "coordinator-offline" Error {
+        title: "The group has no coordinator, because its partition has no leader",
+        consequence: "Its consumers can neither join nor commit, even if their topics have leaders.",
+        cure: "Start a broker that has a replica. Then give __consumer_offsets three replicas, if it has fewer.",
+    }
+    BATCHES_TOO_LARGE "batches-too-large" Warning {
+        title: "The client may send larger batches than the topic accepts",
+        consequence: "These batches fail with MESSAGE_TOO_LARGE, even if each record is small.",
+        cure: "Lower the client's limit, or raise that of the topic.",
+    }
+    ASSIGNOR_DIFFERS "assignor-differs" Warning {
+        title: "The client lacks the assignor that the group's members use",
+        consequence: "It fails with INCONSISTENT_GROUP_PROTOCOL, unless all members also have one of its \
+            assignors.",
+        cure: "Add the group's assignor to partition.assignment.strategy, or stop all members before you start the \
+            new ones.",
+    }
+    SUBSCRIPTIONS_DIFFER "subscriptions-differ" Note {
+        title: "The members of the group subscribe to different topics",
+        consequence: "With some clients, only the topics of the group's leader are assigned.",
+        cure: "Give each application a group.id of its own.",
+    }
+    MEMBERS_IDLE "members-idle" Note {
+        title: "Members of the group have no partition",
+        consequence: "They get no records while the others run.",
+        cure: "If the evidence names a foreign client, change its group.id. For more consumers, add partitions.",
+    }
+    GROUP_STARTS_AT_END "group-starts-at-end" Note {
+        title: "The group will start at the end of the topic",
+        consequence: "Its consumers skip the records that the topic has now.",
+        cure: "To read these records, set auto.offset.reset=earliest in the client, or give the group offsets.",
+    }
+    OFFSETS_EXPIRE_FIRST "offsets-expire-first" Note {
+        title: "Offsets expire sooner than the records of the topic",
+        consequence: "A group that pauses for longer loses its offsets, and then follows auto.offset.reset.",
+        cure: "If the group has had offsets, raise offsets.retention.minutes and restart the brokers.",
+    }
+    KEYS_REQUIRED "keys-required" Note {
+        title: "The topic is compacted, and accepts only records with a key",
+        consequence: "A producer without keys fails with INVALID_RECORD.",
+        cure: "Give each record a key.",
     }
 
     // The cluster
     QUORUM_LOST "quorum-lost" Error {
         title: "The controllers have no working majority",
         consequence: "No topic can be changed, and no partition gets a new leader.",
-        cure: "Start the controllers that are down. If a majority is lost for good, milena storage recover \
-            begins a new quorum.",
+        cure: "Start the controllers that are down. If they run, check the network between them. docs/recovery.md \
+            has the steps for those that cannot return.",
     }
     VOTER_DOWN "voter-down" Warning {
         title: "A controller does not follow the quorum",
@@ -172,17 +254,33 @@ kinds! {
         consequence: "The loss of one controller stops all changes and elections.",
         cure: "Run three controllers, and make them all voters.",
     }
+    LISTENER_MISSING "listener-missing" Error {
+        title: "A broker lacks the listener that this client uses",
+        consequence: "The client cannot reach the partitions and the groups of this broker.",
+        cure: "Give all brokers a listener of the same name, in listeners and in advertised.listeners, and restart \
+            that broker.",
+    }
+    LOG_DIR_HANGING "log-dir-hanging" Error {
+        title: "A broker's disk does not answer",
+        consequence: "The broker gives up the partitions on this disk. Those without another replica stop.",
+        cure: "Check the disk, and the network to it. The broker goes on by itself when the disk answers.",
+    }
+    LEADER_UNREACHABLE "leader-unreachable" Error {
+        title: "A broker cannot connect to another broker",
+        consequence: "Its replicas fall behind the leaders on that broker.",
+        cure: "Correct the other broker's advertised address for inter.broker.listener.name, or the network or the \
+            credentials between the two.",
+    }
     BROKER_DOWN "broker-down" Error {
         title: "A broker is down or fenced",
         consequence: "It leads no partition, and serves no client.",
-        cure: "Start the broker. If it runs, it may have a full disk, no way to the controllers, or no \
-            listener of this name. If it is gone for good, move its replicas and unregister it.",
+        cure: "Start the broker with its node.id and its log dirs: with another id it is a new broker. If it runs, \
+            read its log: it may have a full disk, or no way to the controllers.",
     }
     PARTITIONS_OFFLINE "partitions-offline" Error {
         title: "Partitions have no leader",
         consequence: "They can be neither written nor read.",
-        cure: "Start a broker that has a replica. Only if none can return, run milena leader-election with \
-            --election-type unclean, which may lose records.",
+        cure: "Start a broker that has a replica. docs/recovery.md has the steps if none can return.",
     }
     PARTITIONS_UNDER_MIN_ISR "partitions-under-min-isr" Error {
         title: "Partitions have too few replicas in sync",
@@ -192,7 +290,8 @@ kinds! {
     PARTITIONS_UNDER_REPLICATED "partitions-under-replicated" Warning {
         title: "Replicas are not in sync",
         consequence: "These partitions survive one failure less.",
-        cure: "Start the brokers that are missing. A broker that has just started catches up by itself.",
+        cure: "If a broker is down, start it: it catches up by itself. If all run, read the log of the one that is \
+            behind.",
     }
     INTERNAL_TOPIC_ONE_REPLICA "internal-topic-one-replica" Warning {
         title: "An internal topic has only one replica",
@@ -204,6 +303,12 @@ kinds! {
         title: "Topics have only one replica",
         consequence: "They are offline while their broker is down, and lost with its disk.",
         cure: "Add replicas, unless the records can be made again.",
+    }
+    TOPICS_IMPOSSIBLE "topics-impossible" Warning {
+        title: "The cluster has too few brokers for the default replication factor",
+        consequence: "Creating a topic fails with INVALID_REPLICATION_FACTOR, unless the request names a lower \
+            factor.",
+        cure: "Start more brokers, or lower default.replication.factor and restart the broker.",
     }
     GROUPS_IMPOSSIBLE "groups-impossible" Error {
         title: "The cluster has too few brokers to create __consumer_offsets",
@@ -245,14 +350,14 @@ kinds! {
     DISK_FULL "disk-full" Error {
         title: "A disk is full",
         consequence: "Producers fail with KAFKA_STORAGE_ERROR, or will soon. Apache Kafka takes the log dir offline.",
-        cure: "Lower the retention of the largest topics, delete topics, or enlarge the disk. Never delete \
-            segment files.",
+        cure: "Enlarge the disk, or remove foreign files. If topics fill it, a lower retention deletes their oldest \
+            records for good. Never delete segment files.",
     }
     DISK_NEARLY_FULL "disk-nearly-full" Warning {
         title: "A disk is nearly full",
         consequence: "Producers will fail when it is full.",
-        cure: "Lower the retention of the largest topics, delete topics, or enlarge the disk. Never delete \
-            segment files.",
+        cure: "Enlarge the disk, or remove foreign files. If topics fill it, a lower retention deletes their oldest \
+            records for good. Never delete segment files.",
     }
     RECORDS_ASIDE "records-aside" Note {
         title: "Records lie aside in a log dir",
@@ -276,6 +381,24 @@ kinds! {
             skip the remaining ones, too.",
         cure: "Stop the consumers and reset the offsets, or delete the group if it is unused. Raise the \
             retention if the group is often so far behind.",
+    }
+    OFFSETS_AHEAD "offsets-ahead" Warning {
+        title: "A group is beyond the end of a partition",
+        consequence: "Its consumers get OFFSET_OUT_OF_RANGE. If the partition grows past the offset first, they skip \
+            records.",
+        cure: "Stop the consumers and reset the offsets. The topic was probably created again, or has lost \
+            records.",
+    }
+    STATE_TOPIC_NOT_COMPACTED "state-topic-not-compacted" Warning {
+        title: "A topic of Schema Registry or Connect is deleted by retention",
+        consequence: "These services refuse to start, or lose their schemas, connectors and offsets.",
+        cure: "If the topic belongs to such a service, set cleanup.policy=compact.",
+    }
+    DEFAULT_PASSWORD "default-password" Warning {
+        title: "A user has the default password of bitnami's image",
+        consequence: "Everybody can log in as this user.",
+        cure: "Set KAFKA_CLIENT_PASSWORDS, KAFKA_INTER_BROKER_PASSWORD and KAFKA_CONTROLLER_PASSWORD. Change the \
+            password of a SCRAM user with milena configs.",
     }
     CERTIFICATE_EXPIRING "certificate-expiring" Warning {
         title: "A broker's certificate expires soon",

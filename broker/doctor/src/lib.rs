@@ -12,6 +12,7 @@ mod command;
 mod diagnosis;
 mod errors;
 mod kinds;
+mod librdkafka;
 mod output;
 mod report;
 mod way;

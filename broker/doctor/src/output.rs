@@ -12,9 +12,10 @@ pub(crate) fn text(diagnosis: &Diagnosis) -> String {
     let mut lines: Vec<String> = report.findings.iter().flat_map(paragraph).collect();
 
     lines.push(format!("Checked: {}", list(&report.checked)));
-    if !report.skipped.is_empty() {
-        lines.push("Not checked:".to_owned());
-        lines.extend(report.skipped.iter().map(|skipped| format!("  {}: {}", skipped.check, skipped.reason)));
+    for (is_needed, heading) in [(true, "Not checked:"), (false, "Does not apply:")] {
+        let mut skipped = report.skipped.iter().filter(|skipped| skipped.is_needed == is_needed).peekable();
+        lines.extend(skipped.peek().map(|_| heading.to_owned()));
+        lines.extend(skipped.map(|skipped| format!("  {}: {}", skipped.check, skipped.reason)));
     }
 
     lines.push(summary(&report.findings));
@@ -34,7 +35,8 @@ pub(crate) fn json(diagnosis: &Diagnosis) -> String {
             "commands": finding.commands,
         })
     });
-    let skipped = report.skipped.iter().map(|skipped| json!({"check": skipped.check, "reason": skipped.reason}));
+    let skipped =
+        report.skipped.iter().map(|it| json!({"check": it.check, "reason": it.reason, "needed": it.is_needed}));
 
     let whole = json!({
         "connected": diagnosis.is_connected,
@@ -118,7 +120,7 @@ Not checked:
             "cure": kinds::MIN_ISR_ONE.cure,
             "commands": ["milena 'a'"],
         });
-        let skipped = json!({"check": "disks", "reason": "denied"});
+        let skipped = json!({"check": "disks", "reason": "denied", "needed": true});
 
         let parsed: Value = serde_json::from_str(&json(&diagnosis())).unwrap();
         assert_eq!(

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::kinds;
+
 /// Maximum lines of evidence, and maximum commands, of one finding.
 const LINES_MAX: usize = 10;
 /// Maximum characters of one line of evidence.
@@ -57,12 +59,16 @@ pub struct Skipped {
     pub check: &'static str,
     /// The reason why the check is incomplete.
     pub reason: String,
+    /// False if the check does not apply to this cluster or to this question. The exit code then ignores it.
+    pub is_needed: bool,
+    /// All parts of the reason, which shows only the first ones.
+    gaps: Vec<String>,
 }
 
 /// The outcome of several checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The findings, most urgent first.
+    /// The findings, most urgent first, and a cause before its effects.
     pub findings: Vec<Finding>,
     /// The checks that could not run.
     pub skipped: Vec<Skipped>,
@@ -81,13 +87,14 @@ impl Report {
     /// Adds the findings of a check, and the reasons why it is incomplete.
     pub(crate) fn add(&mut self, check: &'static str, findings: Vec<Finding>, gaps: Vec<String>) {
         self.findings.extend(findings);
-        self.findings.sort_by_key(|finding| finding.severity);
+        self.findings.sort_by_key(|finding| (finding.severity, kinds::rank(finding.id)));
 
         if gaps.is_empty() {
             self.checked.push(check);
         } else {
-            let gaps = shortened(gaps);
-            self.skip(check, gaps.iter().map(|gap| gap.trim_end_matches('.')).collect::<Vec<_>>().join("; "));
+            let reason =
+                shortened(gaps.clone()).iter().map(|gap| gap.trim_end_matches('.')).collect::<Vec<_>>().join("; ");
+            self.skipped.push(Skipped { check, reason, is_needed: true, gaps });
         }
     }
 
@@ -101,13 +108,20 @@ impl Report {
 
     pub(crate) fn append(&mut self, other: Self) {
         self.findings.extend(other.findings);
-        self.findings.sort_by_key(|finding| finding.severity);
+        self.findings.sort_by_key(|finding| (finding.severity, kinds::rank(finding.id)));
         self.skipped.extend(other.skipped);
         self.checked.extend(other.checked);
     }
 
     pub(crate) fn skip(&mut self, check: &'static str, reason: impl Display) {
-        self.skipped.push(Skipped { check, reason: reason.to_string() });
+        self.add(check, Vec::new(), vec![reason.to_string()]);
+    }
+
+    /// Marks the incomplete checks whose gaps all contain `words` as not needed.
+    pub(crate) fn excuse(&mut self, words: &str) {
+        for skipped in &mut self.skipped {
+            skipped.is_needed &= !skipped.gaps.iter().all(|gap| gap.contains(words));
+        }
     }
 }
 
@@ -191,6 +205,15 @@ mod tests {
         let [finding] = &seen.findings()[..] else { panic!("one finding") };
         assert_eq!((finding.evidence[0].len(), &*finding.evidence[10]), (500, "and 15 more"));
         assert_eq!(finding.commands, ["same", "0", "1", "2", "3", "4", "5", "6", "7", "8"]);
+    }
+
+    #[test]
+    fn a_check_is_excused_only_if_all_its_gaps_are() {
+        let mut report = Report::default();
+        report.add("a", Vec::new(), vec!["denied".to_owned(); 20]);
+        report.add("b", Vec::new(), vec!["denied".to_owned(), "timed out".to_owned()]);
+        report.excuse("denied");
+        assert_eq!(report.skipped.iter().map(|it| it.is_needed).collect::<Vec<_>>(), [false, true]);
     }
 
     #[test]

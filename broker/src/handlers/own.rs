@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use milena_client::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
-use milena_metadata::acl::AclOperation::{ClusterAction, Describe};
+use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
 use uuid::Uuid;
 
 use super::context::Context;
@@ -85,6 +85,8 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
 
     let (connection_count, connections) = connections(context);
     let history = counters.history.lock().iter().copied().collect();
+    let hanging = node.replicas.directories().iter().filter(|directory| directory.health.progress.hangs());
+    let is_admin = OnCluster::listed(Alter).allows(context);
     let activity = Activity {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         now_ms: node.now(),
@@ -97,6 +99,9 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         certificates: node.certificates(),
         tiering: tiering(context),
         aside: aside(context),
+        hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
+        unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
+        default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
 }

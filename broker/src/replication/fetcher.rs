@@ -115,6 +115,7 @@ impl Fetcher {
             // Without a connection there is no state to remove for these partitions.
             self.followed.take_forgotten();
             while self.followed.is_empty() {
+                self.brokers.unreachable_leaders.lock().remove(&self.leader);
                 self.followed.due().await;
                 pause = PAUSE_MIN;
             }
@@ -122,13 +123,18 @@ impl Fetcher {
                 Ok(connection) => {
                     pause = PAUSE_MIN;
                     self.node.departed.remove(self.leader);
+                    self.brokers.unreachable_leaders.lock().remove(&self.leader);
                     let Err(error) = self.follow(connection).await else { continue };
                     if !self.followed.is_empty() {
                         self.node.departed.add(self.leader);
                     }
+                    error.to_string()
+                }
+                Err(error) => {
+                    let error = format!("{error} ({})", self.brokers.place_of(self.leader));
+                    self.brokers.unreachable_leaders.lock().insert(self.leader, error.clone());
                     error
                 }
-                Err(error) => error,
             };
             let (id, leader) = (self.node.id, self.leader);
             tracing::info!(

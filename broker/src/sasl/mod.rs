@@ -2,6 +2,7 @@
 //!
 //! `milena-sasl` decides, and `config::sasl` reads the keys. This module fetches the keys of identity providers.
 
+mod default_password;
 mod jwks;
 
 use std::collections::BTreeMap;
@@ -10,10 +11,14 @@ use std::sync::Arc;
 use milena_sasl::{ConfigError, Server};
 
 use crate::config::{Listener, ServerConfig, sasl};
+pub(crate) use default_password::DEFAULT_PASSWORD;
 
-/// The listeners that use SASL, by name.
+/// The listeners that use SASL.
 #[derive(Debug)]
-pub struct Sasl(BTreeMap<String, Arc<Server>>);
+pub struct Sasl {
+    servers: BTreeMap<String, Arc<Server>>,
+    tried: default_password::Tried,
+}
 
 impl Sasl {
     /// Configures every listener whose protocol asks for SASL. Blocks while it fetches the keys of identity providers.
@@ -25,12 +30,12 @@ impl Sasl {
         if servers.is_empty() && config.static_config.keys().any(|key| key.ends_with("sasl.enabled.mechanisms")) {
             tracing::warn!("sasl.enabled.mechanisms has no effect, since no listener uses SASL_PLAINTEXT or SASL_SSL");
         }
-        Ok(Self(servers))
+        Ok(Self { servers, tried: default_password::Tried::default() })
     }
 
     /// `None` for a listener without SASL.
     pub fn server(&self, listener: &str) -> Option<&Arc<Server>> {
-        self.0.get(listener)
+        self.servers.get(listener)
     }
 }
 

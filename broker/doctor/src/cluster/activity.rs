@@ -1,4 +1,4 @@
-//! Checks the brokers' certificates and the clients that they have refused. Only Milena reports these.
+//! Checks what only Milena reports, such as the brokers' certificates and the clients that they have refused.
 
 use jiff::Timestamp;
 use milena_client::{
@@ -12,6 +12,7 @@ use crate::{
     report::{Finding, Observations, Report, list},
 };
 
+const ONLY_MILENA: &str = "only Milena reports them";
 const HOUR_MS: i64 = 3_600_000;
 /// How long before its expiry a certificate is reported.
 const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
@@ -19,14 +20,34 @@ const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
 pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
     let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| client.activity(id).await).await;
     if answers.iter().any(|(_, activity)| activity.is_none()) {
-        gaps.push("only Milena reports them".to_owned());
+        gaps.push(ONLY_MILENA.to_owned());
     }
 
     let brokers: Vec<_> = answers.into_iter().filter_map(|(id, activity)| Some((id, activity?))).collect();
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
     report.add("aside", judge_aside(&brokers), gaps.clone());
+    report.add("health", judge_health(layout, &brokers), gaps.clone());
     store::examine(&brokers, gaps, report);
+    report.excuse(ONLY_MILENA);
+}
+
+fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
+    let mut seen = Observations::default();
+    for (id, activity) in brokers {
+        for log_dir in &activity.hanging {
+            seen.add(&kinds::LOG_DIR_HANGING, format!("{log_dir} on broker {id}"), []);
+        }
+        for listener in &activity.default_passwords {
+            seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
+        }
+        // A leader that this client cannot reach either has another finding.
+        let answers = |leader: &i32| layout.unlisted.contains(leader) || brokers.iter().any(|(id, _)| id == leader);
+        for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| answers(leader)) {
+            seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);
+        }
+    }
+    seen.findings()
 }
 
 fn judge_aside(brokers: &[(i32, Activity)]) -> Vec<Finding> {

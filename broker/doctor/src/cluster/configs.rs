@@ -1,5 +1,4 @@
-//! Checks the configs of brokers and topics: minimum in-sync replicas, throttles, and the replication factors of
-//! internal topics.
+//! Checks the configs of brokers and topics: minimum in-sync replicas, throttles, and replication factors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,9 @@ use milena_client::{
 };
 
 use super::{
-    SHORT, ask_brokers,
+    SHORT,
+    application::{self, Application},
+    ask_brokers,
     layout::{Layout, Topic},
     partitions::replicate,
     within,
@@ -32,6 +33,7 @@ const BROKER: i8 = 4;
 const DYNAMIC_DEFAULT: i8 = 3;
 
 const MIN_ISR: &str = "min.insync.replicas";
+const DEFAULT_FACTOR: &str = "default.replication.factor";
 const TIERED: &str = "remote.storage.enable";
 const SHARE_STATE: &str = "__share_group_state";
 /// The internal topics that brokers create on demand, with the config key of their replication factor.
@@ -51,10 +53,39 @@ struct Value {
     source: i8,
 }
 
-/// Returns the tiered topics.
-pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) -> BTreeSet<String> {
+/// The configs that the client could read.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    brokers: Vec<(i32, Configs)>,
+    topics: BTreeMap<String, Configs>,
+}
+
+impl Known {
+    /// Returns the value that all brokers have.
+    pub(super) fn of_brokers(&self, key: &str) -> Option<&str> {
+        let mut values = self.brokers.iter().map(|(_, configs)| value(configs, key));
+        let first = values.next()??;
+        values.all(|other| other == Some(first)).then_some(first)
+    }
+
+    pub(super) fn of_topic(&self, topic: &str, key: &str) -> Option<&str> {
+        value(self.topics.get(topic)?, key)
+    }
+
+    pub(super) fn tiered(&self) -> BTreeSet<String> {
+        self.topics.keys().filter(|topic| self.of_topic(topic, TIERED) == Some("true")).cloned().collect()
+    }
+}
+
+pub(super) async fn examine(
+    client: &mut Client,
+    layout: &Layout,
+    application: &Application,
+    report: &mut Report,
+) -> Known {
+    let own = [LEADER_RATE, FOLLOWER_RATE, DEFAULT_FACTOR, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
+    let keys = [&own[..], application::BROKER_KEYS].concat();
     let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
-        let keys = [LEADER_RATE, FOLLOWER_RATE, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
         let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
         rows.first().map_or(Ok(Configs::new()), configs)
     })
@@ -65,19 +96,20 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
         judge_broker(&mut seen, layout, *id, configs);
     }
 
-    let (keys, mut tiered) = ([MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS, TIERED], BTreeSet::new());
+    let mut known = Known { brokers, topics: BTreeMap::new() };
+    let keys = [&[MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS, TIERED], application::TOPIC_KEYS].concat();
     let rows = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
     for row in rows.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
         match (configs(&row), layout.topics.get(&*row.resource_name)) {
             (Ok(configs), Some(topic)) => {
                 judge_topic(&mut seen, layout, &row.resource_name, topic, &configs);
-                let is_tiered = configs.get(TIERED).is_some_and(|value| value.text.as_deref() == Some("true"));
-                tiered.extend(is_tiered.then(|| row.resource_name.to_string()));
+                known.topics.insert(row.resource_name.to_string(), configs);
             }
             (Ok(_), None) => {}
             (Err(error), _) => gaps.push(format!("topic {}: {error}", row.resource_name)),
         }
     }
+    application.judge(&mut seen, layout, &known);
 
     // Most files for one node leave the factor of this topic at 3, which does no harm without share groups.
     let mut findings = seen.findings();
@@ -88,7 +120,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
         }
     }
     report.add("configs", findings, gaps);
-    tiered
+    known
 }
 
 async fn has_share_groups(client: &mut Client, layout: &Layout) -> Result<bool, Error> {
@@ -122,8 +154,12 @@ fn configs(row: &DescribeConfigsResult) -> Result<Configs, Error> {
     Ok(values.collect())
 }
 
+fn value<'a>(configs: &'a Configs, key: &str) -> Option<&'a str> {
+    configs.get(key)?.text.as_deref()
+}
+
 fn number(configs: &Configs, key: &str) -> Option<usize> {
-    configs.get(key)?.text.as_ref()?.parse().ok()
+    value(configs, key)?.parse().ok()
 }
 
 fn judge_broker(seen: &mut Observations, layout: &Layout, id: i32, configs: &Configs) {
@@ -132,6 +168,14 @@ fn judge_broker(seen: &mut Observations, layout: &Layout, id: i32, configs: &Con
         if let Some(factor) = number(configs, key).filter(|factor| *factor > brokers) {
             seen.add(kind, format!("broker {id} has {key}={factor}; brokers for {topic}: {brokers}"), []);
         }
+    }
+
+    if let Some(factor) = number(configs, DEFAULT_FACTOR).filter(|factor| *factor > brokers) {
+        seen.add(
+            &kinds::TOPICS_IMPOSSIBLE,
+            format!("broker {id} has {DEFAULT_FACTOR}={factor}; brokers: {brokers}"),
+            [],
+        );
     }
 
     for key in [LEADER_RATE, FOLLOWER_RATE].into_iter().filter(|_| layout.is_reassigning == Some(false)) {
@@ -159,7 +203,7 @@ fn judge_topic(seen: &mut Observations, layout: &Layout, name: &str, topic: &Top
 }
 
 fn judge_min_isr(seen: &mut Observations, name: &str, topic: &Topic, min_isr: usize) {
-    for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
+    for partition in topic.partitions.iter().filter(|partition| partition.is_online) {
         // Brokers never demand more replicas than a partition has.
         if partition.in_sync_replicas.len() < min_isr.min(partition.replicas.len()) {
             let in_sync = list(&partition.in_sync_replicas);
@@ -180,7 +224,7 @@ fn judge_min_isr(seen: &mut Observations, name: &str, topic: &Topic, min_isr: us
     }
 }
 
-fn alter(topic: &str, change: &str) -> String {
+pub(super) fn alter(topic: &str, change: &str) -> String {
     tool("configs", format_args!("--alter --topic {} {change}", word(topic)))
 }
 

@@ -60,14 +60,18 @@ fn judge(
         return;
     };
 
+    let sizes = log_dir.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition_size);
+    let (own, used) = (sizes.fold(0, i64::saturating_add), total.saturating_sub(free));
     let largest = largest_topic(log_dir);
     let hint = largest.map(|(topic, bytes)| format!("; the largest topic is {topic} with {}", size(bytes)));
-    let command = largest.map(|(topic, _)| {
+    let hint = format!("{}; all topics take {}", hint.unwrap_or_default(), size(own));
+    // A lower retention deletes records, and does not help if other files fill the disk.
+    let command = largest.filter(|_| own >= used / 2).map(|(topic, _)| {
         // A `retention.ms` that frees the disk would delete the whole tier first.
         let key = if tiered.contains(topic) { "local.retention.ms" } else { "retention.ms" };
         tool("configs", format_args!("--alter --topic {} --add-config {key}=MILLISECONDS", word(topic)))
     });
-    seen.add(kind, format!("{place} has {} of {} free{}", size(free), size(total), hint.unwrap_or_default()), command);
+    seen.add(kind, format!("{place} has {} of {} free{hint}", size(free), size(total)), command);
 }
 
 /// Returns the largest topic and its size. Ignores internal topics, whose retention must not change.
@@ -87,6 +91,9 @@ pub(super) fn size(bytes: i64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
+    use milena_client::topic_name;
+
     use super::*;
     use crate::report::ids;
 
@@ -101,6 +108,21 @@ mod tests {
             10,
         );
         assert_eq!(ids(&seen.findings()), expected);
+    }
+
+    #[test]
+    fn a_lower_retention_is_proposed_only_if_topics_fill_the_disk() {
+        let commands = |bytes| {
+            let partitions = vec![DescribeLogDirsPartition::default().with_partition_size(bytes)];
+            let topics = vec![DescribeLogDirsTopic::default().with_name(topic_name("t")).with_partitions(partitions)];
+            let log_dir =
+                DescribeLogDirsResult::default().with_usable_bytes(0).with_total_bytes(100).with_topics(topics);
+            let mut seen = Observations::default();
+            judge(&mut seen, 1, &log_dir, &BTreeSet::new(), 10);
+            seen.findings().remove(0).commands
+        };
+        assert_eq!(commands(49), [""; 0]);
+        assert_eq!(commands(50), ["milena configs $SERVERS --alter --topic t --add-config retention.ms=MILLISECONDS"]);
     }
 
     #[test]

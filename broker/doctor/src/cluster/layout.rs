@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{BrokerId, DescribeClusterResponse};
-use milena_client::{Client, Error, Node, TopicPartition, reassignments::Ongoing};
+use milena_client::{Client, Error, Node, TopicPartition, brokers, error::code, reassignments::Ongoing};
 
 /// The state of the cluster according to Metadata and a few other requests.
 #[derive(Debug, Default)]
@@ -12,6 +12,8 @@ pub(super) struct Layout {
     pub(super) nodes: BTreeMap<i32, Node>,
     /// The unfenced brokers that do not answer this client.
     pub(super) silent: BTreeSet<i32>,
+    /// The brokers that run, but lack this client's listener.
+    pub(super) unlisted: BTreeSet<i32>,
     /// The fenced brokers, with their racks.
     pub(super) fenced: BTreeMap<i32, Option<String>>,
     pub(super) topics: BTreeMap<String, Topic>,
@@ -29,6 +31,8 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) name: TopicPartition,
     pub(super) leader: Option<i32>,
+    /// Whether it has a leader, which may lack this client's listener.
+    pub(super) is_online: bool,
     /// The replicas, except those that a reassignment is adding.
     pub(super) replicas: Vec<i32>,
     pub(super) in_sync_replicas: Vec<i32>,
@@ -41,20 +45,22 @@ impl Layout {
         let nodes = client.cluster().await?.nodes.clone();
 
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
-        let mut topics = BTreeMap::new();
-        for mut topic in client.metadata(None).await?.topics {
+        let metadata = client.metadata(None).await?;
+        let (unlisted, mut topics) = (brokers::without_listener(&metadata), BTreeMap::new());
+        for mut topic in metadata.topics {
             let name = topic.name.unwrap_or_default().to_string();
             topic.partitions.sort_by_key(|row| row.partition_index);
             let partitions = topic.partitions.iter().map(|row| Partition {
                 name: TopicPartition::new(&name, row.partition_index),
                 leader: Some(row.leader_id.0).filter(|id| *id >= 0),
+                is_online: row.leader_id.0 >= 0 || row.error_code == code::LISTENER_NOT_FOUND,
                 replicas: ids(&row.replica_nodes),
                 in_sync_replicas: ids(&row.isr_nodes),
             });
             let topic = Topic { is_internal: topic.is_internal, partitions: partitions.collect() };
             topics.insert(name, topic);
         }
-        Ok(Self { nodes, topics, ..Self::default() })
+        Ok(Self { nodes, unlisted, topics, ..Self::default() })
     }
 
     pub(super) fn note_fenced(&mut self, answer: &DescribeClusterResponse) {
@@ -81,6 +87,12 @@ impl Layout {
         self.partitions().filter(move |it| it.leader.is_some_and(answers)).map(|partition| &partition.name)
     }
 
+    /// Returns an offset of each partition of a topic that this client can reach.
+    pub(super) async fn offsets(&self, client: &mut Client, topic: &str, time: i64) -> Result<Vec<i64>, Error> {
+        let times = self.served().filter(|it| it.topic == topic).map(|it| (it.clone(), time)).collect();
+        client.offsets(&times).await?.into_values().collect()
+    }
+
     /// Returns the rack of each registered broker, including fenced brokers.
     pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
         let fenced = self.fenced.iter().map(|(id, rack)| (*id, rack.as_deref()));
@@ -89,13 +101,13 @@ impl Layout {
 
     /// Returns the number of registered brokers.
     pub(super) fn broker_count(&self) -> usize {
-        self.racks().len()
+        self.racks().len() + self.unlisted.len()
     }
 
     /// Fails if an unfenced broker does not answer.
     pub(super) fn require_all_brokers(&self) -> Result<(), Error> {
         let silent = |id| Err(Error::local("DisconnectException", format!("broker {id} does not answer")));
-        self.silent.first().map_or(Ok(()), silent)
+        self.silent.first().or(self.unlisted.first()).map_or(Ok(()), silent)
     }
 }
 
@@ -118,6 +130,7 @@ impl Layout {
         let partition = Partition {
             name: TopicPartition::new("t", 0),
             leader: in_sync_replicas.first().copied(),
+            is_online: !in_sync_replicas.is_empty(),
             replicas: replicas.to_vec(),
             in_sync_replicas: in_sync_replicas.to_vec(),
         };

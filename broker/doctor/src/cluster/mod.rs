@@ -1,8 +1,10 @@
 //! The checks of a cluster. Each file gathers the facts for one check, and has the rules that evaluate them.
 
 mod activity;
+mod application;
 mod configs;
 mod disks;
+mod groups;
 mod layout;
 mod offsets;
 mod partitions;
@@ -16,6 +18,7 @@ use milena_client::{Client, Error, To, reassignments};
 use tokio::time::timeout;
 
 use crate::{errors::CLUSTER_AUTHORIZATION_FAILED, kinds, report::Report};
+pub(crate) use application::Application;
 use layout::Layout;
 
 /// The default of `--min-free-disk`.
@@ -30,17 +33,29 @@ const LONG: Duration = Duration::from_mins(1);
 ///
 /// It asks about every partition and group, so do not call it often.
 pub async fn examine(client: &mut Client) -> Report {
-    examine_with(client, FREE_DISK_PERCENT, &[]).await
+    examine_with(client, &Application::default(), FREE_DISK_PERCENT, &[]).await
 }
 
-/// Like [`examine`], but does not wait for the brokers in `unusable`, which have already failed.
-pub(crate) async fn examine_with(client: &mut Client, free_disk_percent: u8, unusable: &[i32]) -> Report {
+/// Like [`examine`], but also compares an application with the cluster. It does not wait for the brokers in `unusable`,
+/// which have already failed.
+pub(crate) async fn examine_with(
+    client: &mut Client,
+    application: &Application,
+    free_disk_percent: u8,
+    unusable: &[i32],
+) -> Report {
     let mut report = Report::default();
-    Box::pin(run_checks(client, free_disk_percent, unusable, &mut report)).await;
+    Box::pin(run_checks(client, application, free_disk_percent, unusable, &mut report)).await;
     report
 }
 
-async fn run_checks(client: &mut Client, free_disk_percent: u8, unusable: &[i32], report: &mut Report) {
+async fn run_checks(
+    client: &mut Client,
+    application: &Application,
+    free_disk_percent: u8,
+    unusable: &[i32],
+    report: &mut Report,
+) {
     let mut layout = match within(LONG, Layout::gather(client)).await {
         Ok(layout) => layout,
         Err(error) => return report.skip("cluster", error),
@@ -70,8 +85,14 @@ async fn run_checks(client: &mut Client, free_disk_percent: u8, unusable: &[i32]
     };
     report.add("partitions", partitions::judge(&layout), gaps);
 
-    let tiered = configs::examine(client, &layout, report).await;
-    disks::examine(client, &layout, &tiered, free_disk_percent, report).await;
+    let configs = configs::examine(client, &layout, application, report).await;
+    if !application.groups.is_empty() {
+        report.add_outcome("groups", within(LONG, groups::examine(client, &layout, &configs, application)).await);
+    }
+    if !application.topics.is_empty() {
+        report.add_outcome("keys", within(LONG, application.examine_keys(client, &layout, &configs)).await);
+    }
+    disks::examine(client, &layout, &configs.tiered(), free_disk_percent, report).await;
     report.add_outcome("transactions", within(LONG, transactions::examine(client, &layout)).await);
     offsets::examine(client, &layout, report).await;
     activity::examine(client, &layout, report).await;
@@ -93,7 +114,8 @@ async fn ask_brokers<T>(
     layout: &Layout,
     mut ask: impl AsyncFnMut(&mut Client, i32) -> Result<T, Error>,
 ) -> (Vec<(i32, T)>, Vec<String>) {
-    let (mut answers, mut gaps) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut gaps: Vec<_> = layout.unlisted.iter().map(|id| format!("broker {id} lacks this listener")).collect();
     for id in layout.nodes.keys().copied() {
         if layout.silent.contains(&id) {
             gaps.push(format!("broker {id} does not answer"));

@@ -1,4 +1,4 @@
-//! Finds committed offsets that are below the log start offset of their partition.
+//! Finds committed offsets that are outside the log of their partition.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::{
 /// commit none: the broker moves their start offset with the log start offset.
 const PROTOCOLS: [&str; 3] = ["", "consumer", "streams"];
 
-type Starts = BTreeMap<TopicPartition, ListedOffset>;
+type Listed = BTreeMap<TopicPartition, ListedOffset>;
 
 pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
     let (mut seen, mut gaps) = (Observations::default(), Vec::new());
@@ -43,29 +43,39 @@ async fn examine_groups(
 
     // Read the log start offsets first, because Kafka Streams deletes records right after it commits them.
     let starts = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::EARLIEST)).collect()).await?;
-    gaps.extend(starts.iter().filter_map(|(partition, start)| Some(format!("{partition}: {}", start.as_ref().err()?))));
 
+    let mut all = Vec::new();
     for (kind, group) in groups.iter().map(|group| (GroupKind::of(group), group.group_id.as_str())) {
         match groups::committed(client, group).await {
-            Ok(committed) => judge(seen, kind, group, &committed, &starts),
+            Ok(committed) => all.push((kind, group, committed)),
             Err(error) => gaps.push(format!("group {group}: {error}")),
         }
+    }
+
+    // Read the ends last, because consumers go on meanwhile.
+    let ends = client.offsets(&layout.served().map(|it| (it.clone(), timestamp::LATEST)).collect()).await?;
+    let failed =
+        starts.iter().chain(ends.iter().filter(|(partition, _)| starts.get(partition).is_some_and(Result::is_ok)));
+    gaps.extend(failed.filter_map(|(partition, offset)| Some(format!("{partition}: {}", offset.as_ref().err()?))));
+    for (kind, group, committed) in &all {
+        judge(seen, *kind, group, committed, &starts, &ends);
     }
     Ok(())
 }
 
-fn judge(seen: &mut Observations, kind: GroupKind, group: &str, committed: &Positions, starts: &Starts) {
+fn judge(seen: &mut Observations, kind: GroupKind, group: &str, committed: &Positions, starts: &Listed, ends: &Listed) {
     for (partition, position) in committed {
-        let Some(Ok(start)) = starts.get(partition) else { continue };
-        if position.offset >= *start {
-            continue;
-        }
+        let (finding, bound) = match (starts.get(partition), ends.get(partition)) {
+            (Some(Ok(start)), _) if position.offset < *start => (&kinds::OFFSETS_DELETED, format!("starts at {start}")),
+            (_, Some(Ok(end))) if position.offset > *end => (&kinds::OFFSETS_AHEAD, format!("ends at {end}")),
+            _ => continue,
+        };
 
-        let evidence = format!("group {group} is at {} in {partition}, which starts at {start}", position.offset);
+        let evidence = format!("group {group} is at {} in {partition}, which {bound}", position.offset);
         let (name, option) =
             if kind == GroupKind::Streams { ("streams-groups", "input-topic") } else { ("consumer-groups", "topic") };
         let scope = format!("--group {} --{option} {}:{}", word(group), word(&partition.topic), partition.partition);
         let reset = tool(name, format_args!("--reset-offsets {scope} --to-earliest --execute"));
-        seen.add(&kinds::OFFSETS_DELETED, evidence, [reset]);
+        seen.add(finding, evidence, [reset]);
     }
 }

@@ -10,9 +10,12 @@ use crate::{
 
 pub(super) fn judge_brokers(layout: &Layout) -> Vec<Finding> {
     let with_replicas = layout.partitions().flat_map(|partition| &partition.replicas);
-    let absent = with_replicas.filter(|id| !layout.nodes.contains_key(id));
+    let absent = with_replicas.filter(|id| !layout.nodes.contains_key(id) && !layout.unlisted.contains(id));
 
     let mut seen = Observations::default();
+    for id in &layout.unlisted {
+        seen.add(&kinds::LISTENER_MISSING, format!("broker {id} has replicas in sync, and no address in Metadata"), []);
+    }
     for id in absent.chain(layout.fenced.keys()).collect::<BTreeSet<_>>() {
         let state = if layout.fenced.contains_key(id) { "is fenced" } else { "is missing from Metadata" };
         let replicas = layout.partitions().filter(|partition| partition.replicas.contains(id)).count();
@@ -32,7 +35,7 @@ pub(super) fn judge(layout: &Layout) -> Vec<Finding> {
 fn judge_leaders(seen: &mut Observations, layout: &Layout) {
     for partition in layout.partitions() {
         let behind: Vec<_> = partition.replicas.iter().filter(|id| !partition.in_sync_replicas.contains(id)).collect();
-        if partition.leader.is_none() {
+        if !partition.is_online {
             let evidence = format!("{} has replicas on {}", partition.name, list(&partition.replicas));
             seen.add(&kinds::PARTITIONS_OFFLINE, evidence, [tool("topics", "--describe --unavailable-partitions")]);
         } else if !behind.is_empty() {

@@ -8,13 +8,13 @@ mod walk;
 use std::{collections::BTreeMap, net::IpAddr};
 
 use futures_util::{StreamExt as _, stream};
-use milena_client::{Address, Settings};
+use milena_client::{Address, Error, Settings};
 
 use crate::{
     kinds,
-    report::{Finding, Kind, Observations, list, word},
+    report::{Finding, Kind, Observations, Report, list, word},
 };
-use walk::{Stop, Walk, walk};
+use walk::{Stop, Walk, identify, walk};
 
 /// Maximum addresses that are tried concurrently.
 const WALKS_AT_ONCE: usize = 64;
@@ -25,6 +25,8 @@ pub(crate) struct Way {
     bootstrap: Vec<Walk>,
     /// The results for the addresses that the first usable bootstrap server advertises, by broker id.
     advertised: BTreeMap<i32, Walk>,
+    /// Which broker answers at the address of each broker. Empty if there is only one.
+    answering: BTreeMap<i32, Result<i32, Error>>,
 }
 
 impl Way {
@@ -34,7 +36,33 @@ impl Way {
         let cluster = bootstrap.iter().find_map(|walk| walk.end.as_ref().ok());
         let nodes = cluster.map(|cluster| cluster.nodes.clone()).unwrap_or_default();
         let advertised = walk_all(settings, nodes.values().map(|node| &node.address)).await;
-        Self { bootstrap, advertised: nodes.into_keys().zip(advertised).collect() }
+        let advertised: BTreeMap<i32, Walk> = nodes.into_keys().zip(advertised).collect();
+
+        let usable = advertised.iter().filter(|(_, walk)| walk.end.is_ok() && advertised.len() > 1);
+        let asked = usable.map(|(id, walk)| Box::pin(async { (*id, identify(settings, &walk.address, *id).await) }));
+        let answering = stream::iter(asked).buffered(WALKS_AT_ONCE).collect().await;
+        Self { bootstrap, advertised, answering }
+    }
+
+    pub(crate) fn report(&self, report: &mut Report) {
+        report.add("connection", self.findings(), Vec::new());
+        if self.entrance().is_none() || self.clusters().len() > 1 || self.shared_addresses().next().is_some() {
+            return;
+        }
+
+        let (mut seen, mut gaps) = (Observations::default(), Vec::new());
+        for (id, answering) in &self.answering {
+            let address = &self.advertised[id].address;
+            match answering {
+                Ok(other) if other == id => {}
+                Ok(other) => {
+                    let evidence = format!("broker {id} advertises {address}, and broker {other} answers there");
+                    seen.add(&kinds::ADVERTISED_WRONG_BROKER, evidence, []);
+                }
+                Err(error) => gaps.push(format!("who answers at {address} is unknown: {error}")),
+            }
+        }
+        report.add("addresses", seen.findings(), gaps);
     }
 
     /// Returns the first bootstrap server that answers Metadata.
@@ -47,7 +75,11 @@ impl Way {
         if self.clusters().len() > 1 {
             return Some("the addresses lead to different clusters");
         }
-        self.shared_addresses().next().map(|_| "several brokers advertise the same address")
+        if self.shared_addresses().next().is_some() {
+            return Some("several brokers advertise the same address");
+        }
+        let is_wrong = self.answering.iter().any(|(id, answering)| answering.as_ref().is_ok_and(|other| other != id));
+        is_wrong.then_some("an advertised address leads to another broker")
     }
 
     /// Returns the ids of the brokers that the client cannot use.
@@ -55,7 +87,7 @@ impl Way {
         self.advertised.iter().filter(|(_, walk)| walk.end.is_err()).map(|(id, _)| *id).collect()
     }
 
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    fn findings(&self) -> Vec<Finding> {
         let mut seen = Observations::default();
         for walk in &self.bootstrap {
             if let Err(stop) = &walk.end {
@@ -163,7 +195,11 @@ mod tests {
     }
 
     fn check(bootstrap: Walk, advertised: Walk, expected: &[&str]) {
-        let way = Way { bootstrap: vec![bootstrap], advertised: BTreeMap::from([(1, advertised)]) };
+        let way = Way {
+            bootstrap: vec![bootstrap],
+            advertised: BTreeMap::from([(1, advertised)]),
+            answering: BTreeMap::new(),
+        };
         assert_eq!(ids(&way.findings()), expected);
     }
 

@@ -5,13 +5,17 @@
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr};
 
-use kafka_protocol::messages::SaslHandshakeRequest;
-use milena_client::{Address, Client, Cluster, Error, Servers, Settings, To, text};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, SaslHandshakeRequest, describe_configs_request::DescribeConfigsResource,
+};
+use milena_client::{Address, Client, Cluster, Error, Servers, Settings, To, check, text};
 use milena_net::{Connector, PeerStream};
 use tokio::{net::lookup_host, time::timeout};
 
 use crate::{errors::is_of_class, report::list};
 
+/// The resource type of DescribeConfigs for a broker.
+const BROKER: i8 = 4;
 const TLS_FAILURE: &str = "SslAuthenticationException";
 /// Part of the error message of `milena-tls` when the peer's first answer is not TLS.
 const NOT_TLS: &str = "does not speak TLS";
@@ -74,6 +78,25 @@ pub(super) async fn walk(settings: &Settings, address: &Address) -> Walk {
         Err(error) => Err(port.explain(error).await),
     };
     Walk { address: address.clone(), resolved, end }
+}
+
+/// Returns the id of the broker at this address. A broker names itself when it is asked for the configs of another one.
+pub(super) async fn identify(settings: &Settings, address: &Address, expected: i32) -> Result<i32, Error> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(text(&expected.to_string()))
+        .with_configuration_keys(Some(vec![text("broker.id")]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let mut client = Port { settings, address }.client(settings.connector.clone());
+
+    for row in client.ask(To::Any, |_| request).await?.results {
+        let rest = row.error_message.as_ref().and_then(|it| it.strip_prefix("Unexpected broker id, expected "));
+        if let Some(id) = rest.and_then(|rest| rest.split([' ', ',']).next()?.parse().ok()) {
+            return Ok(id);
+        }
+        check(row.error_code, None)?;
+    }
+    Ok(expected)
 }
 
 struct Port<'a> {

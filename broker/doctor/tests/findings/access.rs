@@ -5,7 +5,7 @@ use milena_test_nodes::{Nodes, Voters, milena, run};
 
 use crate::{assert_evidence, cure, doctor, finding, ids};
 
-const SHOP: &str = r#"security.protocol=SASL_PLAINTEXT
+pub(crate) const SHOP: &str = r#"security.protocol=SASL_PLAINTEXT
     sasl.mechanism=PLAIN
     sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="shop" password="secret";"#;
 
@@ -50,6 +50,9 @@ fn a_missing_acl_is_named_and_its_command_adds_it() {
         assert_eq!(doctor(&words, SHOP).report.findings, []);
     }
 
+    // A producer or a consumer passes. Without a topic, the question is about the cluster, which it may not see.
+    assert_eq!(doctor(&format!("{secure} --topic read"), SHOP).exit_code(), 0);
+    assert_eq!(doctor(&secure, SHOP).exit_code(), 3);
     let report = doctor(&secure, SHOP).report;
     for check in ["quorum", "configs", "disks", "refusals"] {
         let skipped = report.skipped.iter().find(|skipped| skipped.check == check);

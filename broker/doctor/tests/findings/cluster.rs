@@ -23,8 +23,8 @@ fn a_healthy_cluster_has_no_finding_and_each_dead_node_adds_some() {
     commit(&nodes, "billing", "orders", 0);
 
     let healthy = until_findings(&format!("{} --topic orders --group billing", nodes.bootstrap()), &[]);
-    let all = "connection permissions brokers quorum partitions configs disks transactions offsets certificates \
-        refusals aside store";
+    let all = "connection addresses permissions brokers quorum partitions configs groups keys disks transactions \
+        offsets certificates refusals aside health store";
     assert_eq!((healthy.report.checked.join(" "), healthy.exit_code()), (all.to_owned(), 0));
 
     nodes.run("topics --create --topic single --replica-assignment 3");

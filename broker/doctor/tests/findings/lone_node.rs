@@ -21,7 +21,7 @@ use crate::{assert_evidence, block_on, cluster::commit, cure, doctor, finding, i
 const PRODUCE_VERSION: i16 = 8;
 
 /// Appends a record of this age. With a producer id, it opens a transaction that no coordinator knows.
-fn produce(nodes: &Nodes, topic: &str, producer_id: Option<i64>, age_minutes: i64) {
+pub(crate) fn produce(nodes: &Nodes, topic: &str, producer_id: Option<i64>, age_minutes: i64) {
     let mut batch = BatchBuilder::new();
     if let Some(id) = producer_id {
         batch = batch.producer(id, 0, 0).transactional(true);
@@ -87,8 +87,12 @@ fn an_offset_below_the_log_start_is_found_and_its_command_resets_it() {
 #[test]
 #[ignore = "needs MILENA_BIN"]
 fn internal_topics_that_need_more_brokers_are_found() {
-    let nodes = Nodes::started(1, "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=2");
-    let diagnosis = until_findings(&nodes.bootstrap(), &["groups-impossible", "transactions-impossible"]);
+    let nodes = Nodes::started(
+        1,
+        "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=2\ndefault.replication.factor=3",
+    );
+    let diagnosis =
+        until_findings(&nodes.bootstrap(), &["groups-impossible", "topics-impossible", "transactions-impossible"]);
     assert_evidence(&diagnosis, "groups-impossible", "offsets.topic.replication.factor=3");
 }
 
@@ -157,7 +161,7 @@ fn a_filling_disk_is_a_warning_and_then_an_error() {
     ballast.write_all(&vec![0; 59 << 20]).unwrap();
     let diagnosis = until_findings(&words, &["disk-nearly-full"]);
     assert_evidence(&diagnosis, "disk-nearly-full", "of 64.0 MiB free; the largest topic is orders");
-    cure(&[diagnosis.report.findings[0].commands[0].replace("MILLISECONDS", "60000")]);
+    assert_eq!(diagnosis.report.findings[0].commands, [""; 0], "a lower retention would not free this disk");
 
     assert!(ballast.write_all(&vec![0; 6 << 20]).is_err());
     assert_eq!(until_findings(&words, &["disk-full"]).exit_code(), 1);

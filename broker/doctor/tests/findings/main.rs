@@ -4,6 +4,7 @@
 mod access;
 mod cluster;
 mod lone_node;
+mod reports;
 mod security;
 mod way;
 
@@ -71,9 +72,15 @@ fn assert_evidence(diagnosis: &Diagnosis, id: &str, part: &str) {
 /// Runs the doctor until its diagnosis satisfies `is_awaited`.
 #[track_caller]
 fn until_diagnosis(words: &str, is_awaited: impl Fn(&Diagnosis) -> bool) -> Diagnosis {
+    until_diagnosis_as(words, "", is_awaited)
+}
+
+/// The same with the properties of a client.
+#[track_caller]
+fn until_diagnosis_as(words: &str, client_properties: &str, is_awaited: impl Fn(&Diagnosis) -> bool) -> Diagnosis {
     let give_up = Instant::now() + PATIENCE;
     loop {
-        let diagnosis = doctor(words, "");
+        let diagnosis = doctor(words, client_properties);
         if is_awaited(&diagnosis) {
             return diagnosis;
         }

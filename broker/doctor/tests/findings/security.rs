@@ -8,10 +8,10 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use crate::{assert_evidence, doctor, finding, ids, until_findings};
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+pub(crate) type Authority = CertifiedIssuer<'static, KeyPair>;
 
 /// Writes the certificate of a new authority, and returns the properties of a client that trusts it.
-fn authority(dir: &Path, name: &str) -> (Authority, String) {
+pub(crate) fn authority(dir: &Path, name: &str) -> (Authority, String) {
     let mut parameters = CertificateParams::default();
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.distinguished_name.push(DnType::CommonName, name);
@@ -24,7 +24,7 @@ fn authority(dir: &Path, name: &str) -> (Authority, String) {
 }
 
 /// Gives node 1 a TLS listener, whose certificate for `host` expires in about `days` days.
-fn tls_listener(nodes: &mut Nodes, authority: &Authority, name: &str, host: &str, days: i64) -> String {
+pub(crate) fn tls_listener(nodes: &mut Nodes, authority: &Authority, name: &str, host: &str, days: i64) -> String {
     let end = (Timestamp::now() + SignedDuration::from_hours(24 * days)).to_zoned(TimeZone::UTC);
     let mut parameters = CertificateParams::new([host.to_owned()]).expect("a host");
     parameters.not_after = rcgen::date_time_ymd(end.year().into(), end.month() as u8, end.day() as u8);
@@ -64,7 +64,8 @@ fn each_failure_of_tls_is_named() {
     check(&expired, &tls, "tls-expired", "expired");
     check(&mutual, &tls, "tls-refused", "CertificateRequired");
 
-    let diagnosis = doctor(&good, &tls);
+    let librdkafka = format!("security.protocol=ssl\nssl.ca.location={}", nodes.dir().join("own").display());
+    let diagnosis = doctor(&good, &librdkafka);
     for (id, listener) in [("certificate-expired", "EXPIRED"), ("certificate-expiring", "MISNAMED")] {
         assert_eq!(finding(&diagnosis, id).evidence.len(), 1);
         assert_evidence(&diagnosis, id, &format!("listener {listener} of broker 1"));
@@ -91,6 +92,8 @@ fn each_failure_of_sasl_is_named_by_both_sides() {
     let plain = |password| login("PLAIN", "plain.PlainLoginModule", password);
 
     assert_eq!(doctor(&secure, &plain("right")).report.findings, []);
+    let librdkafka = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=shop\nsasl.password=right";
+    assert_eq!(doctor(&secure, librdkafka).exit_code(), 0);
     check(&secure, &plain("mistyped"), "sasl-refused", "Invalid username or password");
     check(&secure, "", "sasl-required", "offers PLAIN");
     check(&secure, &login("SCRAM-SHA-256", "scram.ScramLoginModule", "right"), "sasl-wrong-mechanism", "[PLAIN]");
@@ -100,4 +103,26 @@ fn each_failure_of_sasl_is_named_by_both_sides() {
     assert_evidence(&diagnosis, "clients-refused", "on SECURE");
     assert_eq!(diagnosis.exit_code(), 0);
     assert!(!format!("{diagnosis:?}").contains("mistyped"));
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn the_default_password_of_bitnami_is_found_until_it_is_changed() {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    nodes.add_listener(1, "OLD", "SASL_PLAINTEXT");
+    nodes.add_listener(1, "NEW", "SASL_PLAINTEXT");
+    let module = "sasl.jaas.config=org.apache.kafka.common.security";
+    nodes.set_all(&format!(
+        "listener.name.old.sasl.enabled.mechanisms=PLAIN
+         listener.name.old.plain.{module}.plain.PlainLoginModule required user_shop=bitnami;
+         listener.name.new.sasl.enabled.mechanisms=SCRAM-SHA-256
+         listener.name.new.scram-sha-256.{module}.scram.ScramLoginModule required;"
+    ));
+    nodes.start_all();
+
+    for (password, listeners) in [("bitnami", &["NEW", "OLD"][..]), ("another", &["OLD"])] {
+        nodes.run(&format!("configs --alter --user user --add-config SCRAM-SHA-256=[password={password}]"));
+        let expected: Vec<_> = listeners.iter().map(|name| format!("listener {name} of broker 1")).collect();
+        assert_eq!(until_findings(&nodes.address(1), &["default-password"]).report.findings[0].evidence, expected);
+    }
 }

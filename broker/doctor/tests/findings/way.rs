@@ -7,7 +7,7 @@ use milena_test_nodes::{Nodes, Voters, free_port};
 use crate::{arguments, assert_evidence, doctor, ids, properties, until_diagnosis, until_findings};
 
 /// Returns a name that fails without a DNS query, because its label is longer than 63 characters.
-fn unknown_host() -> String {
+pub(crate) fn unknown_host() -> String {
     "container".repeat(8)
 }
 
@@ -72,7 +72,10 @@ fn a_wrong_advertised_address_is_named() {
 
     for servers in [foreign, format!("{},{}", nodes.address(1), other_cluster.address(1))] {
         let diagnosis = doctor(&servers, "");
-        assert_eq!((ids(&diagnosis), &diagnosis.report.checked[..]), (vec!["two-clusters"], &["connection"][..]));
+        assert_eq!(
+            (ids(&diagnosis), &diagnosis.report.checked[..]),
+            (vec!["two-clusters"], &["connection", "permissions"][..])
+        );
     }
 
     // 0.0.0.0 reaches the local host, but is not a loopback address.
@@ -93,4 +96,41 @@ fn two_brokers_with_one_address_are_named() {
     let diagnosis = until_diagnosis(&shared, |diagnosis| ids(diagnosis) == ["advertised-twice"]);
     assert_evidence(&diagnosis, "advertised-twice", &format!("brokers 1, 2 advertise {shared}"));
     until_findings(&nodes.address(1), &["too-few-voters"]);
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_crossed_address_a_missing_listener_and_a_dead_port_between_brokers_are_named() {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    nodes.add_broker();
+    let [first, _] = [1, 2].map(|id| nodes.add_listener(id, "CROSSED", "PLAINTEXT"));
+    let [inner, _] = [1, 2].map(|id| nodes.add_listener(id, "INNER", "PLAINTEXT"));
+    let lonely = nodes.add_listener(1, "LONELY", "PLAINTEXT");
+    let dead = format!("127.0.0.1:{}", free_port());
+    let crossed = first.replace("127.0.0.1", "localhost");
+    nodes.set_all("inter.broker.listener.name=INNER");
+    nodes.set(2, &format!("advertised.listeners=PLAINTEXT://{},CROSSED://{crossed},INNER://{dead}", nodes.address(2)));
+    nodes.start_all();
+    nodes.run("topics --create --topic led-by-1 --replica-assignment 1:2");
+
+    let diagnosis = until_diagnosis(&first, |diagnosis| ids(diagnosis) == ["advertised-wrong-broker"]);
+    assert_evidence(
+        &diagnosis,
+        "advertised-wrong-broker",
+        &format!("broker 2 advertises {crossed}, and broker 1 answers"),
+    );
+    assert_eq!(diagnosis.exit_code(), 1);
+
+    nodes.run("topics --create --topic led-by-2 --replica-assignment 2:1");
+    let expected = ["leader-unreachable", "listener-missing", "too-few-voters"];
+    let diagnosis = until_diagnosis(&lonely, |diagnosis| {
+        ids(diagnosis).into_iter().filter(|id| *id != "partitions-under-replicated").eq(expected)
+    });
+    assert_evidence(&diagnosis, "listener-missing", "broker 2");
+    assert_evidence(&diagnosis, "leader-unreachable", &format!("(INNER://{dead})"));
+    assert_eq!(doctor(&nodes.address(1), "").report.findings[0].id, "leader-unreachable");
+
+    nodes.run("topics --delete --topic led-by-2");
+    until_findings(&nodes.address(1), &["too-few-voters"]);
+    assert_eq!(doctor(&inner, "").report.findings[0].id, "advertised-unreachable");
 }

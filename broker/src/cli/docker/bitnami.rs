@@ -8,6 +8,7 @@ use super::{listeners, setup::Setup};
 use crate::{
     cli::provision::User,
     config::{broker_keys::broker_key, environment, given},
+    sasl::DEFAULT_PASSWORD,
 };
 
 /// Where users mount certificates and JAAS files.
@@ -22,7 +23,6 @@ type Account = (&'static str, &'static str, &'static str);
 const CLIENTS: Account = ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS", "user");
 const BROKER: Account = ("KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD", "user");
 const CONTROLLER: Account = ("KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD", "controller_user");
-const DEFAULT_PASSWORD: &str = "bitnami";
 
 /// `KAFKA_CLIENT_PASSWORDS_FILE` names a file with the value of `KAFKA_CLIENT_PASSWORDS`, and so on.
 pub(super) fn read_files(setup: &mut Setup) -> Result<(), String> {
