@@ -101,7 +101,8 @@ impl Settings {
                 "requested" => ClientAuth::Requested,
                 _ => ClientAuth::None,
             },
-            verifies_host: !keys.one_of("ssl.endpoint.identification.algorithm", &["https", "ldaps", ""])?.is_empty(),
+            // Kafka starts with any value, such as `none`, and only an empty one turns the check off.
+            verifies_host: keys.get("ssl.endpoint.identification.algorithm").is_none_or(|name| !name.is_empty()),
             cipher_suites: keys.cipher_suites(&versions)?,
             versions,
             allows_dn_changes: is_true("ssl.allow.dn.changes"),

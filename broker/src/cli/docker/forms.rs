@@ -97,10 +97,20 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
     let has_plain_form = keys.iter().any(|(name, ..)| !name.starts_with(CFG));
 
     for (name, key, value) in keys.iter().filter(|(_, key, _)| is_delicate(key)) {
+        // The values of other keys may be secrets.
+        let with = |name: &str, value: &str| {
+            if key.trim_start_matches("metadata.").starts_with("log.") && !value.is_empty() {
+                format!("{name}={value}")
+            } else {
+                name.to_owned()
+            }
+        };
         if let Some(file) = setup.file_of_bitnami() {
-            if setup.key_of_file(key).unwrap_or_default() == *value {
+            let of_file = setup.key_of_file(key).unwrap_or_default();
+            if of_file == *value {
                 continue;
             }
+            let (name, key) = (with(name, value), with(key, of_file));
             return Err(format!(
                 "{name} differs from {key} in {}. bitnami's image follows only that file. Remove the variable, or change the file",
                 file.display()
@@ -111,6 +121,7 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
             if others == value {
                 continue;
             }
+            let (name, other) = (with(name, value), with(other, others));
             return Err(format!(
                 "{name} and {other} give {key} different values, and the images follow different ones. Remove one"
             ));
@@ -124,6 +135,7 @@ pub(super) fn check(setup: &Setup) -> Result<(), String> {
         };
         // The search for data decides about the log dirs.
         if was_ignored && key != "log.dirs" && !is_harmless(key, value) {
+            let name = with(name, value);
             return Err(format!("{name} sets {key} in a form that {image}. Remove it, or write {meant}{rest}"));
         }
     }

@@ -40,6 +40,14 @@ fn a_container_serves_all_interfaces() {
 }
 
 #[test]
+fn a_refusal_names_both_retentions_and_no_secret() {
+    let refusal = |variables| translated(variables, &[]).map(drop).unwrap_err();
+    let both = refusal("KAFKA_CFG_LOG_RETENTION_HOURS=17 & KAFKA_LOG_RETENTION_HOURS=9000");
+    assert!(both.starts_with("KAFKA_CFG_LOG_RETENTION_HOURS=17 and KAFKA_LOG_RETENTION_HOURS=9000 "), "{both}");
+    assert!(!refusal("KAFKA_CFG_SASL_JAAS_CONFIG=secret & KAFKA_SASL_JAAS_CONFIG=other-secret").contains("secret"));
+}
+
+#[test]
 fn a_host_and_a_port_become_listeners() {
     let expected = ["listeners=PLAINTEXT://:9094", "advertised.listeners=PLAINTEXT://h:19094", "port="];
     let setup = check("KAFKA_PORT=9094 & KAFKA_ADVERTISED_HOST_NAME=h & KAFKA_ADVERTISED_PORT=19094", &[], &expected);

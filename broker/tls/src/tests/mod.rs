@@ -270,6 +270,8 @@ fn a_node_judges_its_own_certificate_as_its_peers_do() {
     judge("broker.pem", "client.auth=required", Some("localhost")).unwrap();
     fails(judge("broker.pem", "", Some("other")), "No name matching other");
     judge("broker.pem", "endpoint.identification.algorithm=", Some("other")).unwrap();
+    judge("broker.pem", "endpoint.identification.algorithm=none", Some("localhost")).unwrap();
+    fails(judge("broker.pem", "endpoint.identification.algorithm=none", Some("other")), "No name matching other");
     fails(judge("alice.pem", "", None), "extendedKeyUsage lacks serverAuth");
     fails(judge("foreign.pem", "", None), "no authority");
     load("").unwrap().check_own_certificate(Some("localhost")).unwrap();
