@@ -29,7 +29,8 @@ const SHUTDOWN: &str = r#"open(my $d, "<", $ARGV[0]) or die "open: $!"; my $f = 
 /// Freezes a file system until standard input closes.
 const FREEZE: &str = r#"fsfreeze --freeze "$1" && { echo frozen; cat; fsfreeze --unfreeze "$1"; }"#;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than a node of another test lives in its namespace.
+const PATIENCE: Duration = Duration::from_mins(3);
 
 /// A mounted file system of its own.
 pub(crate) struct LoopDisk {
