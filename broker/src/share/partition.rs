@@ -143,7 +143,8 @@ impl SharePartition {
     /// Makes the task compare a loaded window with the stored state.
     pub(super) fn doubt(&self) {
         let mut state = self.state.lock();
-        state.is_doubted = state.window.is_some();
+        // The comparison also stops a former leader.
+        state.is_doubted = state.window.is_some() && !planted::is(Bug::AnswerAsFormerLeader);
         self.work.notify_one();
     }
 
