@@ -73,7 +73,7 @@ pub(crate) const CHANGES: [(&str, &[(&str, &str)]); 18] = [
     ("create-topic", &[("topic", "new")]),
     ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
     ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
-    ("produce", &[("value", "secret-record"), ("partition", "")]),
+    ("produce", &[("key", "k"), ("value", "secret-record"), ("partition", "")]),
     ("send-again", &[("target", "orders")]),
     ("reset-offsets", &[("target", "--to-latest"), ("confirm", "readers")]),
     ("delete-group", &[("confirm", "readers")]),

@@ -62,7 +62,7 @@ const BUGS: [Planted; 26] = [
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
     Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 24, words: "comes again" },
-    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 12, words: "the last copy" },
+    Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 50, words: "the last copy" },
     Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
     Planted { bug: "TrustReturnedDisk", kinds: &[Kind::WrongMounts, Kind::LogDirs], seed: 3, words: "" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 1, words: "loses its records" },
