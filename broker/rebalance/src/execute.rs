@@ -125,12 +125,16 @@ async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<
     let give_up = Instant::now() + METADATA_LAG_MAX;
     while !ended.is_empty() {
         let current = reassignments::assignment(client, &ended.keys().map(|it| &*it.topic).collect()).await?;
-        ended.retain(|name, it| current.get(name).is_some_and(|now| !it.adding.iter().any(|id| now.contains(id))));
-        if let Some(name) = ended.keys().next() {
-            if Instant::now() >= give_up {
-                return Err(refusal(format!("The move of {name} was cancelled. No further move is started.")));
-            }
-            sleep(PAUSE_MIN * 4).await;
+        let has_any = |name: &TopicPartition, ids: &[i32]| current[name].iter().any(|id| ids.contains(id));
+        // A broker with stale metadata still shows both the old and the new replicas.
+        ended.retain(|name, it| {
+            current.contains_key(name) && (has_any(name, &it.removing) || !has_any(name, &it.adding))
+        });
+        if Instant::now() >= give_up {
+            let Some((name, _)) = ended.iter().find(|(name, it)| !has_any(name, &it.adding)) else { break };
+            return Err(refusal(format!("The move of {name} was cancelled. No further move is started.")));
+        } else if !ended.is_empty() {
+            sleep(PAUSE_MIN).await;
         }
     }
     Ok(())

@@ -131,13 +131,17 @@ fn a_listener_without_a_mechanism_does_not_start_open() {
     assert!(error.0.starts_with("listener SASL_PLAINTEXT: the SASL mechanism GSSAPI"), "{error}");
 }
 
+/// The file's mechanisms are no fallback: an administrator has switched them off.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stored_mechanism_that_cannot_be_served_does_not_stop_the_start() {
+async fn a_stored_mechanism_that_cannot_be_served_stops_the_start_until_the_copy_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     Box::pin(Broker::start(configure(dir.path(), PLAIN)).await.unwrap().shutdown()).await;
     let copy = dir.path().join("data/milena-metadata/security.properties");
-    std::fs::write(copy, "sasl.enabled.mechanisms=GSSAPI\n").unwrap();
+    std::fs::write(&copy, "sasl.enabled.mechanisms=GSSAPI\n").unwrap();
+    let refusal = Broker::start(configure(dir.path(), PLAIN)).await.map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("security.properties") && refusal.contains("remove this copy"), "{refusal}");
 
+    std::fs::remove_file(copy).unwrap();
     let broker = Broker::start(configure(dir.path(), PLAIN)).await.unwrap();
     assert!(first_answer(&broker, "PLAIN", "\0ann\0pencil").is_some());
 }
