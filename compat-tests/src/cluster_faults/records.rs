@@ -218,7 +218,9 @@ impl Producing {
         let value = format!("{}:{}:{padding}", self.names[partition], next[partition]);
         next[partition] += 1;
         let record = BaseRecord::<(), str, ()>::to(TOPIC).partition(partition as i32).payload(&value);
-        producer.send(record).map_err(|(error, _)| error)?;
+        producer
+            .send(record)
+            .map_err(|(error, _)| format!("{error}; the fatal error is {:?}", producer.client().fatal_error()))?;
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Submits each form on one cluster, runs the command that it shows on another, and compares the two.
 
-use std::{collections::BTreeSet, fs, process::Command};
+use std::{collections::BTreeSet, fs, process::Command, time::Instant};
 
-use milena_test_nodes::{Nodes, Voters, run, until};
+use milena_test_nodes::{Nodes, PATIENCE, Voters, run, until};
 use regex::Regex;
 
 use crate::{
@@ -67,12 +67,14 @@ impl Pair {
         let ran = run(Command::new("sh").arg("-c").arg(line.replacen("milena ", "\"$MILENA_BIN\" ", 1)));
         assert_eq!(ran.code, Some(0), "{command}: {ran:?}");
 
-        let mut states = Default::default();
-        let is_equal = (0..200).any(|_| {
-            states = (state(&self.by_form, route), state(&self.by_command, route));
-            states.0 == states.1 && states.0 != before
-        });
-        assert!(is_equal, "{command}\nbefore:\n{before}\nform:\n{}\ncommand:\n{}", states.0, states.1);
+        let give_up = Instant::now() + PATIENCE;
+        loop {
+            let (by_form, by_command) = (state(&self.by_form, route), state(&self.by_command, route));
+            if by_form == by_command && by_form != before {
+                break;
+            }
+            assert!(Instant::now() < give_up, "{command}\nbefore:\n{before}\nform:\n{by_form}\ncommand:\n{by_command}");
+        }
         self.tried.insert(route.to_owned());
     }
 }
