@@ -95,7 +95,10 @@ fn only_the_listed_deviations_from_the_original_images_exist() {
             let theirs = facts(&case.properties, case.jaas_file.as_deref(), &case.scram_users);
             let deviations: Vec<String> = match ours(&case, root.path()) {
                 Err(refusal) => {
-                    vec![format!("refused for {}", refusal.split(' ').find(|word| word.contains(['_', '/'])).unwrap())]
+                    vec![format!(
+                        "refused for {}",
+                        refusal.split([' ', '=']).find(|word| word.contains(['_', '/'])).unwrap()
+                    )]
                 }
                 Ok(ours) => {
                     // A login that we lack opens nothing.
