@@ -158,7 +158,7 @@ impl<'a> Groups<'a> {
         Ok(expanded)
     }
 
-    /// The largest end of a capturing group, in bytes.
+    /// Returns the byte offset at which the last captured text ends.
     pub fn last_end(&self) -> Option<usize> {
         self.captures.iter().skip(1).flatten().map(|group| group.end()).max()
     }

@@ -78,7 +78,7 @@ pub struct ShareConsumer {
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
     /// How many more records the caller takes, if it has said so.
     records_left: Option<i64>,
-    /// How many records each request that is under way may bring, by node.
+    /// The record limit of the ShareFetch in flight to each node.
     asked: BTreeMap<i32, i32>,
     /// While the records that are left do not suffice for all leaders, these take turns.
     asked_last: i32,

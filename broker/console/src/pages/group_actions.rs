@@ -61,7 +61,7 @@ pub(super) async fn reset(visit: &Visit<'_>) -> Outcome {
 
     let known: BTreeSet<_> = committed.keys().filter(|it| topic.is_empty() || it.topic == topic).cloned().collect();
     let layout = Layout::around(pool, &known).await?;
-    // These are the partitions that the group's tool takes.
+    // The form resets the same partitions as the command that it shows.
     let takes_all = kind == GroupKind::Share || kind != GroupKind::Streams && !topic.is_empty();
     let mut partitions =
         if takes_all { layout.topics.values().flat_map(Topic::all_partitions).collect() } else { known };

@@ -19,7 +19,7 @@ use crate::{
     visit::{Visit, link, missing},
 };
 
-/// Maximum headers that get a preview of their own. Further long ones have only their download.
+/// A page previews at most this many long headers. It shows the start of the others, and a download link.
 const LONG_HEADERS_MAX: usize = 8;
 
 /// Reads the record that the parameters `name`, `partition` and `offset` identify.

@@ -126,7 +126,7 @@ fn the_command_of_each_form_does_what_the_form_does() {
     for (target, fields) in HARD_CHANGES {
         pair.compare(&http, target, fields);
     }
-    // No tool sends a record again, and no replica moves yet.
+    // "Send again" has no command. Cancelling needs a running move, and is compared below.
     for (route, fields) in CHANGES.iter().filter(|(route, _)| !["send-again", "cancel-moves"].contains(route)) {
         pair.compare(&http, &format!("{route}?{PARAMETERS}"), fields);
     }
