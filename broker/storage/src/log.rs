@@ -15,6 +15,7 @@ mod append;
 mod compact;
 mod cut;
 mod future_log;
+mod history;
 mod move_to;
 mod tiered;
 

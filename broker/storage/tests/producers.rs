@@ -55,6 +55,32 @@ fn a_batch_before_a_short_segment_is_known_after_a_restart() {
     assert!(append_batch(&mut opener.open(), idempotent(9, 2, 0, &["x"])).unwrap().duplicate);
 }
 
+/// Local retention removed the batches between a restart and their retry. librdkafka then stopped, or wrote them again.
+#[test]
+fn a_batch_that_retention_takes_after_a_restart_is_still_known() {
+    for is_tiered in [false, true] {
+        let disk = SimDisk::new(1);
+        let mut opener = Opener::sim(&disk);
+        opener.config = LogConfig { retention_ms: 1, remote_storage_enable: is_tiered, ..LogConfig::default() };
+        let mut log = opener.open();
+        for sequence in 0..3 {
+            append_batch(&mut log, idempotent(9, 2, sequence, &["x"])).unwrap();
+        }
+        log.close(NOW).unwrap();
+        drop(log);
+        opener.clean_shutdown = true;
+        let mut log = opener.open();
+        if is_tiered {
+            log.apply_local_retention(NOW + 2, 3, 3).unwrap();
+        }
+        assert!(log.run_retention(NOW + 2, 3).unwrap().is_some());
+        for sequence in 0..3 {
+            let info = append_batch(&mut log, idempotent(9, 2, sequence, &["x"])).unwrap();
+            assert_eq!((info.duplicate, info.first_offset, info.log_start_offset), (true, sequence.into(), 3));
+        }
+    }
+}
+
 /// A batch out of order made the log read the last two segments, and forget what it knew of the producer from before them.
 #[test]
 fn a_batch_out_of_order_takes_nothing_from_the_last_five() {

@@ -4,27 +4,23 @@
 //! call; it touches the disk otherwise only when a segment is full. A failed append leaves nothing behind: on a full disk the partial batch is cut off, and a broken
 //! disk takes the log offline. Source: `UnifiedLog.append`, `analyzeAndValidateProducerState`, `maybeRoll`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
-use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerId, Timestamp, TopicPartition};
+use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
 
 use super::Log;
 use crate::append_origin::AppendOrigin;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
 use crate::log_config::LogConfig;
 use crate::planted::{self, Bug};
-use crate::producer_state::{BATCHES_RETAINED, BatchMetadata, Checked, EndTxn};
+use crate::producer_state::{Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
 use crate::segment::WIDE_GAP;
 use crate::transaction_index::AbortedTransaction;
 use crate::validate::{self, ValidateConfig, Validated, ValidationError};
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard};
-
-/// How far before the active segment a repeated batch is looked for at least, unless `segment.bytes` is less.
-const HISTORY_BYTES: u64 = 16 << 20;
 
 /// A batch that has been validated, or the reason why it is refused. Making it needs no append lock.
 #[derive(Debug)]
@@ -301,49 +297,6 @@ impl Log {
             }
             checked => Ok(checked?),
         }
-    }
-
-    /// Read the last batches of every producer from the headers of the last segments: a `.snapshot` keeps only the newest one.
-    /// Done once, when a sequence does not fit.
-    fn complete_history(&mut self) -> Result<(), ReadError> {
-        let mut from = self.segments.len().saturating_sub(1);
-        // A segment that was rolled by time may hold a single batch.
-        let mut missing_bytes = (self.config.segment_bytes as u64).min(HISTORY_BYTES);
-        for segment in self.segments.iter().rev().skip(1) {
-            from -= 1;
-            missing_bytes = missing_bytes.saturating_sub(segment.size());
-            if missing_bytes == 0 {
-                break;
-            }
-        }
-        let newest = self.segments.get(from..).unwrap_or_default();
-        let first = newest.first().map_or(self.log_end_offset, |segment| segment.base_offset());
-        let mut histories: BTreeMap<ProducerId, Vec<BatchMetadata>> = BTreeMap::new();
-        let producers = &self.producers;
-        replay::replay(newest, first.max(self.log_start_offset), self.log_end_offset, |header, _| {
-            let known = producers.producer(header.producer_id);
-            if header.attributes.is_control() || known.is_none_or(|entry| entry.producer_epoch != header.producer_epoch)
-            {
-                return;
-            }
-            let history = histories.entry(header.producer_id).or_default();
-            if history.len() == BATCHES_RETAINED {
-                history.remove(0);
-            }
-            history.push(BatchMetadata::of(header));
-        })?;
-        for (producer_id, history) in histories {
-            // Small segments may hold fewer batches than were appended since the start.
-            if let Some(entry) = self.producers.producer_mut(producer_id)
-                && history.len() > entry.batches().len()
-                && history.last().map(|batch| batch.last_offset)
-                    == entry.batches().last().map(|batch| batch.last_offset)
-            {
-                entry.set_batches(history);
-            }
-        }
-        self.is_history_complete = true;
-        Ok(())
     }
 
     /// Write all batches with one call. The `.txnindex` entries of transactions that they abort are written first, so that a crash cannot lose one.

@@ -83,6 +83,7 @@ impl Log {
             _ = cleaned.segment.remove_cleaned();
             return Ok(Replacement::Outdated);
         };
+        self.save_history_up_to(cleaned.replaced.last().map_or(0, |segment| segment.base_offset()));
         if let Err(error) = cleaned.segment.advance_to(Stage::Swap) {
             if error.is_full() && cleaned.segment.remove_cleaned().is_ok() {
                 return Err(error.into());

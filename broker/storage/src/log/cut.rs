@@ -126,6 +126,7 @@ impl Log {
             return Ok(None);
         }
         let removed: Vec<Arc<Segment>> = self.segments.iter().take(count).map(Arc::clone).collect();
+        self.save_history_up_to(removed.last().map_or(0, |segment| segment.base_offset()));
         let mut paths = Vec::new();
         self.segments = self.segments.iter().skip(count).map(Arc::clone).collect();
         let mut first_base = self.segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
