@@ -33,7 +33,7 @@ const HEADERS_MAX: usize = 10_000;
 const PAGE_PATIENCE: Duration = Duration::from_secs(3);
 /// How long a reader waits for its quota without getting a record.
 const QUOTA_PATIENCE: Duration = Duration::from_mins(1);
-const RETRY: Duration = Duration::from_millis(200);
+pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// The marker in the place of a batch whose records cannot be read.
 const UNREADABLE: &str = "batch too large or damaged";
 const ABORT_MARKER: &str = "abort marker";

@@ -1,6 +1,10 @@
 //! The records of a topic: a page of them, the live tail, and the export.
 
-use std::{collections::BTreeMap, rc::Rc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    rc::Rc,
+    time::{Duration, Instant},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::future::join;
@@ -8,13 +12,16 @@ use maud::{Markup, html};
 use milena_client::{Error, error::code, timestamp};
 use milena_http::{Chunks, Response};
 use serde_json::Value;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::sleep,
+};
 
 use super::Outcome;
 use crate::{
     kafka::{
         cluster::{Layout, Topic},
-        log::{Entry, Flow, Ranges, Reader},
+        log::{Entry, Flow, RETRY, Ranges, Reader},
         search::{Filter, Found, Order, Row, read_ranges, search, write_ranges},
     },
     view::{
@@ -29,6 +36,8 @@ const PARTITIONS_MAX: usize = 500;
 const EXPORT_CHUNK_BYTES: usize = 2 << 20;
 /// How long an export waits for a new leader.
 const EXPORT_PATIENCE: Duration = Duration::from_mins(1);
+/// How long it waits for leaders before it begins. Meanwhile the browser shows nothing.
+const EXPORT_START_PATIENCE: Duration = Duration::from_secs(15);
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
 /// A search for records, parsed from the parameters of a request.
@@ -171,10 +180,18 @@ pub(super) async fn tail(visit: &Visit<'_>) -> Outcome {
 
 /// Streams all matches as JSON Lines.
 pub(super) async fn export(visit: &Visit<'_>) -> Outcome {
-    let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
-    let mut query = Query::read(visit, &topic).await.map_err(invalid)?;
+    let began = Instant::now();
+    let (topic, mut query) = loop {
+        let (_, topic) = Layout::of_topic(visit.pool(), visit.text("name")).await?;
+        let query = Query::read(visit, &topic).await.map_err(invalid)?;
+        if query.failures.is_empty() || began.elapsed() > EXPORT_START_PATIENCE {
+            break (topic, query);
+        }
+        sleep(RETRY).await;
+    };
     // Read once before streaming, so that a denial appears as an error page instead of a broken download.
     let mut probe = Reader::new(&topic, query.ranges.clone());
+    probe.patience = EXPORT_PATIENCE;
     probe.step(visit.pool(), |_| Flow::Pause).await;
     if let Some(error) = probe
         .failures

@@ -74,11 +74,10 @@ fn a_search_and_an_export_wait_for_a_quota_and_follow_the_leader() {
 
     let browser = &mut Browser::start(nodes.dir());
     browser.open(&format!("{}topic?name=t&from=oldest&q=needle", console.url()));
-    while browser.evaluate(OFFSETS) != "7999" {
-        assert_ne!(browser.evaluate("document.querySelector('.progress').textContent"), "8,000 of 8,000 offsets read");
-        let more = browser.wait("document.querySelector('[data-more]').href");
-        browser.open(more.as_str().unwrap());
-    }
+    // The page's script reads on until it has a match.
+    browser.wait("!document.querySelector('[data-more]')");
+    assert_eq!(browser.evaluate(OFFSETS), "7999");
+    assert_eq!(browser.evaluate("document.querySelector('.progress').textContent"), "8,000 of 8,000 offsets read");
 
     let http = Http::to(&console);
     let export = thread::spawn(move || http.get("export?name=t").body);
@@ -86,6 +85,21 @@ fn a_search_and_an_export_wait_for_a_quota_and_follow_the_leader() {
     let offsets = export.join().unwrap();
     let offsets = offsets.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["offset"].as_i64().unwrap());
     assert!(offsets.eq(0..8000));
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn an_export_that_begins_without_a_leader_waits_for_one() {
+    let mut nodes = Nodes::started(3, "");
+    nodes.run("topics --create --topic t --replica-assignment 3");
+    produce(&nodes, "-t t", b"k:needle");
+    nodes.stop(3);
+
+    let console = open_console(&nodes, &keys());
+    let http = Http::to(&console);
+    let export = thread::spawn(move || http.get("export?name=t"));
+    nodes.start(3);
+    export.join().unwrap().expect(200, r#""value":"needle""#);
 }
 
 #[test]
