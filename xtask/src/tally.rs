@@ -11,15 +11,19 @@ pub(crate) struct Tally {
     failures: Vec<String>,
     /// How many more indented lines may explain the last failure.
     reason_lines_left: usize,
+    /// How many more lines belong to the output that libtest has kept of a failed test.
+    output_lines_left: usize,
 }
 
 /// The end of a run repeats so many lines of each failure: a CI system may keep only the end.
 const REASON_LINES_MAX: usize = 8;
+const OUTPUT_CHARACTERS_MAX: usize = 500;
 
 impl Tally {
     /// Reads one line of a test program's output: libtest's `test result:` lines count, all others do not.
     pub(crate) fn read(&mut self, line: &str) {
         let reason_lines_left = std::mem::take(&mut self.reason_lines_left);
+        let output_lines_left = std::mem::take(&mut self.output_lines_left);
         if let Some(summary) = line.trim_start().strip_prefix("test result:") {
             self.passed += number_before(summary, "passed");
             self.failed += number_before(summary, "failed");
@@ -30,6 +34,12 @@ impl Tally {
         } else if line.starts_with(' ') && reason_lines_left > 0 {
             self.failures.push(line.trim_end().to_owned());
             self.reason_lines_left = reason_lines_left - 1;
+        } else if line.starts_with("---- ") && line.trim_end().ends_with(" stdout ----") {
+            self.output_lines_left = REASON_LINES_MAX;
+        } else if output_lines_left > 0 && !["stack backtrace:", "failures:"].contains(&line.trim_end()) {
+            let start: String = line.trim_end().chars().take(OUTPUT_CHARACTERS_MAX).collect();
+            self.failures.extend((!start.is_empty()).then(|| format!("    {start}")));
+            self.output_lines_left = output_lines_left - 1;
         }
     }
 
@@ -100,6 +110,14 @@ mod tests {
             tally.read(line);
         }
         assert_eq!(tally.failures, ["test keeps_order ... FAILED", "    2 came before 1"]);
+    }
+
+    #[test]
+    fn repeats_the_panic_of_a_failed_test() {
+        let mut tally = Tally::default();
+        let output = "test a ... FAILED\n\nfailures:\n\n---- a stdout ----\n\nit panicked\nstack backtrace:\n  0: main";
+        output.lines().for_each(|line| tally.read(line));
+        assert_eq!(tally.failures, ["test a ... FAILED", "    it panicked"]);
     }
 
     #[test]
