@@ -4,9 +4,10 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::CString,
     process::Command,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
@@ -15,6 +16,7 @@ use std::{
 
 use rdkafka::{
     Message, Offset, TopicPartitionList,
+    client::{Client, ClientContext},
     consumer::{BaseConsumer, Consumer},
     error::KafkaError,
     metadata::{MetadataPartition, MetadataTopic},
@@ -43,6 +45,8 @@ pub(super) struct Clients {
     java: (Daemon, TempDir),
     streams: Option<(Daemon, TempDir)>,
     transactional: ThreadedProducer<DefaultProducerContext>,
+    /// The clients of the two threads.
+    in_threads: (Weak<BaseProducer>, Weak<BaseConsumer>),
     shared: Arc<Shared>,
     writer: Option<thread::JoinHandle<Outcome>>,
 }
@@ -53,6 +57,8 @@ struct Shared {
     is_stopped: AtomicBool,
     sent: AtomicUsize,
     seen: Mutex<Vec<String>>,
+    /// What the writer last knew of its producer, for the message of a failure.
+    producer_state: Mutex<String>,
 }
 
 impl Clients {
@@ -66,7 +72,8 @@ impl Clients {
         let java = java::start_beside(&site.tools, "MovingClients", &arguments)?;
 
         let shared = Arc::new(Shared::default());
-        let (producer, consumer) = (producer(&bootstrap)?, member(&bootstrap)?);
+        let (producer, consumer) = (Arc::new(producer(&bootstrap)?), Arc::new(member(&bootstrap)?));
+        let in_threads = (Arc::downgrade(&producer), Arc::downgrade(&consumer));
         let (for_writer, for_reader) = (Arc::clone(&shared), Arc::downgrade(&shared));
         let writer = thread::spawn(move || write_numbers(&producer, &for_writer));
         thread::spawn(move || {
@@ -80,7 +87,8 @@ impl Clients {
         let mut config = client(&bootstrap);
         config.set("transactional.id", "librdkafka").set("transaction.timeout.ms", "900000").set("log_level", "0");
         let transactional = config.create()?;
-        let mut clients = Self { bootstrap, java, streams: None, transactional, shared, writer: Some(writer) };
+        let mut clients =
+            Self { bootstrap, java, streams: None, transactional, in_threads, shared, writer: Some(writer) };
         clients.ask("start", 0)?;
         clients.transactional.init_transactions(PATIENCE)?;
         Ok(clients)
@@ -95,6 +103,15 @@ impl Clients {
         java.args(["WordCount", &self.bootstrap]).arg(dir.path().join("state")).arg(group_protocol);
         self.streams = Some((Daemon::start(&mut java)?, dir));
         Ok(())
+    }
+
+    /// Kafka's last broker answers Metadata without any broker while it stops. librdkafka 2.12 then drops all addresses, and
+    /// never connects again, also not to a Kafka. Milena's last broker lists itself, so the clients get no help after its stop.
+    pub(super) fn after_kafka_has_stopped(&self) -> Outcome {
+        let (producer, consumer) = (self.in_threads.0.upgrade(), self.in_threads.1.upgrade());
+        producer.iter().try_for_each(|producer| add_brokers(producer.client(), &self.bootstrap))?;
+        consumer.iter().try_for_each(|consumer| add_brokers(consumer.client(), &self.bootstrap))?;
+        add_brokers(self.transactional.client(), &self.bootstrap)
     }
 
     /// Gives the Java program a command, and returns its answer.
@@ -179,7 +196,9 @@ impl Clients {
         until(|| {
             for (reader, seen) in self.seen() {
                 let missing: Vec<_> = due.iter().filter(|value| !seen.contains(value)).collect();
-                require(missing.is_empty(), &format!("{reader} sees {missing:?}; {}", self.java.0.errors()))?;
+                let producer = self.shared.producer_state.lock().expect("nobody panics with this lock").clone();
+                let expected = format!("{reader} sees {missing:?}; {producer}; {}", self.java.0.errors());
+                require(missing.is_empty(), &expected)?;
             }
             let Some((streams, _)) = &self.streams else { return Ok(()) };
             let has_counted = counted(&self.counts()?).iter().zip(ends).all(|(count, end)| *count >= end);
@@ -208,6 +227,14 @@ impl Drop for Clients {
     }
 }
 
+#[expect(unsafe_code, reason = "the crate rdkafka has no method for it")]
+fn add_brokers(client: &Client<impl ClientContext>, bootstrap: &str) -> Outcome {
+    let bootstrap = CString::new(bootstrap)?;
+    // SAFETY: the client and the string outlive the call, which any thread may make.
+    unsafe { rdkafka::bindings::rd_kafka_brokers_add(client.native_ptr(), bootstrap.as_ptr()) };
+    Ok(())
+}
+
 fn counted(counts: &BTreeMap<String, Vec<String>>) -> [usize; 2] {
     WRITERS.map(|writer| counts.get(writer).map_or(0, Vec::len))
 }
@@ -231,8 +258,12 @@ fn write_numbers(producer: &BaseProducer, shared: &Shared) -> Outcome {
         let number = shared.sent.fetch_add(1, Ordering::AcqRel);
         let value = format!("librdkafka {number}");
         let record = BaseRecord::<(), _>::to("lines").partition((number % PARTITIONS) as i32).payload(&value);
-        producer.send(record).map_err(|(error, _)| error)?;
+        let sent = producer.send(record).map_err(|(error, _)| error);
         producer.poll(Duration::ZERO);
+        let (waiting, fatal) = (producer.in_flight_count(), producer.client().fatal_error());
+        *shared.producer_state.lock().expect("nobody panics with this lock") =
+            format!("librdkafka's producer is at {number}, {waiting} wait, fatal error: {fatal:?}");
+        sent?;
         thread::sleep(PAUSE);
     }
     Ok(producer.flush(PATIENCE)?)

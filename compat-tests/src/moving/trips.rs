@@ -174,6 +174,9 @@ impl<'a> Trip<'a> {
             self.clients.open_transactions(self.stage)?;
             let before = self.describe()?;
             between(self.site, &all)?;
+            if self.side == Kafka {
+                self.clients.after_kafka_has_stopped()?;
+            }
             self.site.start(to, &all)?;
             self.side = to;
 
