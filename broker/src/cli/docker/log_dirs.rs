@@ -112,7 +112,22 @@ fn on_a_volume(setup: &Setup) -> Option<String> {
     }
     let of_host = format!("/kafka/kafka-logs-{}", setup.variable("HOSTNAME").unwrap_or_default());
     let known = VOLUMES.iter().find(|(point, _)| is_mounted(point)).map(|(_, dir)| (*dir).to_owned());
-    known.or_else(|| is_mounted(&of_host).then_some(of_host))
+    let in_tmp = || keeps_only_tmp(setup, &mounts).then(|| "/tmp/kafka-logs".to_owned());
+    known.or_else(|| is_mounted(&of_host).then_some(of_host)).or_else(in_tmp)
+}
+
+/// Whether `/tmp` is the user's volume for the data, as with Apache's image. It is often mounted for other reasons.
+fn keeps_only_tmp(setup: &Setup, mounts: &[(String, String)]) -> bool {
+    // An engine names such a volume by 64 hex digits.
+    let is_unnamed = |source: &str| {
+        let name = source.trim_end_matches("/_data").rsplit('/').next().unwrap_or_default();
+        name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    let named = || mounts.iter().filter(|(source, point)| point != "/" && !is_unnamed(source));
+    // The source of a tmpfs is `/`. Several nodes may share the host's `/tmp`.
+    let has_tmp = named().any(|(source, point)| point == "/tmp" && source != "/" && source != "/tmp");
+    let has_default = named().any(|(_, point)| Path::new(DEFAULT).starts_with(point));
+    has_tmp && !has_default && !setup.is_for_bitnami() && setup.key("zookeeper.connect").is_none()
 }
 
 /// The log dirs of the images, beside those in `/kafka`.

@@ -310,3 +310,28 @@ fn a_path_may_name_bitnamis_copy_of_a_mounted_file() {
 fn new_data_goes_to_the_mounted_directory_of_the_host() {
     check("HOSTNAME=h", &[(MOUNTS, "1 2 8:1 /volume /kafka/kafka-logs-h rw")], &["log.dirs=/kafka/kafka-logs-h"]);
 }
+
+/// The data went to the unnamed volume, which the next container does not get.
+#[test]
+fn new_data_goes_to_tmp_if_that_is_the_only_named_volume() {
+    let mount = |source: &str, point: &str| format!("1 2 8:1 {source} {point} rw\n");
+    let (named, unnamed) = ("/volumes/kafka/_data", &format!("/volumes/{}/_data", "0f".repeat(32)));
+    let (default, kept) = ("/var/lib/kafka/data", ["log.dirs=/var/lib/kafka/data"]);
+
+    let only_tmp = mount(named, "/tmp") + &mount(unnamed, default);
+    check("", &[(MOUNTS, &only_tmp)], &["log.dirs=/tmp/kafka-logs"]);
+    check("", &[(MOUNTS, &only_tmp), FORMATTED], &kept);
+    for variables in ["KAFKA_CFG_NODE_ID=1", "KAFKA_ZOOKEEPER_CONNECT=zk"] {
+        check(variables, &[(MOUNTS, &only_tmp)], &kept);
+    }
+
+    for mounts in [
+        mount(named, "/tmp") + &mount("/volumes/data/_data", default),
+        mount(named, "/tmp") + &mount("/", "/var/lib/kafka"),
+        mount(unnamed, "/tmp"),
+        mount("/", "/tmp"),
+        mount("/tmp", "/tmp"),
+    ] {
+        check("", &[(MOUNTS, &mounts)], &kept);
+    }
+}
