@@ -335,3 +335,19 @@ fn new_data_goes_to_tmp_if_that_is_the_only_named_volume() {
         check("", &[(MOUNTS, &mounts)], &kept);
     }
 }
+
+#[test]
+fn bitnamis_older_names_set_the_sizes() {
+    let variables = "KAFKA_CFG_NODE_ID=1 & KAFKA_MAX_MESSAGE_BYTES=2000000 & KAFKA_SEGMENT_BYTES=3000000";
+    check(variables, &[], &["message.max.bytes=2000000", "log.segment.bytes=3000000"]);
+}
+
+#[test]
+fn a_start_warns_of_bitnamis_default_password() {
+    let warns = |more: &str| {
+        let setup = check(&format!("KAFKA_CFG_LISTENERS=SASL_SSL://:1 & {more}"), &[], &[]);
+        setup.extras.warnings.iter().any(|warning| warning.contains("default password"))
+    };
+    assert!(warns("KAFKA_CLIENT_USERS=a"));
+    assert!(!warns("KAFKA_BROKER_USER=a & KAFKA_BROKER_PASSWORD=x"));
+}
