@@ -161,7 +161,7 @@ fn only_super_users_count_before_there_is_metadata() {
     let [mut first, mut second] = nodes();
     let settings = [MUTUAL, AUTHORIZER, "super.users=User:nobody | allow.everyone.if.no.acl.found=true"];
     second.start(&settings);
-    first.start(&settings).logs("User:broker lacks CLUSTER_ACTION");
+    first.start(&settings).logs("User:broker must wait until the controller knows the ACLs");
 }
 
 /// An address that leads to `target`, where each connection stands still at first.

@@ -80,11 +80,14 @@ impl Caller<'_> {
         let authorizer = self.access.authorizer.as_ref()?;
         let image = peers.published.image();
         // Without metadata the ACLs are unknown, so `allow.everyone.if.no.acl.found` must not count.
-        let is_allowed = authorizer.is_super_user(principal)
-            || image.features.metadata_version() > 0 && authorizer.allows_cluster_action(&image, principal, self.host);
-        (!is_allowed).then(|| {
-            format!("{} lacks CLUSTER_ACTION. Add the nodes to super.users", principal.as_str().escape_debug())
-        })
+        let (is_allowed, reason) = if image.features.metadata_version() > 0 {
+            let is_allowed = authorizer.allows_cluster_action(&image, principal, self.host);
+            (is_allowed, "lacks CLUSTER_ACTION. Add the nodes to super.users")
+        } else {
+            let is_allowed = authorizer.is_super_user(principal);
+            (is_allowed, "must wait until the controller knows the ACLs. If this lasts, add the nodes to super.users")
+        };
+        (!is_allowed).then(|| format!("{} {reason}", principal.as_str().escape_debug()))
     }
 }
 
