@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
+use std::{fs, thread};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -15,6 +17,7 @@ use milena_protocol::kafka_uuid;
 use milena_protocol::messages::share_fetch::{
     AcknowledgementBatch, RequestedPartition, RequestedTopic, ShareFetchRequest, ShareFetchResponse,
 };
+use milena_test_nodes::until;
 use uuid::Uuid;
 
 use crate::client::{Client, text};
@@ -22,8 +25,18 @@ use crate::support::lone_config;
 
 /// Runs a test's clients against a broker on this directory. Locks last longer than any test.
 async fn with_broker<T: Send + 'static>(dir: &Path, test: impl FnOnce(SocketAddr) -> T + Send + 'static) -> T {
+    with_keys(dir, "", test).await
+}
+
+/// The same with more lines in the broker's file.
+async fn with_keys<T: Send + 'static>(
+    dir: &Path,
+    keys: &str,
+    test: impl FnOnce(SocketAddr) -> T + Send + 'static,
+) -> T {
     let config = lone_config(&format!(
         "log.dirs={}
+         {keys}
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
          allow.everyone.if.no.acl.found=true
          share.coordinator.state.topic.num.partitions=1
@@ -47,6 +60,10 @@ fn prepare(client: &mut Client) -> Uuid {
 
 fn prepare_several(client: &mut Client, count: i32) -> Uuid {
     client.create_topic("jobs", count, &[]);
+    prepare_state(client, count)
+}
+
+fn prepare_state(client: &mut Client, count: i32) -> Uuid {
     client.send(ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(None));
     let topic_id = client.receive::<MetadataResponse>(ApiKey::Metadata, 12).topics[0].topic_id;
     initialize(client, topic_id, count, 1, -1);
@@ -111,6 +128,16 @@ impl Member {
             .iter()
             .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
             .collect()
+    }
+
+    /// Receives an answer, and returns the partitions in which it has acquired records.
+    fn served(&mut self) -> Vec<i32> {
+        let answer: ShareFetchResponse = self.client.receive(ApiKey::ShareFetch, 2);
+        let rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let mut served: Vec<_> =
+            rows.filter(|row| !row.acquired_records.is_empty()).map(|row| row.partition_index).collect();
+        served.sort_unstable();
+        served
     }
 }
 
@@ -279,6 +306,78 @@ async fn a_last_attempt_comes_without_records_of_other_partitions() {
             }
             assert!(counts.len() == 1 || counts.iter().all(|count| *count < 4), "{counts:?}");
             last_attempts += counts.iter().filter(|count| **count == 5).count();
+        }
+    })
+    .await;
+}
+
+/// Each fetch of a slow consumer was answered from the windows that were ready first, so the others never had a turn.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_consumer_also_gets_the_partition_whose_window_is_compared() {
+    let dir = tempfile::tempdir().unwrap();
+    with_broker(dir.path(), |address| {
+        let mut client = Client::connect(address);
+        let topic_id = prepare_several(&mut client, 2);
+        initialize(&mut client, topic_id, 2, 2, 0);
+        client.append_to("jobs", 1, b"long job");
+        let mut slow = Member::connect(address, "slow", topic_id).reading(2);
+        slow.send(1);
+        assert_eq!(slow.served(), [1]);
+
+        // The job takes longer than `UNUSED_MS`. Another member then makes the window of partition 0 ready.
+        thread::sleep(Duration::from_millis(2100));
+        assert_eq!(Member::connect(address, "other", topic_id).fetch(0), []);
+        assert_eq!([0, 1].map(|partition| client.append_to("jobs", partition, b"job")), [0, 1]);
+        slow.send(1);
+        assert_eq!(slow.served(), [0, 1]);
+    })
+    .await;
+}
+
+/// The error ended each fetch at once, and the consumer asked thousands of times a second.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_waits_for_records_while_the_tier_of_one_partition_is_lost() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let keys = format!(
+        "remote.log.storage.system.enable=true
+         remote.log.manager.task.interval.ms=50
+         rsm.config.dir={}
+         log.retention.ms=-1
+         log.local.retention.ms=1
+         log.retention.check.interval.ms=50
+         log.initial.task.delay.ms=0",
+        store.path().display()
+    );
+    let (segment, mut paths) = (dir.path().join("jobs-0/00000000000000000000.log"), vec![store.path().to_owned()]);
+    with_keys(dir.path(), &keys, move |address| {
+        let mut client = Client::connect(address);
+        client.create_topic("jobs", 2, &[("remote.storage.enable", "true")]);
+        let topic_id = prepare_state(&mut client, 2);
+        initialize(&mut client, topic_id, 2, 2, 0);
+        client.append("jobs", b"lost");
+        until("the record is only in the store", || (!segment.exists()).then_some(()));
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            } else if path.extension().is_some_and(|extension| extension == "log") {
+                fs::remove_file(path).unwrap();
+            }
+        }
+
+        let mut member = Member::connect(address, "only", topic_id).reading(2);
+        member.request.max_wait_ms = 10;
+        until("the member gets an error", || {
+            member.send(1);
+            let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
+            let mut rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            rows.any(|row| row.error_code == ResponseError::UnknownServerError.code()).then_some(())
+        });
+
+        member.request.max_wait_ms = i32::MAX;
+        for _ in 0..3 {
+            member.send(1);
+            client.append_to("jobs", 1, b"job");
+            assert_eq!(member.served(), [1]);
         }
     })
     .await;
