@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::TcpListener, process::ExitCode, thread};
 
-use milena_test_nodes::{Nodes, Voters, free_port};
+use milena_test_nodes::{Nodes, Voters, free_port, milena, run};
 
 use crate::{arguments, assert_evidence, doctor, ids, properties, until_diagnosis, until_findings};
 
@@ -127,6 +127,8 @@ fn a_crossed_address_a_missing_listener_and_a_dead_port_between_brokers_are_name
         ids(diagnosis).into_iter().filter(|id| *id != "partitions-under-replicated").eq(expected)
     });
     assert_evidence(&diagnosis, "listener-missing", "broker 2");
+    let rebalance = run(milena().args(["rebalance", "--dry-run", "--bootstrap-server", &lonely]));
+    assert!(rebalance.stderr.contains("Broker 2 runs, but lacks the listener"), "{rebalance:?}");
     assert_evidence(&diagnosis, "leader-unreachable", &format!("(INNER://{dead})"));
     assert_eq!(doctor(&nodes.address(1), "").report.findings[0].id, "leader-unreachable");
 

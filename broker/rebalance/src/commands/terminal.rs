@@ -178,6 +178,19 @@ mod tests {
         );
     }
 
+    /// A producer kept the warning of a stuck move away.
+    #[test]
+    fn new_records_on_a_replica_that_has_caught_up_are_no_progress() {
+        let progress = |bytes_copied, bytes| Progress { moves: 2, bytes_copied, bytes, ..Progress::default() };
+        let mut meter = Meter::new();
+        meter.show(&progress(100, 200));
+        let before = meter.last_change;
+        meter.show(&progress(150, 250));
+        assert_eq!(meter.last_change, before);
+        meter.show(&progress(160, 250));
+        assert_ne!(meter.last_change, before);
+    }
+
     #[test]
     fn the_bar_follows_bytes_and_moves() {
         let progress =
