@@ -28,6 +28,11 @@ fn every_action_works_in_a_browser() {
     browser.follow("button", "Log in");
     browser.wait_for_text("main", "No topics yet");
 
+    // A link in another site, such as a ticket, finds the user logged in.
+    browser.open(&format!("data:text/html,<a href='{}topics'>ticket</a>", console.url()));
+    browser.follow("a", "ticket");
+    browser.wait_for_text("main", "No topics yet");
+
     topics(nodes, browser);
     records(nodes, browser);
     markup_stays_text(nodes, browser);
@@ -125,6 +130,10 @@ fn topics(nodes: &Nodes, browser: &mut Browser) {
 }
 
 fn records(nodes: &Nodes, browser: &mut Browser) {
+    begin(browser, "Produce", &[("key", "first"), ("value", "plain"), ("headers", "source=console")]);
+    browser.wait_for_text("dialog .command", "source:console\tfirst\tplain");
+    browser.click("dialog a", "Cancel");
+
     let value = "{\"id\":\n12345678901234567890}";
     act(browser, "Produce", &[("key", "first"), ("value", value), ("headers", "source=console")]);
     // The same key must lead to the same partition as with Kafka's partitioner.
@@ -183,6 +192,11 @@ fn markup_stays_text(nodes: &Nodes, browser: &mut Browser) {
 
     browser.follow("aside a", "Clients");
     check(browser, "td");
+
+    // The brokers' own connections are marked, and come last.
+    browser.wait_for_text("td small", "a broker");
+    let is_own = "it => Number(/a broker|no client id/.test(it.textContent))";
+    browser.wait(&format!("/^0+1+$/.test([...document.querySelectorAll('td:first-child')].map({is_own}).join(''))"));
 }
 
 fn groups(nodes: &Nodes, browser: &mut Browser) {

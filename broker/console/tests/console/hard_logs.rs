@@ -39,6 +39,16 @@ fn no_page_hides_a_record_or_moves_it_to_another_partition() {
     finish(browser);
     assert_eq!(nodes.run("consumer-groups --describe --group g").matches(" orders ").count(), 12);
 
+    // One record is skipped, in one partition.
+    produce(&nodes, "-t orders -p 3", b"order-2:open");
+    let before = nodes.run("consumer-groups --describe --group g");
+    let shift = [("topic", "orders"), ("index", "7"), ("target", "--shift-by"), ("at", "1"), ("confirm", "g")];
+    act(browser, "Reset offsets", &shift);
+    let after = nodes.run("consumer-groups --describe --group g");
+    let changed = after.lines().filter(|line| !before.contains(line));
+    let changed: Vec<Vec<_>> = changed.map(|line| line.split_whitespace().take(4).collect()).collect();
+    assert_eq!(changed, [["g", "orders", "7", "1"]]);
+
     nodes.run("topics --create --topic large");
     let file = nodes.dir().join("value");
     fs::write(&file, "~".repeat(17 << 20)).unwrap();
@@ -103,8 +113,8 @@ fn an_export_that_begins_without_a_leader_waits_for_one() {
 }
 
 #[test]
-#[ignore = "needs MILENA_BIN"]
-fn the_export_tells_aborted_records_from_committed_ones() {
+#[ignore = "needs MILENA_BIN and chromium"]
+fn the_list_and_the_export_tell_aborted_records_from_committed_ones() {
     let nodes = Nodes::started(1, "");
     nodes.run("topics --create --topic t");
     let console = open_console(&nodes, &keys());
@@ -124,4 +134,9 @@ fn the_export_tells_aborted_records_from_committed_ones() {
     produce(&nodes, "-t t -X transactional.id=one", b"k:kept");
     until_output(&nodes, "transactions list", "CompleteCommit", true);
     until("both are decided", || (outcomes() == ["aborted", "committed"]).then_some(()));
+
+    let browser = &mut Browser::start(nodes.dir());
+    browser.open(&format!("{}topic?name=t", console.url()));
+    browser.wait_for_text(".record summary", "aborted x");
+    browser.wait_for_text(".record summary", "committed kept");
 }
