@@ -100,7 +100,7 @@ impl Brokers {
         }
     }
 
-    /// Says where this broker looks for another one.
+    /// Returns the address of another broker for an error message, or the reason why it has none.
     pub(crate) fn place_of(&self, broker: i32) -> String {
         let listener = &self.listener;
         match self.address(broker) {

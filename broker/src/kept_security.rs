@@ -68,7 +68,7 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     if !is_secured(config) && !disk.exists(&path).unwrap_or(false) {
         return;
     }
-    // The metadata log has the same passwords. The group keeps its rights: some platforms give each start another user.
+    // The metadata log has the same passwords. The group keeps its permissions: some platforms change the user at each start.
     _ = restrict(disk, path.parent().expect("it is a file"), Open::Read, Mode::RWXO);
     let own = image.configs.broker(config.node_id);
     for key in own.keys().filter(|key| has_effect_only_in_file(key)) {

@@ -43,7 +43,7 @@ pub struct Activity {
     pub hanging: Vec<String>,
     /// Why this broker cannot connect to a leader that it follows, by the leader's id.
     pub unreachable_leaders: BTreeMap<i32, String>,
-    /// The listeners on which a user has a password that everybody knows. Only a client with ALTER on the cluster learns them.
+    /// The listeners on which a user has bitnami's default password. Empty unless the client has ALTER on the cluster.
     pub default_passwords: Vec<String>,
 }
 

@@ -46,7 +46,7 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
     done.await
 }
 
-/// The brokers that run, but lack the listener on which this Metadata was asked for. They are in sync, and not listed.
+/// The running brokers that lack the listener of this Metadata request. They are in-sync replicas, but not in the list of brokers.
 pub fn without_listener(metadata: &MetadataResponse) -> BTreeSet<i32> {
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|row| row.leader_id.0 >= 0 || row.error_code == code::LISTENER_NOT_FOUND);

@@ -221,7 +221,7 @@ impl Gate {
                 Ok(_) => return Ok(Some(pool)),
                 Err(_) if pool.is_refused() => {}
                 Err(error) => {
-                    // In an outage no broker has judged the password.
+                    // During an outage no broker has checked the password, so the attempt does not count as failed.
                     if refusals == 0 {
                         self.attempts.borrow_mut().forgive(peer);
                     }

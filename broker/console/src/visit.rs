@@ -32,7 +32,7 @@ pub(crate) struct Account {
     pub(crate) last_job: RefCell<Option<Result<String, String>>>,
 }
 
-/// The rebalance or decommission that this console runs, whoever has started it.
+/// The rebalance or decommission that this console runs. All users share it.
 #[derive(Default)]
 pub(crate) struct Job {
     pub(crate) task: RefCell<Option<AbortHandle>>,

@@ -61,7 +61,7 @@ pub struct Skipped {
     pub reason: String,
     /// False if the check does not apply to this cluster or to this question. The exit code then ignores it.
     pub is_needed: bool,
-    /// All parts of the reason, which shows only the first ones.
+    /// All parts of the reason. `reason` shows only the first ones.
     gaps: Vec<String>,
 }
 

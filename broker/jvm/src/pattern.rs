@@ -32,12 +32,12 @@ impl From<fancy_regex::Error> for PatternError {
     }
 }
 
-/// What one pattern may cost.
+/// Limits for the memory and the time of one pattern.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Maximum size of the compiled pattern.
     pub bytes: usize,
-    /// Maximum steps back on one text.
+    /// Maximum backtracking steps on one text.
     pub backtracks: usize,
 }
 
@@ -110,7 +110,7 @@ impl Pattern {
         Ok(parts)
     }
 
-    /// Unlike Rust, Java also finds an empty match right behind another match.
+    /// Unlike Rust, Java also finds an empty match directly after another match.
     fn find<'a>(&'a self, text: &'a str, count: usize) -> Result<Vec<Groups<'a>>, PatternError> {
         let anywhere = self.anywhere.get_or_init(|| compile(&self.translation.text, self.limits));
         let anywhere = anywhere.as_ref().map_err(Clone::clone)?;
@@ -163,7 +163,7 @@ impl<'a> Groups<'a> {
         self.captures.iter().skip(1).flatten().map(|group| group.end()).max()
     }
 
-    /// The group that `text` begins with, and the rest. A number is as long as such a group exists.
+    /// Returns the group that `text` begins with, and the rest. It takes the longest number that names an existing group.
     fn reference<'t>(&self, text: &'t str) -> Option<(usize, &'t str)> {
         if let Some(named) = text.strip_prefix('{') {
             let (name, rest) = named.split_once('}')?;

@@ -60,7 +60,8 @@ pub struct Outcome {
 /// Makes the moves of a plan, elects preferred leaders and removes throttles. It waits for a broker that is down.
 ///
 /// `throttle` is in bytes per second for each broker. A move is skipped if its partition has changed since the plan was
-/// made, and the function fails if somebody cancels a move. It is cancel-safe: running moves continue, and the next plan covers the rest.
+/// made, and the function fails if another client cancels a move. It is cancel-safe: running moves continue, and the next plan
+/// covers the rest.
 pub async fn execute(
     client: &mut Client,
     plan: &Plan,
@@ -120,7 +121,7 @@ pub async fn execute(
     Ok(outcome)
 }
 
-/// Fails if somebody else has cancelled one of these moves. That may have removed the throttle, too.
+/// Fails if another client has cancelled one of these moves. That may have removed the throttle, too.
 async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<(), Error> {
     let give_up = Instant::now() + METADATA_LAG_MAX;
     while !ended.is_empty() {

@@ -40,7 +40,7 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
-    /// A portion that was delivered this often comes alone, and is halved with each attempt.
+    /// The delivery count from which a portion is delivered alone, and is halved with each attempt.
     pub fn halved_from(&self) -> i16 {
         ((self.delivery_count_limit + 1) / 2).max(2)
     }

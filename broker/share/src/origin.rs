@@ -1,11 +1,11 @@
-//! Tells whether an administrator has replaced the stored state under a window.
+//! Detects that an administrator has replaced the stored state since a window loaded it.
 //!
 //! A former member's session can keep a window through a reset or a deletion. The state epoch shows a reset, but it begins
 //! again with a new group of the same name.
 
 use milena_protocol::Offset;
 
-/// What the share coordinator has, in short.
+/// A summary of the state that the share coordinator stores for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The state epoch.
@@ -17,8 +17,8 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Whether only the writes of a window can have led from `confirmed` to this state. `last_sent` is the start offset of
-    /// its last write, which may have had no answer.
+    /// Whether the window's own writes explain the change from `confirmed` to this state. `last_sent` is the start offset of
+    /// the window's last write, whose answer may have been lost.
     pub fn continues(self, confirmed: Self, last_sent: Offset) -> bool {
         self.state_epoch == confirmed.state_epoch
             && (confirmed.start_offset..=last_sent).contains(&self.start_offset)

@@ -90,7 +90,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Those of the `named` partitions that a member's session does not have.
+    /// Returns the `named` partitions that are not in the member's session.
     pub fn lacking(&self, member: &Member, named: impl Iterator<Item = PartitionId>) -> Vec<PartitionId> {
         let session = self.by_member.get(member);
         named.filter(|partition| session.is_some_and(|session| !session.partitions.contains_key(partition))).collect()

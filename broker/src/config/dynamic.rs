@@ -81,7 +81,7 @@ impl LiveConfig {
 impl ServerConfig {
     /// Applies the node's saved dynamic configs for TLS and SASL. It runs at startup, before the node has metadata.
     ///
-    /// Only a keystore can fall back to that of the file. Any other key of the file may let in more clients.
+    /// Only the keystore can fall back to the file's value. For any other key, the file's value may let in more clients.
     pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) -> Result<(), String> {
         let set = |is_wanted: fn(&str) -> bool| {
             let wanted = own.iter().filter(|(key, _)| is_wanted(key));

@@ -125,7 +125,7 @@ impl TlsListeners {
     /// dynamic configs can be corrected only after the node has reached the quorum.
     pub(super) fn begin_with(&self, sets: &[Result<Keys, String>; 2]) -> Result<(), String> {
         for (name, listener) in &self.0 {
-            // Each choice comes with the reason why other nodes would refuse it.
+            // Each result has the settings, and the error if other nodes would refuse their certificate.
             let [kept, of_file] = sets.each_ref().map(|set| -> Result<_, Error> {
                 let settings = listener.settings(name, set.as_ref().map_err(Clone::clone)?)?;
                 let configs = Configs::load(&settings)?;

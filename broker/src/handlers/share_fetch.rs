@@ -32,7 +32,7 @@ const RECORD_LIMIT: i8 = 1;
 const MANY_ROWS: usize = 1000;
 /// Such a request waits no longer than this, which is the default of clients.
 const MANY_ROWS_WAIT_MS: i32 = 500;
-/// Maximum partitions that a session may name although they do not exist. More would use up the limit of all sessions.
+/// Maximum unknown partitions in one session. More would use up the limit of all sessions.
 const UNKNOWN_KEPT_MAX: usize = 100;
 
 /// The rows of an answer, in the order of the fetch.

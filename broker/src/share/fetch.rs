@@ -61,7 +61,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Whether the member would get this failure again at once, wherever it asks. The fetch then waits out its time.
+    /// Whether an immediate retry would fail too, on any broker. The fetch then waits until its deadline.
     fn lasts(&self) -> bool {
         !matches!(self, Self::Partition(PartitionError::Refused(_)))
     }
@@ -158,7 +158,7 @@ impl Fetch<'_> {
         if open.is_empty() {
             return (is_any_led && !has_news).then_some(i64::from(self.min_bytes.max(1)));
         }
-        // Otherwise the partitions with the fastest share coordinator would get every turn of a slow consumer.
+        // Wait for all comparisons. Otherwise a slow consumer would get only the partitions with the fastest share coordinator.
         if is_any_checked && !is_last && !has_news {
             return Some(1);
         }
@@ -262,7 +262,7 @@ impl Fetch<'_> {
         let Some(wanted) = window.wanted(ask, self.config) else { return Ok(Default::default()) };
         let mut fetched = match partition.fetch(FetchSpec { fetch_offset: wanted.start, ..spec }) {
             Err(PartitionError::Refused(Refusal::OffsetOutOfRange)) => {
-                // Otherwise the log start has just moved, which wakes the fetch.
+                // A lower offset means that the log start offset has just moved, which wakes the fetch.
                 if wanted.start >= partition.log_start_offset() {
                     let remedy = "Stop its consumers and run milena share-groups --reset-offsets";
                     window.warn(

@@ -186,7 +186,7 @@ impl Shares {
         self.tables.lock().partitions.get(&key).filter(|window| window.continues_in(leader_epoch)).cloned()
     }
 
-    /// A session has got these partitions. Their windows may date from before a reset or a deletion of the group.
+    /// Compares the windows of a session's new partitions with the stored state. The group may have been reset or deleted.
     pub fn doubt_windows(&self, group: &Arc<str>, partitions: &[PartitionId]) {
         partitions.iter().filter_map(|partition| self.window(group, *partition)).for_each(|window| window.doubt());
     }

@@ -63,7 +63,7 @@ struct State {
     failure: Option<StateError>,
     /// The group has had no session on this broker. The window stores what is left, and ends.
     is_abandoned: bool,
-    /// The setting that has chosen the start offset, while a later leader could choose a later one.
+    /// The `share.auto.offset.reset` that chose the start offset, until it is stored. A new leader could choose a higher offset.
     unstored_choice: Option<OffsetReset>,
     /// The window delivers nothing until the task has compared it with the stored state.
     is_doubted: bool,
@@ -152,12 +152,12 @@ impl SharePartition {
         self.state.lock().is_doubted
     }
 
-    /// A fetch looks at the window. Returns whether none has done so for a while.
+    /// Records that a fetch uses the window. Returns whether it was unused for more than `UNUSED_MS`.
     pub(super) fn touch(&self, now: Millis) -> bool {
         now - std::mem::replace(&mut self.state.lock().used_at, now) > UNUSED_MS
     }
 
-    /// Moves the start offset to that of the log.
+    /// Raises the window's start offset to the log start offset.
     pub(super) fn on_log_start(&self, shares: &Shares, log_start_offset: Offset) {
         let moved = self.with_window(|window| {
             let from = window.start_offset();
@@ -175,7 +175,7 @@ impl SharePartition {
         }
     }
 
-    /// Says why the group skips records.
+    /// Logs why the group skips records, once for each window.
     pub(super) fn warn(&self, shares: &Shares, reason: std::fmt::Arguments<'_>) {
         if !std::mem::replace(&mut self.state.lock().has_warned, true) {
             let (SharePartitionKey { group, topic_id, partition }, image) = (&self.key, shares.replicas.image());

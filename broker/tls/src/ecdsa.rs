@@ -9,10 +9,10 @@ use rustls::{SignatureAlgorithm, SignatureScheme};
 
 use crate::stores::der;
 
-/// In TLS 1.2 it stands for SHA-512 with any curve.
+/// The signature scheme of P-521. In TLS 1.2 it means SHA-512 with any curve.
 pub(crate) const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
-/// Whether the key with this uncompressed point has signed a hash. The length of the point tells the curve.
+/// Whether the key with this uncompressed point has signed a hash. The length of the point identifies the curve.
 pub(crate) fn verify(point: &[u8], hash: &[u8], signature: &[u8]) -> bool {
     macro_rules! with {
         ($curve:ident, $hash:expr) => {

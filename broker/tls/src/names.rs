@@ -162,8 +162,8 @@ pub(crate) fn address(text: &str) -> Option<Vec<u8>> {
     overflow.iter().all(|byte| *byte == 0).then(|| [&first[..], rest].concat())
 }
 
-/// A `*` in the first of several labels stands for any part of that label, but only for the whole of a label that
-/// encodes Unicode (RFC 6125, 6.4.3).
+/// A `*` in the first of several labels matches any part of that label. If the label encodes Unicode, the `*` must match
+/// the whole label (RFC 6125, 6.4.3).
 pub(crate) fn covers(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.trim_end_matches('.').to_ascii_lowercase());
     match pattern.split_once('*') {

@@ -21,7 +21,7 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// A client stores the pattern, and another client chooses the text.
+/// The limits are low because clients supply both the pattern and the text.
 const LIMITS: Limits = Limits { bytes: 1 << 20, backtracks: 10_000 };
 
 const ANY_LIST: Validator = Validator::List { allowed: &[], empty_allowed: true };

@@ -153,7 +153,7 @@ pub(crate) struct Segments {
     synced: u64,
     marks: Marks,
     reserve: Reserve,
-    /// The first error. After it nobody knows what the file holds, and an error of a sync is never retried (fsyncgate).
+    /// The first error. After it the file's content is unknown, and a failed sync is never retried (fsyncgate).
     broken: Option<String>,
 }
 

@@ -126,7 +126,7 @@ impl Exchange {
     }
 }
 
-/// The address with this `key` has led to the node `id`. It stays awaited until its first note.
+/// Replaces the `key` of an address with the `id` of the node there. The exchange still waits for that node's first note.
 fn identify(heard: &mut BTreeMap<i32, Heard>, key: i32, id: i32, me: i32) {
     heard.remove(&key);
     if id != me {

@@ -76,11 +76,11 @@ pub struct ShareConsumer {
     /// Nodes that are not asked before the next refresh, because they failed.
     paused: BTreeSet<i32>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, Fetched>>,
-    /// How many more records the caller takes, if it has said so.
+    /// How many more records the caller accepts; `None` without a limit.
     records_left: Option<i64>,
     /// The record limit of the ShareFetch in flight to each node.
     asked: BTreeMap<i32, i32>,
-    /// While the records that are left do not suffice for all leaders, these take turns.
+    /// The leader of the last fetch. Leaders take turns when `records_left` is too small for all of them.
     asked_last: i32,
 }
 
@@ -119,7 +119,7 @@ impl ShareConsumer {
         })
     }
 
-    /// Acquires at most this many more records. One that is released unseen comes closer to its delivery limit.
+    /// Acquires at most this many more records. Releasing an unread record would use up one of its delivery attempts.
     pub fn limit(&mut self, records_left: i64) {
         (self.records_left, self.terms.acquire_mode) = (Some(records_left), RECORD_LIMIT);
     }

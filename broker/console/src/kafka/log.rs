@@ -52,7 +52,7 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Whether it stands for a batch whose records cannot be read.
+    /// Whether this entry is the placeholder of a batch whose records cannot be read.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.marker == Some(UNREADABLE)
     }
@@ -73,9 +73,9 @@ pub(crate) struct Reader<'a> {
     leaders: BTreeMap<i32, i32>,
     /// The offsets that remain to be read. No range is empty.
     left: Ranges,
-    /// Partitions that have reached their last stable offset. Only below it does a broker tell which records are aborted.
+    /// Partitions that have reached their last stable offset. A broker reports aborted records only below that offset.
     unstable: BTreeSet<i32>,
-    /// When the last answer brought something.
+    /// When the reader last made progress.
     progressed: Instant,
     /// Partitions that could not be read to the end of their range, each with its first unread offset.
     pub(crate) failures: BTreeMap<i32, (i64, Error)>,
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
         self.on_errors(pool, errors).await;
     }
 
-    /// No partition of an answer had records. Returns an error if this one must be asked again.
+    /// Handles one partition of an answer that had no records. Returns an error if the partition must be fetched again.
     fn on_empty(&mut self, row: &PartitionData) -> Option<(i32, Error)> {
         let index = row.partition_index;
         let end = self.left.get(&index)?.end;

@@ -1,7 +1,8 @@
 //! Finds one page of records in the partitions of a topic, from the oldest or from the newest.
 //!
-//! A search reads a window of offsets from each partition. It reads on, in wider windows, where a partition may have more rows
-//! for this page, until the time is over. Offsets that it has not read or not shown stay in the ranges, and the next page continues from them.
+//! A search reads a window of offsets from each partition. If a partition may have more rows for this page, the search reads
+//! wider windows until its time is over. Offsets that it has not read or not shown stay in the ranges, and the next page
+//! continues from them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -61,7 +62,7 @@ impl Filter {
     pub(crate) fn accepts(&self, entry @ Entry { record, marker, .. }: &Entry<'_>) -> bool {
         match self {
             Self::All => true,
-            // It may hold a match.
+            // An unreadable batch may hold a match.
             _ if entry.is_unreadable() => true,
             _ if marker.is_some() => false,
             Self::Pattern(pattern) => {
@@ -111,17 +112,17 @@ pub(crate) struct Row {
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) rows: Vec<Row>,
-    /// The offsets for further pages. No range is empty. They include what could not be read.
+    /// The offsets for further pages. No range is empty. They include the offsets that could not be read.
     pub(crate) left: Ranges,
     pub(crate) failures: BTreeMap<i32, Error>,
 }
 
-/// What a search has read of one partition.
+/// The result of a search in one partition so far.
 #[derive(Default)]
 struct Scanned {
     /// The matches, in search order.
     rows: VecDeque<Row>,
-    /// The rank of the entry at which it goes on. Unread entries are taken to come after it.
+    /// The rank of the entry at which the search continues. The merge assumes that unread entries come after it.
     frontier: Option<i64>,
 }
 

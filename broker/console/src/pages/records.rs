@@ -36,7 +36,7 @@ const PARTITIONS_MAX: usize = 500;
 const EXPORT_CHUNK_BYTES: usize = 2 << 20;
 /// How long an export waits for a new leader.
 const EXPORT_PATIENCE: Duration = Duration::from_mins(1);
-/// How long it waits for leaders before it begins. Meanwhile the browser shows nothing.
+/// How long an export waits for leaders before it begins. Meanwhile the browser shows nothing.
 const EXPORT_START_PATIENCE: Duration = Duration::from_secs(15);
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 

@@ -1,4 +1,4 @@
-//! Checks what only Milena reports, such as the brokers' certificates and the clients that they have refused.
+//! Checks the data that only Milena reports, such as the brokers' certificates and the clients that they have refused.
 
 use jiff::Timestamp;
 use milena_client::{
@@ -41,7 +41,7 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)]) -> Vec<Finding> {
         for listener in &activity.default_passwords {
             seen.add(&kinds::DEFAULT_PASSWORD, format!("listener {listener} of broker {id}"), []);
         }
-        // A leader that this client cannot reach either has another finding.
+        // If this client cannot reach the leader either, another finding reports that.
         let answers = |leader: &i32| layout.unlisted.contains(leader) || brokers.iter().any(|(id, _)| id == leader);
         for (leader, error) in activity.unreachable_leaders.iter().filter(|(leader, _)| answers(leader)) {
             seen.add(&kinds::LEADER_UNREACHABLE, format!("broker {id} cannot fetch from broker {leader}: {error}"), []);

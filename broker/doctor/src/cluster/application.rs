@@ -24,7 +24,7 @@ pub(super) const BROKER_KEYS: &[&str] = &[AUTO_CREATE, SESSION_MIN, SESSION_MAX,
 const BATCH_MAX: &str = "max.message.bytes";
 pub(super) const POLICY: &str = "cleanup.policy";
 pub(super) const RETENTION: &str = "retention.ms";
-/// The same for a topic.
+/// The configs of a topic that the rules for an application read.
 pub(super) const TOPIC_KEYS: &[&str] = &[BATCH_MAX, POLICY, RETENTION];
 
 /// The topics in which Schema Registry and Connect keep their state: the key, and the usual name.

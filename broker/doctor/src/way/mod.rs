@@ -25,7 +25,7 @@ pub(crate) struct Way {
     bootstrap: Vec<Walk>,
     /// The results for the addresses that the first usable bootstrap server advertises, by broker id.
     advertised: BTreeMap<i32, Walk>,
-    /// Which broker answers at the address of each broker. Empty if there is only one.
+    /// The id of the broker that answers at each broker's address. Empty if the cluster has only one broker.
     answering: BTreeMap<i32, Result<i32, Error>>,
 }
 

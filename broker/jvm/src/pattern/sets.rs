@@ -43,7 +43,7 @@ impl Letters {
         let mut set = Set::new([ClassUnicodeRange::new(first, last)]);
         if self.ignores_case && self.has_unicode_case {
             set.case_fold_simple();
-            // Unicode's simple folding keeps the Turkish letters apart, and Java does not.
+            // Java treats the Turkish dotted and dotless i as cases of `i`. Unicode's simple folding does not.
             let is_in = |letter| set.iter().any(|range| (range.start()..=range.end()).contains(&letter));
             if ['i', 'İ', 'ı'].into_iter().any(is_in) {
                 set.union(&Set::new(['i', 'I', 'İ', 'ı'].map(|letter| ClassUnicodeRange::new(letter, letter))));

@@ -29,7 +29,7 @@ pub(super) fn translate(pattern: &str) -> Outcome<Translation> {
     Ok(Translation { text, groups: reader.groups })
 }
 
-/// Turns `\Q…\E` into escapes. Java does that first, so a quantifier behind it repeats only the last character.
+/// Turns `\Q…\E` into escapes. Java does that first, so a quantifier after it repeats only the last character.
 fn without_quotes(mut rest: &str) -> String {
     let mut plain = String::new();
     while let Some((before, escaped)) = rest.split_once('\\') {
@@ -66,7 +66,7 @@ enum Item {
     Set(Set),
 }
 
-/// What a quantifier can follow.
+/// A part of a pattern that a quantifier can repeat.
 enum Atom {
     Set(Set),
     Other(String),
@@ -209,7 +209,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads what follows `[`. `&&` binds less tightly than a union, and `^` negates the whole.
+    /// Reads a class after its `[`. `&&` binds less tightly than a union, and `^` negates the whole.
     fn class(&mut self) -> Outcome<Set> {
         const LONE_AND: &str = "&& in a class needs a set on each side";
         let is_negated = self.rest.starts_with('^') && self.eat("^");
@@ -258,7 +258,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads what follows a backslash outside a class.
+    /// Reads an escape outside a class, after its backslash.
     fn escaped_atom(&mut self) -> Outcome<Atom> {
         let letter = self.rest.chars().next().filter(|letter| "AzZbBRk123456789".contains(*letter));
         let Some(letter) = letter else {
@@ -337,7 +337,7 @@ impl<'a> Reader<'a> {
         inner
     }
 
-    /// The next character that is no blank and no comment.
+    /// Returns the next character. With the flag `x`, it first skips whitespace and comments.
     fn peek(&mut self) -> Option<char> {
         while self.flags.has_comments && self.rest.starts_with(['#', ' ', '\t', '\n', '\x0b', '\x0c', '\r']) {
             if self.take() == Some('#') {

@@ -83,7 +83,7 @@ pub(super) struct Meter {
     is_on_terminal: bool,
     /// The moves and bytes that were left at the last progress, and the time of that progress.
     last_change: ((usize, u64), Instant),
-    /// The brokers that were named as down.
+    /// The brokers that it has already reported as down.
     down: BTreeSet<i32>,
     next_line: Instant,
 }
@@ -139,7 +139,7 @@ impl Meter {
     }
 }
 
-/// The copied bytes would not show progress: they also grow with new records on a replica that has caught up.
+/// Returns the remaining moves and bytes. Copied bytes do not show progress: new records on an in-sync replica also raise them.
 fn left(progress: &Progress) -> (usize, u64) {
     (progress.moves - progress.moves_done, progress.bytes.saturating_sub(progress.bytes_copied))
 }

@@ -1,8 +1,8 @@
 //! Evens out the open brokers by single moves from a fuller broker to an emptier one.
 //!
 //! The search ends because each move lowers one of these values and raises no earlier one: the replicas of a partition
-//! that share a rack, the excess of bytes, the spread of replica counts, of each topic's leaders and of all leaders. Whether a move is allowed depends only on
-//! the current layout, so a second search on the result finds no move.
+//! that share a rack, the excess of bytes, and the spreads of replica counts, of each topic's leaders and of all leaders.
+//! Whether a move is allowed depends only on the current layout, so a second search on the result finds no move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 

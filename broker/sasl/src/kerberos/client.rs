@@ -62,7 +62,7 @@ impl Initiator {
             let ticket = |service: Result<Name, String>| {
                 Context::initiate(&own, &service?).map(|(context, token)| Ticket { context, token })
             };
-            // As in Java, the host as it is written comes first, and an address can stand for its name.
+            // As in Java, try the host as it is written first. Then try its canonical name, and the reverse lookup of an address.
             ticket(self.at(host)).or_else(|reason| {
                 let looked_up = || ticket(self.at(&site::name_of(host.parse().ok()?)?)).ok();
                 let canonical = Name::new(&format!("{}@{host}", self.service), SERVICE_AT_HOST);

@@ -268,7 +268,7 @@ impl Context {
         Ok(Accepted { context, client: client.in_full()?, is_anonymous, answer: answer.bytes().to_vec() })
     }
 
-    /// The principal whose key has opened the client's ticket.
+    /// The principal whose key decrypted the client's ticket.
     pub(super) fn service(&mut self) -> Result<String, String> {
         let (mut service, none) = (Name::empty()?, null_mut());
         // SAFETY: the context is live, and the other outputs may be null.

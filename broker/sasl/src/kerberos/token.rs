@@ -1,12 +1,12 @@
-//! Reads the open parts of a client's first token: an AP-REQ (RFC 4120, 5.5.1) behind the header of RFC 4121.
+//! Reads the unencrypted parts of a client's first token: an AP-REQ (RFC 4120, 5.5.1) after the header of RFC 4121.
 
 use super::library::KERBEROS;
 
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
 
-/// The ciphers of the ticket and of its session key. `None` for any other token, which keeps strangers from the library's
-/// other mechanisms.
+/// The ciphers of the ticket and of its session key. `None` if the token is not an AP-REQ, so that a client cannot reach
+/// the library's other mechanisms.
 pub(super) fn ciphers(token: &[u8]) -> Option<[&[u8]; 2]> {
     let header = [&[6, KERBEROS.len() as u8], KERBEROS, &[1, 0]].concat();
     let request = at(first(token).filter(|(tag, ..)| *tag == 0x60)?.1.strip_prefix(&header[..])?, &[0x6e, SEQUENCE])?;
@@ -27,7 +27,7 @@ fn at<'a>(bytes: &'a [u8], tags: &[u8]) -> Option<&'a [u8]> {
     })
 }
 
-/// The tag and the content of the first value of DER, and the bytes behind it.
+/// The tag and the content of the first DER value, and the bytes after it.
 fn first(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (length, rest) = match bytes.get(1..)? {
         [short @ ..=0x7f, rest @ ..] => (usize::from(*short), rest),

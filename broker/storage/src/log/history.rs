@@ -13,17 +13,17 @@ use crate::producer_state::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry}
 use crate::replay;
 use crate::segment::Segment;
 
-/// How far before the active segment a repeated batch is looked for at least, unless `segment.bytes` is less.
+/// Minimum bytes before the active segment to search for a repeated batch, unless `segment.bytes` is less.
 const HISTORY_BYTES: u64 = 16 << 20;
 
 impl Log {
-    /// Completes the history if it needs a segment up to the one at `base_offset`, which retention or compaction is about to take.
+    /// Completes the history if it needs the segments up to the one at `base_offset`. Retention or compaction removes them next.
     pub(super) fn save_history_up_to(&mut self, base_offset: Offset) {
         let is_needed = !self.is_history_complete
             && self.history_segments().first().is_some_and(|first| first.base_offset() <= base_offset)
             && self.producers.producers().values().any(may_lack_batches);
         if is_needed {
-            // A segment that cannot be read must not hold retention back. Its batches stay unknown, as in Kafka.
+            // An unreadable segment must not block retention. Its batches stay unknown, as in Kafka.
             _ = self.complete_history();
         }
     }
@@ -59,7 +59,7 @@ impl Log {
         Ok(())
     }
 
-    /// The active segment and the closed ones before it that are read.
+    /// The segments to search: the newest closed ones and the active one.
     fn history_segments(&self) -> &[Arc<Segment>] {
         let mut from = self.segments.len().saturating_sub(1);
         // A segment that was rolled by time may hold a single batch.

@@ -109,7 +109,7 @@ impl Key<'_> {
         self.kind == Kind::P521
     }
 
-    /// For all curves and hashes, and slower than ring.
+    /// Verifies an ECDSA signature with any supported curve and hash. It is slower than ring.
     pub(crate) fn has_signed_with_ecdsa(&self, hash: Hash, message: &[u8], signature: &[u8]) -> bool {
         let hash = match hash {
             Hash::Sha256 => &digest::SHA256,

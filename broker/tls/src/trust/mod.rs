@@ -33,7 +33,7 @@ const SEARCHED_PATH_LENGTH_MAX: usize = 6;
 /// Bounds the work that a peer can cause with many issuers of the same name.
 const SEARCH_STEPS_MAX: usize = 32;
 
-/// The list of subjects has a length of 16 bits, and shares its message with the signature schemes.
+/// Maximum size of the list of subjects. Its length field has 16 bits, and its message also holds the signature schemes.
 const SUBJECTS_BYTES_MAX: usize = 65_000;
 
 const EMPTY: &str = "the truststore is empty, or ssl.truststore.password is missing";

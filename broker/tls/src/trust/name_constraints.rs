@@ -199,7 +199,7 @@ fn contains(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
     }
 }
 
-/// As [`contains`], and with the forms that authorities write although Java cannot use them in an intermediate.
+/// As [`contains`], but also reads forms of constraints that real roots have. Java cannot use them in an intermediate.
 fn root_contains(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
     match (base, name) {
         (GeneralName::DNSName(""), _) => Some(true),

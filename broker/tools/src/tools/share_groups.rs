@@ -200,7 +200,7 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
     Ok(())
 }
 
-/// Unlike in Kafka, partitions without state are among them: an added one would deliver its whole backlog.
+/// Unlike Kafka's tool, it includes partitions without state. Otherwise an added partition would deliver its whole backlog.
 async fn all_partitions(client: &mut Client, group: &str) -> Result<BTreeSet<TopicPartition>, Error> {
     let topics: BTreeSet<String> = positions(client, group).await?.into_keys().map(|partition| partition.topic).collect();
     if topics.is_empty() {

@@ -4,8 +4,8 @@
 //! notes the result. A topic is left alone between the first and the third step, at most for
 //! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again.
 //!
-//! When the group first meets a topic, it notes all partitions. Any later partition is an added one: it has only new records, and
-//! begins at offset 0. Kafka 4.3.1 skips its first records (KAFKA-20742).
+//! When the group first initializes a topic, it records all its partitions. A later partition counts as added: it has only new
+//! records, and begins at offset 0. Kafka 4.3.1 skips its first records (KAFKA-20742).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct States {
     deleting: BTreeSet<Uuid>,
     /// The initializing partitions that were added to their topic.
     added: PartitionSet,
-    /// The partitions without state that an administrator left out when the group first met their topic.
+    /// The partitions without state that an administrator left out of the first reset of their topic.
     unnamed: PartitionSet,
 }
 

@@ -1,4 +1,4 @@
-//! What `krb5.conf` and the system's resolver say. GSSAPI has no functions for this, so it asks the libraries below it.
+//! Reads `krb5.conf` and resolves addresses. GSSAPI has no functions for this, so this module calls `libkrb5` and `libc`.
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::mem::transmute;
@@ -16,7 +16,7 @@ macro_rules! krb5 {
     }};
 }
 
-/// Lends a context that has read `krb5.conf`.
+/// Calls `ask` with a context that has read `krb5.conf`.
 fn with_context<T>(ask: impl FnOnce(Handle) -> Option<T>) -> Option<T> {
     let mut context = null_mut();
     // SAFETY: krb5.h declares both functions with these types. The context is freed once, after its last use.
