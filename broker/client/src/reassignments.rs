@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     elect_leaders_request::TopicPartitions,
+    metadata_response::MetadataResponsePartition,
 };
 
 use crate::client::{Client, Error, To, TopicPartition, by_topic, check, error::code, topic_name};
@@ -54,6 +55,19 @@ pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
 
 /// The replicas of those of these topics that exist.
 pub async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
+    describe(client, topics, |row| row.replica_nodes).await
+}
+
+/// The in-sync replicas of those of these topics that exist.
+pub async fn in_sync_replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Error> {
+    describe(client, topics, |row| row.isr_nodes).await
+}
+
+async fn describe(
+    client: &mut Client,
+    topics: &BTreeSet<&str>,
+    brokers: fn(MetadataResponsePartition) -> Vec<BrokerId>,
+) -> Result<Assignment, Error> {
     let names: Vec<&str> = topics.iter().copied().collect();
     let described = client.operation("describeTopics", async |client| {
         let mut assignment = Assignment::new();
@@ -62,7 +76,7 @@ pub async fn assignment(client: &mut Client, topics: &BTreeSet<&str>) -> Result<
             check(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
             for row in topic.partitions {
-                assignment.insert(TopicPartition::new(&name, row.partition_index), ids(row.replica_nodes));
+                assignment.insert(TopicPartition::new(&name, row.partition_index), ids(brokers(row)));
             }
         }
         Ok(assignment)

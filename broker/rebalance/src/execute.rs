@@ -141,17 +141,35 @@ async fn refuse_if_cancelled(client: &mut Client, mut ended: Ongoing) -> Result<
     Ok(())
 }
 
+/// Leaves a move running if only its new replicas are in sync. With unclean elections, the controller would drop their records.
 async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), Error> {
-    for some in partitions.chunks(PARTITIONS_MAX) {
+    let mut unclean = Vec::new();
+    for chunk in partitions.chunks(PARTITIONS_MAX) {
+        let ongoing = reassignments::ongoing(client).await?;
+        let in_sync = reassignments::in_sync_replicas(client, &chunk.iter().map(|it| &*it.topic).collect()).await?;
+        let is_unclean = |name: &&TopicPartition| {
+            let Some((running, in_sync)) = ongoing.get(*name).zip(in_sync.get(*name)) else { return false };
+            in_sync.iter().all(|id| running.adding.contains(id))
+        };
+        let (kept, clean): (Vec<_>, Vec<_>) = chunk.iter().partition(is_unclean);
+        unclean.extend(kept);
+
         for (partition, error) in
-            reassignments::alter(client, reassignments::changes(some.iter().map(|it| (it, None)))).await?
+            reassignments::alter(client, reassignments::changes(clean.into_iter().map(|it| (it, None)))).await?
         {
             if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(NO_REASSIGNMENT_IN_PROGRESS) {
                 return Err(refusal(format!("The controller refuses to cancel the move of {partition}: {error}")));
             }
         }
     }
-    Ok(())
+    if unclean.is_empty() {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "No old replica of {} is in sync, so cancelling the move could lose records. Start a broker with an old replica, \
+         or choose other replicas with milena reassign-partitions.",
+        some(&unclean)
+    )))
 }
 
 impl Progress {

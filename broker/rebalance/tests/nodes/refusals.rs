@@ -1,8 +1,9 @@
 //! Tests that a command that refuses to run gives the reason and changes nothing.
 
+use milena_client::{TopicPartition, reassignments};
 use milena_test_nodes::{Nodes, Voters, free_port, milena, run, until};
 
-use crate::{ANY_DISK, are_in_sync, metadata, until_all_see};
+use crate::{ANY_DISK, are_in_sync, block_on, client, metadata, until_all_see};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
     allow.everyone.if.no.acl.found=true";
@@ -112,4 +113,25 @@ fn decommission_does_not_count_a_controller_that_has_just_died() {
     nodes.kill(1);
     check(&nodes, "decommission 2 --yes", "Without node 2 the quorum would have no majority.");
     nodes.run("topics --create --topic afterwards --replication-factor 1");
+}
+
+/// With unclean elections, the controller took the partition from its only in-sync replica.
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_move_is_not_cancelled_if_only_a_new_replica_is_in_sync() {
+    let mut nodes = Nodes::started(1, "");
+    let (old, dead) = (nodes.add_broker(), nodes.add_broker());
+    nodes.start_all();
+    nodes.run("topics --create --topic t --replica-assignment 2 --config unclean.leader.election.enable=true");
+    nodes.stop(dead);
+    let (partition, target) = (TopicPartition::new("t", 0), vec![1, dead]);
+    let request = reassignments::changes([(&partition, Some(&target))].into_iter());
+    assert!(block_on(reassignments::alter(&mut client(&nodes.address(1)), request)).unwrap().is_empty());
+    until_all_see(&nodes, &[1, old], |rows| rows.iter().any(|row| row.in_sync == 2));
+    nodes.stop(old);
+    until_all_see(&nodes, &[1], |rows| rows[0].leader == 1 && rows[0].in_sync == 1);
+
+    let before = metadata(&nodes, 1);
+    check(&nodes, "rebalance --cancel --yes", "No old replica of t-0 is in sync");
+    assert_eq!(metadata(&nodes, 1), before);
 }
