@@ -136,7 +136,14 @@ impl TlsListeners {
                     tracing::warn!("The listener {name} begins with the keystore of the file: {error}");
                     settings
                 }
-                (Ok((settings, _)), _) => settings,
+                (Ok((settings, Some(error))), _) => {
+                    tracing::warn!(
+                        "Other nodes may refuse the listener {name}: {error}. It begins with the dynamic configs in \
+                         security.properties beside the metadata log; move that file away to begin with the stores of the file"
+                    );
+                    settings
+                }
+                (Ok((settings, None)), _) => settings,
                 (Err(error), Err(_)) => return Err(refused(name, &error).to_string()),
             };
             listener.tls.reconfigure(settings);
