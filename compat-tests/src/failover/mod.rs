@@ -79,7 +79,7 @@ enum Signal {
 }
 
 impl Signal {
-    /// Time between two requests of a client: a twentieth of the pause that Milena aims at.
+    /// Time between two requests of a client: about a twentieth of the expected pause.
     fn interval(self) -> Duration {
         Duration::from_millis(match self {
             Self::Kill => 50,

@@ -16,7 +16,8 @@ const STYLE: &str = "text{fill:#1f2328}.card{fill:#fff;stroke:#d1d9e0}.note{fill
     @media(prefers-color-scheme:dark){text{fill:#e6edf3}.card{fill:#151b23;stroke:#3d444d}.note{fill:#9198a1}}";
 
 pub(super) fn svg(chart: &Chart, results: &Results) -> String {
-    let rows: Vec<_> = chart.rows.iter().filter_map(|row| Some((row.label, results.find(row)?))).collect();
+    let rows = chart.rows.iter().filter(|row| results.is_fair(row.workload));
+    let rows: Vec<_> = rows.filter_map(|row| Some((row.label, results.find(row)?))).collect();
     let height = HEAD + rows.len() * ROW_HEIGHT + 6;
     let title = if results.is_smoke_run() { "A smoke run: these figures mean nothing" } else { chart.title };
 

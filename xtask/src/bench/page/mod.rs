@@ -18,6 +18,8 @@ const PAGE: &str = "docs/performance.md";
 const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
+/// The share of a core that the JIT compilers of a warm Kafka take at most.
+const WARM_COMPILERS_PERCENT_MAX: f64 = 10.0;
 
 /// One or more runs of the benchmark.
 #[derive(Default, Deserialize)]
@@ -110,6 +112,15 @@ impl Results {
         self.figures.iter().find(|it| it.workload == row.workload && (&*it.metric, &*it.unit) == row.metric)
     }
 
+    /// Whether Kafka was warm and not overloaded in a workload. On three nodes, the share of its JIT compilers must show that.
+    fn is_fair(&self, workload: &str) -> bool {
+        let figures = || self.figures.iter().filter(|figure| figure.workload == workload);
+        let compilers = figures().find(|figure| figure.metric == "JIT compilers").and_then(|it| it.kafka?.median());
+        let has_one_node = figures().all(|figure| figure.metric != "CPU of all brokers");
+        let is_warm = compilers.map_or(has_one_node, |percent| percent <= WARM_COMPILERS_PERCENT_MAX);
+        is_warm && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
+    }
+
     fn is_smoke_run(&self) -> bool {
         self.runs.iter().any(|run| run["quick"] == true)
     }
@@ -124,7 +135,8 @@ impl Results {
         lines.push("\n| id | | | Milena | Kafka | Milena / Kafka |\n|---|---|---|--:|--:|--:|".to_owned());
         for (row, figure) in TABLE.iter().filter_map(|row| Some((row, self.find(row)?))) {
             let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
-            let ratio = figure.medians().filter(|(_, kafka)| *kafka > 0.0).map(|(milena, kafka)| short(milena / kafka));
+            let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(row.workload));
+            let ratio = medians.map(|(milena, kafka)| short(milena / kafka));
             let (id, label, unit, ratio) = (row.workload, row.label, &figure.unit, ratio.unwrap_or_default());
             lines.push(format!("| {id} | {label} | {}, {unit} | {milena} | {kafka} | {ratio} |", figure.metric));
         }
@@ -221,6 +233,20 @@ mod tests {
             let is_current = fs::read_to_string(workspace().join(&path)).is_ok_and(|found| found == text);
             assert!(is_current, "{path} is outdated: run `cargo xtask charts`");
         }
+    }
+
+    #[test]
+    fn a_cold_or_overloaded_kafka_gets_no_ratio_and_no_bar() {
+        let is_compared = |compilers: &Value| {
+            let cell = json!({ "median": 2.0, "min": 2.0, "max": 2.0 });
+            let row = |metric, kafka: &Value| json!({ "workload": "W1", "metric": metric, "unit": "s/GB", "milena": cell, "kafka_warm": kafka });
+            let mut results = Results::default();
+            results.add(&json!({ "conditions": {}, "results": [row("broker CPU", &cell), row("JIT compilers", compilers)] })).unwrap();
+            [results.markdown().contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
+        };
+        assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0 })), [true; 2]);
+        assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0 })), [false; 2]);
+        assert_eq!(is_compared(&json!({ "overloaded": true })), [false; 2]);
     }
 
     #[test]

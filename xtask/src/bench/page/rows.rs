@@ -27,7 +27,7 @@ const TRANSACTION: (&str, &str) = ("broker CPU", "µs/transaction");
 const MEMORY: (&str, &str) = ("memory", "MB resident");
 const START: (&str, &str) = ("exec to first Metadata answer", "ms");
 
-pub(super) const CHARTS: [Chart; 3] = [
+pub(super) const CHARTS: [Chart; 2] = [
     Chart {
         file: "overview",
         title: "Milena beside Apache Kafka (less is better)",
@@ -39,21 +39,6 @@ pub(super) const CHARTS: [Chart; 3] = [
             row("W8", ("ack p99", "µs"), "Acknowledgement, 99th percentile"),
             row("W17", MEMORY, "Memory without load"),
             row("W18", START, "From start to the first answer"),
-        ],
-    },
-    Chart {
-        file: "three-nodes",
-        title: "Three nodes on one core: CPU (less is better)",
-        rows: &[
-            row("W40", CORE, "100 partitions, 2,000 records/s, librdkafka"),
-            row("W40/low", CORE, "100 partitions, 200 records/s, librdkafka"),
-            row("W40/java", CORE, "100 partitions, 2,000 records/s, Java"),
-            row("W40/java/low", CORE, "100 partitions, 200 records/s, Java"),
-            row("W41", CORE, "1 partition, 500 records/s, librdkafka"),
-            row("W41/low", CORE, "1 partition, 100 records/s, librdkafka"),
-            row("W45/lz4", CORE, "lz4, 20,000 records/s"),
-            row("W45/zstd", CORE, "zstd, 20,000 records/s"),
-            row("W42", CORE, "Idle, 104 partitions"),
         ],
     },
     Chart {
