@@ -27,7 +27,7 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use milena_rebalance::commands::{Decommission, Rebalance, Replicate};
+use milena_rebalance::commands::{Decommission, Guard, Rebalance, Replicate};
 
 use crate::{config::Sources, monitoring::Defaults};
 
@@ -88,7 +88,10 @@ enum Command {
     Check(ConfigArguments),
     /// Ask the node of this container whether it serves
     Health,
-    /// Start several brokers on this machine, to try a cluster
+    /// Start several brokers on this machine, to try a cluster; also kafka-cluster.sh
+    #[command(
+        after_help = "With cluster-id, unregister or list-endpoints it is kafka-cluster.sh: see milena help kafka-cluster"
+    )]
     Cluster(cluster::Arguments),
     /// Find out why a client cannot connect, and what is wrong with a cluster
     Doctor(milena_doctor::Arguments),
@@ -100,6 +103,8 @@ enum Command {
     Rebalance(Rebalance),
     /// Move all replicas off a broker, and remove it from the cluster
     Decommission(Decommission),
+    /// Keep Apache Kafka from starting on the directories of a cluster
+    Guard(Guard),
     /// Remove the damaged batches from a partition of a stopped broker
     Repair(repair::Arguments),
     /// Make links to this binary with the names of Kafka's scripts
@@ -171,6 +176,7 @@ pub fn run(
         Some(Command::Replicate(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Rebalance(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Decommission(arguments)) => arguments.run(tools::client_properties),
+        Some(Command::Guard(arguments)) => arguments.run(tools::client_properties),
         Some(Command::Repair(arguments)) => repair::run(&arguments),
         Some(Command::InstallScripts { dir }) => tools::install_scripts(&dir),
         Some(Command::Version) => {
@@ -212,7 +218,7 @@ fn is_daemon(argument: &OsString) -> bool {
 }
 
 /// `-override` becomes `--override`. A binary that is called `kafka-storage` (or `.sh`) is `milena storage`, and
-/// `kafka-server-stop` is `milena stop`, as is `milena server-stop`.
+/// `kafka-server-stop` is `milena stop`, as is `milena server-stop`, also after `help`.
 fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut normalized = Vec::new();
     for (index, argument) in arguments.into_iter().enumerate() {
@@ -224,7 +230,7 @@ fn normalized(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
             normalized.extend(script.and_then(|(_, command)| *command).map(OsString::from));
         } else if is_storage(&normalized) {
             normalized.push(argument);
-        } else if normalized.len() == 1
+        } else if normalized[1..].iter().all(|word| word == "help")
             && let Some((_, command)) =
                 tools::OTHER_SCRIPTS.iter().find(|(script, _)| script.trim_start_matches("kafka-") == text)
         {

@@ -1,6 +1,7 @@
-//! The options and prompts of the three commands. On failure a command prints one line to standard error, and exits
+//! The options and prompts of the commands. On failure a command prints one line to standard error, and exits
 //! with code 1.
 
+mod guard;
 mod replicate;
 mod terminal;
 
@@ -15,6 +16,7 @@ use std::{
 use clap::Args;
 use milena_client::{Address, Client, Error, Servers, Settings};
 
+pub use guard::Guard;
 pub use replicate::Replicate;
 
 use crate::{

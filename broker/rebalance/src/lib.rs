@@ -1,4 +1,5 @@
-//! Moves replicas between brokers: `milena rebalance`, `milena decommission` and `milena replicate`.
+//! Moves replicas between brokers: `milena rebalance`, `milena decommission` and `milena replicate`. `milena guard` shares
+//! their connection.
 //!
 //! `survey` reads the cluster, `planner` decides without IO, and [`execute()`] runs the [`Plan`] a few moves at a time.
 //! The crate uses only Kafka's admin requests. It keeps no state outside the cluster, so a second run continues an

@@ -17,6 +17,8 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
     ("zookeeper-server-stop", Some("zookeeper-stop")),
 ];
 
+/// Both a command of Milena and a tool of Kafka. The help lists it with the commands.
+const CLUSTER: &str = "cluster";
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
 const CLUSTER_COMMANDS: [&str; 3] = ["cluster-id", "unregister", "list-endpoints"];
 
@@ -35,9 +37,9 @@ pub(super) fn meant(line: &[OsString]) -> Option<(&'static str, Vec<String>)> {
     }
     let (command, arguments) = arguments.split_first()?;
     if command == "help" {
-        return Some((tool_named(arguments.first()?)?, vec!["--help".to_owned()]));
+        return Some((tool_named(arguments.first().filter(|name| *name != CLUSTER)?)?, vec!["--help".to_owned()]));
     }
-    let is_for_brokers = || command == "cluster" && !arguments.iter().any(|it| CLUSTER_COMMANDS.contains(&&**it));
+    let is_for_brokers = || command == CLUSTER && !arguments.iter().any(|it| CLUSTER_COMMANDS.contains(&&**it));
     Some((tool_named(command).filter(|_| !is_for_brokers())?, arguments.to_vec()))
 }
 
@@ -60,7 +62,11 @@ pub(super) fn help() -> String {
         ("server-stop", "The same as milena stop"),
         (run_class::NAME, "Run one of these by the name of its Java class"),
     ];
-    let lines = TOOLS.iter().chain(&others).map(|(name, purpose)| format!("  {name:<26} {purpose}\n"));
+    let lines = TOOLS
+        .iter()
+        .filter(|(name, _)| *name != CLUSTER)
+        .chain(&others)
+        .map(|(name, purpose)| format!("  {name:<26} {purpose}\n"));
     format!("Kafka's tools, as kafka-<name>.sh (milena help <name> shows the options):\n{}", lines.collect::<String>())
 }
 

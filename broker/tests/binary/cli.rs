@@ -270,6 +270,27 @@ fn wrong_arguments_exit_1_and_help_exits_0() {
 }
 
 #[test]
+fn the_help_lists_each_name_once_and_explains_it() {
+    let help = |names: &[&str]| outcome(&milena(&[&["help"], names].concat()));
+    let (_, list, _) = help(&[]);
+    let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let names: Vec<_> = names.filter(|name| name.starts_with(|first: char| first.is_ascii_lowercase())).collect();
+    assert!(names.len() > 40, "{list}");
+    for name in &names {
+        assert_eq!(names.iter().filter(|other| *other == name).count(), 1, "{name}");
+        let (_, out, err) = help(&[name]);
+        assert!(out.len() + err.len() > 30 && !err.contains("unrecognized"), "{name}: {out}{err}");
+    }
+
+    for (name, text) in
+        [("cluster", "--port"), ("kafka-cluster", "--bootstrap-controller"), ("server-start", "--override")]
+    {
+        let (_, out, err) = help(&[name]);
+        assert!(out.contains(text) || err.contains(text), "{name}: {out}{err}");
+    }
+}
+
+#[test]
 fn arguments_that_people_try_first_get_an_answer_that_helps() {
     let dir = tempfile::tempdir().unwrap();
     refused_start(

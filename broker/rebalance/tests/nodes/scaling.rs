@@ -251,3 +251,21 @@ fn more_replicas_go_to_no_cordoned_broker() {
     until_all_see(&nodes, &[1, 2, 3], |rows| count(rows, 3) == 2);
     assert!(nodes.try_run("replicate --replication-factor 3").stderr.contains("the other brokers are cordoned"));
 }
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn the_guard_reaches_every_directory_and_keeps_the_level() {
+    let nodes = Nodes::started(1, "");
+    let is_guarded =
+        || std::fs::read_to_string(nodes.log_dir(1).join("meta.properties")).unwrap().contains("in-use-by-milena");
+    let levels =
+        || nodes.run("features describe").lines().map(|line| line.split("Epoch").next().unwrap()).collect::<String>();
+    let before = levels();
+    assert!(!is_guarded());
+
+    for _ in 0..2 {
+        assert!(nodes.run("guard").contains("The nodes now guard their directories"));
+    }
+    until("the log dir is guarded", || is_guarded().then_some(()));
+    assert_eq!(levels(), before);
+}

@@ -1,0 +1,48 @@
+//! `milena guard`: keeps Apache Kafka from starting on the directories of a cluster that began on Milena.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use clap::Args;
+use kafka_protocol::messages::{UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
+use milena_client::{To, check};
+
+use super::{ReadProperties, connect, run, terminal::say};
+
+/// The controller takes an upgrade to this level as the request for the guard. A higher level stays.
+const GUARD_LEVEL: (&str, i16) = ("milena.version", 2);
+const UPGRADE: i8 = 1;
+
+/// The options of `milena guard`.
+#[derive(Debug, Args)]
+pub struct Guard {
+    /// Brokers of the cluster; the first one that answers is asked
+    #[arg(long, default_value = "localhost:9092", value_name = "host:port,…", value_delimiter = ',')]
+    bootstrap_server: Vec<String>,
+    /// A client's properties file with security.protocol, ssl.* and sasl.*
+    #[arg(long, value_name = "file")]
+    command_config: Option<PathBuf>,
+}
+
+impl Guard {
+    /// Asks the controller for the guard.
+    pub fn run(&self, read: ReadProperties) -> ExitCode {
+        let (feature, level) = GUARD_LEVEL;
+        let update = FeatureUpdateKey::default().with_feature(feature.into()).with_max_version_level(level);
+        let request = UpdateFeaturesRequest::default()
+            .with_timeout_ms(30_000)
+            .with_feature_updates(vec![update.with_upgrade_type(UPGRADE)]);
+        run(async {
+            let mut client =
+                connect("milena-guard", &self.bootstrap_server, self.command_config.as_deref(), read).await?;
+            let updated = client.operation("updateFeatures", async |client| {
+                let answer = client.ask(To::Controller, |_| request.clone()).await?;
+                check(answer.error_code, answer.error_message.as_ref())?;
+                answer.results.iter().try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+            });
+            updated.await?;
+            say("The nodes now guard their directories; a stopped node does so at its next start.");
+            say("Apache Kafka starts on them only after milena storage release.");
+            Ok(())
+        })
+    }
+}
