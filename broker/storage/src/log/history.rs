@@ -15,15 +15,28 @@ use crate::segment::Segment;
 
 /// Minimum bytes before the active segment to search for a repeated batch, unless `segment.bytes` is less.
 const HISTORY_BYTES: u64 = 16 << 20;
+/// Maximum size of the segments that are read although no batch has been repeated yet.
+const SAVED_BYTES_MAX: u64 = 4 * HISTORY_BYTES;
 
 impl Log {
-    /// Completes the history if it needs the segments up to the one at `base_offset`. Retention or compaction removes them next.
+    /// Completes the history before retention or compaction takes the segments up to the one at `base_offset`. Appends wait
+    /// meanwhile, so it reads only small segments, and only if a producer's oldest known batch is in these or in the next one.
     pub(super) fn save_history_up_to(&mut self, base_offset: Offset) {
-        let is_needed = !self.is_history_complete
-            && self.history_segments().first().is_some_and(|first| first.base_offset() <= base_offset)
-            && self.producers.producers().values().any(may_lack_batches);
-        if is_needed {
-            // An unreadable segment must not block retention. Its batches stay unknown, as in Kafka.
+        if self.is_history_complete {
+            return;
+        }
+        let next = self.segments.partition_point(|segment| segment.base_offset() <= base_offset);
+        let near_end = self.segments.get(next + 1).map_or(self.log_end_offset, |segment| segment.base_offset());
+        let is_near = |entry: &ProducerStateEntry| {
+            let oldest = entry.batches().first().filter(|_| entry.batches().len() < BATCHES_RETAINED);
+            oldest.is_some_and(|batch| batch.first_sequence() != 0 && batch.last_offset < near_end)
+        };
+        let segments = self.history_segments();
+        if segments.first().is_some_and(|first| first.base_offset() <= base_offset)
+            && segments.iter().map(|segment| segment.size()).sum::<u64>() <= SAVED_BYTES_MAX
+            && self.producers.producers().values().any(is_near)
+        {
+            // A segment that cannot be read must not hold retention back. Its batches stay unknown, as in Kafka.
             _ = self.complete_history();
         }
     }
@@ -73,9 +86,4 @@ impl Log {
         }
         self.segments.get(from..).unwrap_or_default()
     }
-}
-
-fn may_lack_batches(entry: &ProducerStateEntry) -> bool {
-    let batches = entry.batches();
-    batches.len() < BATCHES_RETAINED && batches.first().is_some_and(|first| first.first_sequence() != 0)
 }
