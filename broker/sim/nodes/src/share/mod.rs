@@ -130,8 +130,9 @@ impl Group {
     }
 
     async fn finish(&self) {
-        let give_up = process::now() + self.cluster.world.patience() * 2;
+        let deadline = || process::now() + self.cluster.world.patience() * 2;
         for partition in 0..self.partitions {
+            let (mut fewest, mut give_up) = (usize::MAX, deadline());
             let mut left = if self.name == plain::TOPIC { Vec::new() } else { self.lasting_records(partition).await };
             loop {
                 if self.name == plain::TOPIC {
@@ -140,6 +141,10 @@ impl Group {
                 left.retain(|offset| !self.ledger.lock().may_be_finished((partition, *offset)));
                 if left.is_empty() {
                     break;
+                }
+                // One member on a slow network may need minutes for its backlog.
+                if left.len() < fewest {
+                    (fewest, give_up) = (left.len(), deadline());
                 }
                 let name = self.name;
                 assert!(process::now() < give_up, "the share group has lost records of {name}-{partition}: {left:?}");
