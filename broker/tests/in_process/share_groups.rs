@@ -295,7 +295,8 @@ async fn a_last_attempt_comes_without_records_of_other_partitions() {
         let mut member = Member::connect(address, "only", topic_id).reading(2);
         let mut last_attempts = 0;
         while last_attempts < 2 {
-            member.send(1);
+            // More than one batch, so that the fetch waits until both records are available.
+            member.send(if last_attempts == 0 { 100 } else { 1 });
             let answer: ShareFetchResponse = member.client.receive(ApiKey::ShareFetch, 2);
             let mut counts = Vec::new();
             member.request.topics[0].partitions.iter_mut().for_each(|row| row.acknowledgement_batches.clear());
