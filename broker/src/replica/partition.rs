@@ -12,6 +12,7 @@ mod leading;
 mod log_dir;
 mod metadata;
 mod nearest;
+mod outcome;
 mod pace;
 mod reading;
 mod syncing;
@@ -36,87 +37,20 @@ use uuid::Uuid;
 
 use super::directories::OpenedLog;
 use super::followers::WaitingFollowers;
-use super::handover::Handovers;
 use super::host::Host;
 use super::waiters::FetchWaiters;
 use crate::metrics::traffic::{Counted, Meters};
-use crate::remote::TierError;
 
 pub use following::LeadersAnswer;
 use metadata::Pending;
 pub use milena_partition::Refusal;
+pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 
 /// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
 const BACKGROUND_TRIES: u32 = 100;
 const BACKGROUND_PAUSE: Duration = Duration::from_micros(100);
-
-/// Why a partition does not do what was asked.
-#[derive(Debug, thiserror::Error)]
-pub enum PartitionError {
-    /// What it is at the moment forbids it.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// The log refused.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// Remote storage failed.
-    #[error(transparent)]
-    Tier(#[from] TierError),
-}
-
-/// Why an append was refused.
-#[derive(Debug, thiserror::Error)]
-pub enum AppendFailure {
-    /// The partition cannot take it.
-    #[error(transparent)]
-    Partition(#[from] PartitionError),
-    /// The log refused the records.
-    #[error(transparent)]
-    Log(#[from] AppendError),
-}
-
-impl From<Refusal> for AppendFailure {
-    fn from(refusal: Refusal) -> Self {
-        Self::Partition(refusal.into())
-    }
-}
-
-/// An append that stands in the log, and what its acknowledgement still waits for.
-#[derive(Debug)]
-pub struct Appended {
-    /// What the log did.
-    pub info: AppendInfo,
-    /// What must come before the acknowledgement; `None` if it may leave now.
-    pub wait: Option<AckWait>,
-}
-
-/// Waits for replicas and for the disk, as `acks` and `flush.messages` ask.
-#[derive(Clone, Debug)]
-pub struct AckWait {
-    published: watch::Receiver<Published>,
-    wait: milena_partition::AckWait,
-    handovers: Handovers,
-}
-
-impl AckWait {
-    /// Ends when everything waited for has come, or with the leadership in which the record was appended. Cancel-safe.
-    pub async fn done(mut self) -> Result<(), PartitionError> {
-        let mut outcome = None;
-        let is_over = |now: &Published| {
-            outcome = self.wait.outcome(now);
-            outcome.is_some()
-        };
-        // Without its partition nobody leads it here.
-        _ = self.published.wait_for(is_over).await;
-        let outcome = outcome.unwrap_or(Err(Refusal::NotLeader));
-        if outcome == Err(Refusal::NotLeader) {
-            Box::pin(self.handovers.finished()).await;
-        }
-        Ok(outcome?)
-    }
-}
 
 /// A partition on this broker.
 #[derive(Debug)]
