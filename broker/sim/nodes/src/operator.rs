@@ -170,7 +170,12 @@ impl Operator {
             sleep(LOOK_AGAIN).await;
         }
         *self.cluster.voters.lock() = Some(self.voters.clone());
-        while nodes.iter().any(|id| self.cluster.shortcoming(*id).is_some()) {
+        // A node that is only a controller serves before the others have looked at its disk. Then they send it the metadata.
+        let end = self.cluster.image().map_or(-1, |image| image.offset);
+        let cluster = Arc::clone(&self.cluster);
+        let lags =
+            |id: i32| id > cluster.world.brokers && cluster.machine(id).node().is_none_or(|it| it.image().offset < end);
+        while nodes.iter().any(|id| lags(*id) || cluster.shortcoming(*id).is_some()) {
             self.read_complaints().await;
             self.elect_where_all_logs_are_lost().await;
             sleep(LOOK_AGAIN).await;
