@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
-use milena_metadata::decide::Operation;
 use tokio::sync::watch;
 
 use crate::node::Node;
@@ -20,9 +19,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) async fn catch_up(node: Arc<Node>, mut stopped: watch::Receiver<bool>) {
     // Any operation will do that changes nothing: its answer waits for the active controller's offset.
     let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
-    let operation = Operation::ListPartitionReassignments { version: 0, request };
     let caught_up = async {
-        while node.submit(operation.clone(), ATTEMPT_TIMEOUT).await.is_err() {
+        while node.submit((0, request.clone()), ATTEMPT_TIMEOUT).await.is_err() {
             tokio::time::sleep(PAUSE).await;
         }
     };

@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
-use milena_metadata::decide::{Operation, Response};
+use milena_controller::Submitted;
 use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -194,21 +194,18 @@ async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer
     if planted::is(Bug::LeadWithoutMetadata) {
         (request.current_metadata_offset, request.want_fence) = (i64::MAX, false);
     }
-    // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
-    let operation = Operation::BrokerHeartbeat { version: 1, request };
     let sent = node.replicas.host().mandate.now();
-    let submitted = node.controller.ask(operation, Instant::now() + patience).await.map_err(|error| code_of(&error))?;
-    let Response::BrokerHeartbeat(response) = submitted.response else {
-        unreachable!("the controller answers with the operation's own response")
-    };
+    // Not `Node::submit`: a broker that is slow to get new metadata lives all the same, and must hear that it is fenced.
+    let asked = node.controller.ask((1, request), Instant::now() + patience).await;
+    let Submitted { response, offset } = asked.map_err(|error| code_of(&error))?;
     if let Some(error) = ResponseError::try_from_code(response.error_code) {
         return Err(error);
     }
 
     // A broker that leaves gives up each partition when it can name the next leader.
     if wish != Wish::Leave && !planted::is(Bug::LeadWithoutMetadata) {
-        node.replicas.on_heartbeat_answer(response.is_fenced.then_some(submitted.offset));
+        node.replicas.on_heartbeat_answer(response.is_fenced.then_some(offset));
     }
     let lease_end = (wish == Wish::Serve && !response.is_fenced).then(|| sent + certain_session(node));
-    Ok(Answer { offset: submitted.offset, should_shut_down: response.should_shut_down, lease_end })
+    Ok(Answer { offset, should_shut_down: response.should_shut_down, lease_end })
 }

@@ -8,7 +8,7 @@ use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::ResponseError;
 use milena_client::activity::Certificate;
 use milena_controller::{Controller, SubmitError};
-use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Operation, Response};
+use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call, Operation};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
@@ -179,10 +179,11 @@ impl Node {
     ///
     /// A client is not told that the active controller changed: the next one is asked. As with Kafka, that decides a second
     /// time what the first one may have decided already.
-    pub async fn submit(&self, operation: Operation, timeout: Duration) -> Result<Response, ResponseError> {
+    pub async fn submit<R: Clone>(&self, call: impl Into<Call<R>>, timeout: Duration) -> Result<R, ResponseError> {
+        let call: Call<R> = call.into();
         let deadline = Instant::now() + timeout;
         loop {
-            match self.controller.submit(operation.clone(), deadline).await {
+            match self.controller.submit(call.clone(), deadline).await {
                 Ok(submitted) => {
                     self.replicas.applied(submitted.offset).await;
                     return Ok(submitted.response);
@@ -230,12 +231,11 @@ impl Node {
     ) -> Vec<AutoCreatedTopic> {
         let names = names.into_iter().map(Arc::from).collect();
         let wanted = AutoCreateTopics::new(names, &self.config.static_config);
-        match self.submit(Operation::AutoCreateTopics(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
-            Ok(Response::AutoCreateTopics(topics)) => {
+        match self.submit(Call::from(wanted).charged_to(payer), CONTROLLER_TIMEOUT).await {
+            Ok(topics) => {
                 topics.iter().filter(|topic| topic.error_code != 0).for_each(|topic| self.complain(topic));
                 topics
             }
-            Ok(_) => unreachable!("the controller answers with the operation's own response"),
             Err(error) => {
                 tracing::warn!(target: "kafka.server.DefaultAutoTopicCreationManager", "Auto topic creation failed: {error}");
                 Vec::new()
@@ -253,5 +253,6 @@ pub(crate) fn code_of(error: &SubmitError) -> ResponseError {
         SubmitError::TimedOut => ResponseError::RequestTimedOut,
         SubmitError::TooLarge { .. } => ResponseError::PolicyViolation,
         SubmitError::DiskFull => ResponseError::KafkaStorageError,
+        SubmitError::WrongReply => ResponseError::UnknownServerError,
     }
 }

@@ -5,7 +5,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use milena_metadata::{MetadataImage, Operation};
+use milena_metadata::{Call, MetadataImage};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
 use tokio::{
@@ -240,18 +240,19 @@ impl Controller {
         self.inner.published.subscribe()
     }
 
-    /// Has `operation` decided by the active controller and waits until its records are applied on this node.
+    /// Has `call` decided by the active controller and waits until its records are applied on this node.
     ///
     /// Waits while nobody leads (as at a start), at most until `deadline`. If this is dropped the operation may still happen.
-    pub async fn submit(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
-        let submitted = self.ask(operation, deadline).await?;
+    pub async fn submit<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
+        let submitted = self.ask(call, deadline).await?;
         // The leader waits for this node, too, but never long.
         let applied = tokio::time::timeout_at(deadline, self.inner.published.applied_up_to(submitted.offset)).await;
         applied.map(|()| submitted).map_err(|_| SubmitError::TimedOut)
     }
 
     /// As [`Controller::submit`], but this node may lack the records when the answer comes.
-    pub async fn ask(&self, operation: Operation, deadline: Instant) -> Result<Submitted, SubmitError> {
+    pub async fn ask<R>(&self, call: impl Into<Call<R>>, deadline: Instant) -> Result<Submitted<R>, SubmitError> {
+        let Call { operation, reply } = call.into();
         let (answer, receiver) = oneshot::channel();
         let request = Request { operation, deadline, answer, forwarded: false };
         let answered = async {
@@ -259,7 +260,14 @@ impl Controller {
             receiver.await.map_err(|_| SubmitError::Stopped)?
         };
         // A timer of the caller's runtime: a controller that hangs must not take its callers along.
-        tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut))
+        let submitted = tokio::time::timeout_at(deadline, answered).await.unwrap_or(Err(SubmitError::TimedOut))?;
+
+        // The response may come from another node.
+        let Some(response) = reply(submitted.response) else {
+            tracing::warn!("The active controller gave another operation's answer");
+            return Err(SubmitError::WrongReply);
+        };
+        Ok(Submitted { response, offset: submitted.offset })
     }
 
     /// State of the quorum as its leader knows it; as this node does if the leader does not answer until `deadline`.

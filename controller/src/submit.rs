@@ -7,9 +7,9 @@ use crate::node::NodeId;
 
 /// A decision that became true.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Submitted {
+pub struct Submitted<R = Response> {
     /// The answer.
-    pub response: Response,
+    pub response: R,
     /// Every node whose image has this offset knows what the answer says.
     pub offset: i64,
 }
@@ -43,6 +43,9 @@ pub enum SubmitError {
     /// The controller has stopped; whether the operation happened is unknown.
     #[error("the controller has stopped")]
     Stopped,
+    /// The reply has the wrong type; whether the operation happened is unknown.
+    #[error("the controller gave another operation's answer")]
+    WrongReply,
 }
 
 /// An operation on its way.

@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_controller::{
     Controller, ControllerConfig, METADATA_DIRECTORY, NodeId, Operation, Response, StartError, SubmitError, Submitted,
 };
-use milena_metadata::{MetadataDelta, TopicImage, image::SUPPORTED_FEATURES};
+use milena_metadata::{Call, MetadataDelta, TopicImage, image::SUPPORTED_FEATURES};
 use milena_storage::{
     disk::{Crash, Disk, Fault, OsDisk, SimDisk},
     env::{DiskJob, DiskThreads, Env, InlineThreads, ManualClock},
@@ -285,6 +285,14 @@ async fn a_refusal_needs_no_entry_in_the_log() {
     let Response::AllocateProducerIds(response) = submitted.response else { panic!("wrong answer") };
     assert_eq!(response.error_code, 77, "STALE_BROKER_EPOCH");
     assert_eq!((submitted.offset, controller.image().offset), (offset, offset));
+    controller.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_reply_of_another_type_is_an_error() {
+    let controller = start(&empty_disk()).await;
+    let call = Call { operation: producer_ids(0), ..Call::from((7, CreateTopicsRequest::default())) };
+    assert_eq!(controller.submit(call, soon()).await, Err(SubmitError::WrongReply));
     controller.shutdown().await;
 }
 

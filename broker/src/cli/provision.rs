@@ -11,10 +11,7 @@ use kafka_protocol::{
     },
 };
 use milena_client::{text, topic_name};
-use milena_metadata::{
-    decide::{Operation, Response},
-    scram::{ITERATIONS, ScramMechanism},
-};
+use milena_metadata::scram::{ITERATIONS, ScramMechanism};
 
 use crate::{config::environment, node::Node};
 
@@ -42,13 +39,10 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
         .with_salt(salt.to_vec().into())
         .with_salted_password(mechanism.salted_password(user.password.as_bytes(), &salt, iterations).into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
-    let error =
-        match node.submit(Operation::AlterUserScramCredentials { version: 0, request }, CONTROLLER_TIMEOUT).await {
-            Ok(Response::AlterUserScramCredentials(answer)) => {
-                answer.results.iter().find_map(|row| ResponseError::try_from_code(row.error_code))
-            }
-            other => other.err(),
-        };
+    let error = match node.submit((0, request), CONTROLLER_TIMEOUT).await {
+        Ok(answer) => answer.results.iter().find_map(|row| ResponseError::try_from_code(row.error_code)),
+        Err(error) => Some(error),
+    };
     if let Some(error) = error {
         tracing::error!(target: "milena", "cannot create the SCRAM user {}: {error}", user.name);
     }
@@ -110,8 +104,7 @@ async fn try_to_create(node: &Node, topic: &CreatableTopic) -> bool {
         return false;
     }
     let request = CreateTopicsRequest::default().with_topics(vec![topic.clone()]);
-    let answer = node.submit(Operation::CreateTopics { version: 7, request }, CONTROLLER_TIMEOUT).await;
-    let Ok(Response::CreateTopics(answer)) = answer else { return false };
+    let Ok(answer) = node.submit((7, request), CONTROLLER_TIMEOUT).await else { return false };
     for row in answer.topics {
         let (name, message) = (row.name.0, row.error_message.unwrap_or_default());
         match ResponseError::try_from_code(row.error_code) {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerId};
 use milena_controller::Controller;
-use milena_metadata::decide::{Operation, Response};
 use milena_protocol::ProducerId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -108,10 +107,9 @@ impl ProducerIds {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(self.replicas.host().id))
             .with_broker_epoch(self.broker_epoch);
-        let operation = Operation::AllocateProducerIds { version: 0, request };
-        let submitted = self.controller.submit(operation, Instant::now() + TIMEOUT).await;
+        let submitted = self.controller.submit((0, request), Instant::now() + TIMEOUT).await;
         let block = match submitted.map(|submitted| submitted.response) {
-            Ok(Response::AllocateProducerIds(given)) if given.error_code == 0 => {
+            Ok(given) if given.error_code == 0 => {
                 Some(given.producer_id_start.0..given.producer_id_start.0 + i64::from(given.producer_id_len))
             }
             _ => None,

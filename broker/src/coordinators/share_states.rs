@@ -13,7 +13,7 @@ use milena_controller::Controller;
 use milena_coordinator::share_state::{
     SharePartitionKey, ShareStateShard, StateError, StateReply, StateRequest, StateSummary, StoredState,
 };
-use milena_metadata::decide::{AutoCreateTopics, Operation, Response, SHARE_GROUPS_TOPIC};
+use milena_metadata::decide::{AutoCreateTopics, SHARE_GROUPS_TOPIC};
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::WritePartition;
 use tokio::time::{Instant, timeout};
@@ -173,14 +173,12 @@ impl ShareStates {
             return;
         }
 
-        let operation = Operation::AutoCreateTopics(self.topic.clone());
-        let submitted = self.controller.submit(operation, Instant::now() + PATIENCE).await;
+        let submitted = self.controller.submit(self.topic.clone(), Instant::now() + PATIENCE).await;
         creation.last_attempt = Some(Instant::now());
         let Ok(submitted) = submitted else { return };
         self.replicas.applied(submitted.offset).await;
 
-        if let Response::AutoCreateTopics(topics) = submitted.response
-            && let Some(refused) = topics.iter().find(|topic| topic.error_code != 0)
+        if let Some(refused) = submitted.response.iter().find(|topic| topic.error_code != 0)
             && !std::mem::replace(&mut creation.has_warned, true)
         {
             tracing::warn!(

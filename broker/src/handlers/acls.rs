@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::{Decodable, StrBytes};
-use milena_metadata::decide::{Operation, Response};
+use milena_metadata::decide::Call;
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -28,14 +28,14 @@ pub(super) fn decode_known<T: Decodable>(
 }
 
 /// Has the controller change ACLs. An error is the code and the message for every row of the answer.
-pub(super) async fn change(
+pub(super) async fn change<R: Clone>(
     context: &Context<'_>,
-    operation: Operation,
+    call: impl Into<Call<R>>,
     alter: OnCluster,
-) -> Result<Response, (i16, Option<StrBytes>)> {
+) -> Result<R, (i16, Option<StrBytes>)> {
     alter.require(context)?;
     if context.node.config.authorizer.is_none() {
         return Err((ResponseError::SecurityDisabled.code(), Some(text("No Authorizer is configured."))));
     }
-    context.node.submit(operation, ADMIN_TIMEOUT).await.map_err(|error| (error.code(), None))
+    context.node.submit(call, ADMIN_TIMEOUT).await.map_err(|error| (error.code(), None))
 }

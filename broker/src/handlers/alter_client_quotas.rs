@@ -6,7 +6,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::EntryData as Change;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use milena_metadata::decide::{Operation, Response};
 use milena_metadata::quota::QuotaEntity;
 
 use super::context::Context;
@@ -35,10 +34,8 @@ pub(super) async fn handle(
             _ => request.entries.push(change),
         }
     }
-    let operation = Operation::AlterClientQuotas { version: context.version, request: request.clone() };
-    match context.node.submit(operation, ADMIN_TIMEOUT).await {
-        Ok(Response::AlterClientQuotas(response)) => rows.extend(response.entries),
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
+    match context.node.submit((context.version, request.clone()), ADMIN_TIMEOUT).await {
+        Ok(response) => rows.extend(response.entries),
         Err(error) => rows.extend(request.entries.iter().map(|change| refusal(change, error, None))),
     }
     AlterClientQuotasResponse::default().with_entries(rows)

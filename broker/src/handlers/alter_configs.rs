@@ -7,7 +7,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
 use super::context::Context;
@@ -38,12 +37,10 @@ pub(super) async fn handle(
     });
     if !forwarded.resources.is_empty() {
         let resources = forwarded.resources.clone();
-        let operation = Operation::AlterConfigs { version: context.version, request: forwarded };
-        match context.node.submit(operation, ADMIN_TIMEOUT).await {
-            Ok(Response::AlterConfigs(response)) => rows.extend(
+        match context.node.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
+            Ok(response) => rows.extend(
                 response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
             ),
-            Ok(_) => unreachable!("the controller answers with the operation's own response"),
             Err(error) => {
                 rows.extend(resources.iter().map(|resource| (key(resource), row(resource, error, &error.to_string()))));
             }

@@ -6,7 +6,6 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -30,12 +29,9 @@ pub(super) async fn handle(
             .with_responses(topics.collect());
     }
     let timeout = timeout(request.timeout_ms).unwrap_or_default();
-    let operation = Operation::AlterPartitionReassignments { version: context.version, request };
-    match context.node.submit(operation, timeout).await {
-        Ok(Response::AlterPartitionReassignments(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => AlterPartitionReassignmentsResponse::default()
+    context.node.submit((context.version, request), timeout).await.unwrap_or_else(|error| {
+        AlterPartitionReassignmentsResponse::default()
             .with_error_code(error.code())
-            .with_error_message(Some(text(&error.to_string()))),
-    }
+            .with_error_message(Some(text(&error.to_string())))
+    })
 }

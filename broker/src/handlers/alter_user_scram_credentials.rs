@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 use kafka_protocol::protocol::StrBytes;
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -21,12 +20,8 @@ pub(super) async fn handle(
     if let Err((code, message)) = alter.require(context) {
         return refused(&request, code, message);
     }
-    let operation = Operation::AlterUserScramCredentials { version: context.version, request: request.clone() };
-    match context.node.submit(operation, ADMIN_TIMEOUT).await {
-        Ok(Response::AlterUserScramCredentials(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => refused(&request, error.code(), None),
-    }
+    let decided = context.node.submit((context.version, request.clone()), ADMIN_TIMEOUT).await;
+    decided.unwrap_or_else(|error| refused(&request, error.code(), None))
 }
 
 fn refused(

@@ -5,7 +5,6 @@
 use bytes::BytesMut;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -25,12 +24,8 @@ fn codes(request: &CreateAclsRequest) -> Vec<[i8; 4]> {
 
 async fn create(context: &Context<'_>, request: CreateAclsRequest, alter: OnCluster) -> CreateAclsResponse {
     let count = request.creations.len();
-    match acls::change(context, Operation::CreateAcls { version: context.version, request }, alter).await {
-        Ok(Response::CreateAcls(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err((code, message)) => {
-            let refused = AclCreationResult::default().with_error_code(code).with_error_message(message);
-            CreateAclsResponse::default().with_results(vec![refused; count])
-        }
-    }
+    acls::change(context, (context.version, request), alter).await.unwrap_or_else(|(code, message)| {
+        let refused = AclCreationResult::default().with_error_code(code).with_error_message(message);
+        CreateAclsResponse::default().with_results(vec![refused; count])
+    })
 }

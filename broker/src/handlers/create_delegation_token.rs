@@ -5,7 +5,6 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
-use milena_metadata::decide::{Operation, Response};
 use milena_protocol::principal::Principal;
 
 use super::context::Context;
@@ -33,20 +32,17 @@ pub(super) async fn handle(
         if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
             return Err(ResponseError::InvalidPrincipalType);
         }
-        submit(context, |requester| Operation::CreateDelegationToken { version: WITH_REQUESTER, request, requester })
-            .await
+        submit(context, WITH_REQUESTER, request).await
     };
-    let response = match created.await {
-        Ok(Response::CreateDelegationToken(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => CreateDelegationTokenResponse::default()
+    let response = created.await.unwrap_or_else(|error| {
+        CreateDelegationTokenResponse::default()
             .with_error_code(error.code())
             .with_principal_type(text(owner.principal_type()))
             .with_principal_name(text(owner.name()))
             .with_issue_timestamp_ms(NO_TIMESTAMP)
             .with_expiry_timestamp_ms(NO_TIMESTAMP)
-            .with_max_timestamp_ms(NO_TIMESTAMP),
-    };
+            .with_max_timestamp_ms(NO_TIMESTAMP)
+    });
     let shown = |part| text(if context.version >= WITH_REQUESTER { part } else { "" });
     response
         .with_token_requester_principal_type(shown(requester.principal_type()))

@@ -5,7 +5,6 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnTopic;
@@ -42,10 +41,7 @@ async fn submit(context: &Context<'_>, request: CreatePartitionsRequest) -> Crea
         return CreatePartitionsResponse::default();
     }
     let Some(timeout) = timeout(request.timeout_ms) else { return refused(ResponseError::RequestTimedOut) };
-    let operation = Operation::CreatePartitions { version: context.version, request: request.clone() };
-    match submit_mutation(context, operation, timeout).await {
-        Ok(Response::CreatePartitions(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => refused(error),
-    }
+    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(refused)
 }

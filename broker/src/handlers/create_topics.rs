@@ -6,7 +6,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::{OnCluster, OnTopic};
@@ -55,12 +54,9 @@ async fn submit(context: &Context<'_>, request: CreateTopicsRequest) -> CreateTo
         return refused(&request.topics, ResponseError::RequestTimedOut);
     };
     let topics = request.topics.clone();
-    let operation = Operation::CreateTopics { version: context.version, request };
-    match submit_mutation(context, operation, timeout).await {
-        Ok(Response::CreateTopics(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => refused(&topics, error),
-    }
+    submit_mutation(context, (context.version, request), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(|error| refused(&topics, error))
 }
 
 /// A row without partitions, replicas and configs.

@@ -5,7 +5,6 @@
 use bytes::BytesMut;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -25,12 +24,8 @@ fn codes(request: &DeleteAclsRequest) -> Vec<[i8; 4]> {
 
 async fn delete(context: &Context<'_>, request: DeleteAclsRequest, alter: OnCluster) -> DeleteAclsResponse {
     let count = request.filters.len();
-    match acls::change(context, Operation::DeleteAcls { version: context.version, request }, alter).await {
-        Ok(Response::DeleteAcls(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err((code, message)) => {
-            let refused = DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
-            DeleteAclsResponse::default().with_filter_results(vec![refused; count])
-        }
-    }
+    acls::change(context, (context.version, request), alter).await.unwrap_or_else(|(code, message)| {
+        let refused = DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
+        DeleteAclsResponse::default().with_filter_results(vec![refused; count])
+    })
 }

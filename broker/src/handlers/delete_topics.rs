@@ -6,7 +6,6 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use milena_metadata::decide::{Operation, Response};
 use uuid::Uuid;
 
 use super::context::Context;
@@ -88,10 +87,7 @@ async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTo
     let Some(timeout) = timeout(request.timeout_ms) else {
         return refused(ResponseError::RequestTimedOut);
     };
-    let operation = Operation::DeleteTopics { version: context.version, request: request.clone() };
-    match submit_mutation(context, operation, timeout).await {
-        Ok(Response::DeleteTopics(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => refused(error),
-    }
+    submit_mutation(context, (context.version, request.clone()), timeout, |response| response.throttle_time_ms)
+        .await
+        .unwrap_or_else(refused)
 }

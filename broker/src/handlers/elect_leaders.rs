@@ -4,7 +4,6 @@
 
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -24,12 +23,8 @@ pub(super) async fn handle(
         return refused(context.version, code).with_replica_election_results(topics.collect());
     }
     let timeout = timeout(request.timeout_ms).unwrap_or_default();
-    let operation = Operation::ElectLeaders { version: context.version, request };
-    match context.node.submit(operation, timeout).await {
-        Ok(Response::ElectLeaders(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => refused(context.version, error.code()),
-    }
+    let decided = context.node.submit((context.version, request), timeout).await;
+    decided.unwrap_or_else(|error| refused(context.version, error.code()))
 }
 
 /// Version 0 has no place for an error above the rows.

@@ -1,7 +1,6 @@
 //! ExpireDelegationToken (key 40): shortens the life of a token, or removes it. Versions 0-2; v2 is flexible.
 
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::token_requests::{NO_TIMESTAMP, submit};
@@ -10,11 +9,7 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
-    match submit(context, |requester| Operation::ExpireDelegationToken { version: 2, request, requester }).await {
-        Ok(Response::ExpireDelegationToken(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => ExpireDelegationTokenResponse::default()
-            .with_error_code(error.code())
-            .with_expiry_timestamp_ms(NO_TIMESTAMP),
-    }
+    submit(context, 2, request).await.unwrap_or_else(|error| {
+        ExpireDelegationTokenResponse::default().with_error_code(error.code()).with_expiry_timestamp_ms(NO_TIMESTAMP)
+    })
 }

@@ -9,7 +9,6 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
-use milena_metadata::decide::{Operation, Response};
 
 use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
 use super::context::{Context, EndpointType};
@@ -57,12 +56,10 @@ pub(super) async fn handle(
     });
     if !forwarded.resources.is_empty() {
         let resources = forwarded.resources.clone();
-        let operation = Operation::IncrementalAlterConfigs { version: context.version, request: forwarded };
-        match context.node.submit(operation, ADMIN_TIMEOUT).await {
-            Ok(Response::IncrementalAlterConfigs(response)) => rows.extend(
+        match context.node.submit((context.version, forwarded), ADMIN_TIMEOUT).await {
+            Ok(response) => rows.extend(
                 response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
             ),
-            Ok(_) => unreachable!("the controller answers with the operation's own response"),
             Err(error) => {
                 rows.extend(resources.iter().map(|resource| (key(resource), row(resource, error.code(), None))));
             }

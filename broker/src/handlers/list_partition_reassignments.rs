@@ -8,7 +8,6 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -31,12 +30,9 @@ pub(super) async fn handle(
             .with_error_message(message)
             .with_topics(topics.collect());
     }
-    let operation = Operation::ListPartitionReassignments { version: context.version, request };
-    match context.node.submit(operation, ADMIN_TIMEOUT).await {
-        Ok(Response::ListPartitionReassignments(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => ListPartitionReassignmentsResponse::default()
+    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+        ListPartitionReassignmentsResponse::default()
             .with_error_code(error.code())
-            .with_error_message(Some(text(&error.to_string()))),
-    }
+            .with_error_message(Some(text(&error.to_string())))
+    })
 }

@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
-use milena_metadata::decide::{Operation, Response, is_internal, validate_topic_name};
+use milena_metadata::decide::{Call, is_internal, validate_topic_name};
 use milena_metadata::quota::QuotaClient;
 use milena_protocol::messages::streams_group::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
@@ -146,17 +146,16 @@ async fn create_topics(
 ) {
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     let request = CreateTopicsRequest::default().with_topics(topics);
-    let operation = Operation::CreateTopics { version: CREATE_TOPICS_VERSION, request }.charged_to(payer);
+    let call = Call::from((CREATE_TOPICS_VERSION, request)).charged_to(payer);
     let message = |error| default_message(error).map_or_else(|| error.to_string(), |message| message.to_string());
-    let failures: BTreeMap<_, String> = match node.submit(operation, CREATION_TIMEOUT).await {
-        Ok(Response::CreateTopics(response)) => {
+    let failures: BTreeMap<_, String> = match node.submit(call, CREATION_TIMEOUT).await {
+        Ok(response) => {
             let failures = response.topics.into_iter().filter_map(|row| {
                 let error = ResponseError::try_from_code(row.error_code)?;
                 Some((row.name, row.error_message.map_or_else(|| message(error), |message| message.to_string())))
             });
             failures.collect()
         }
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => names.iter().map(|name| (name.clone(), message(error))).collect(),
     };
 

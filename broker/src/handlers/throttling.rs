@@ -11,7 +11,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use milena_metadata::acl::AclOperation;
-use milena_metadata::decide::{Operation, Response};
+use milena_metadata::decide::Call;
 use milena_metadata::quota::{Quota, QuotaClient, QuotaKind};
 use milena_protocol::principal::Principal;
 use milena_storage::env::Clock;
@@ -100,19 +100,14 @@ impl ConsumerQuotas {
 }
 
 /// Submits an operation that creates or deletes partitions. The active controller charges it to the client.
-pub(super) async fn submit_mutation(
+pub(super) async fn submit_mutation<R: Clone>(
     context: &Context<'_>,
-    operation: Operation,
+    call: impl Into<Call<R>>,
     timeout: Duration,
-) -> Result<Response, ResponseError> {
-    let response = context.node.submit(operation.charged_to(mutation_payer(context)), timeout).await?;
-    let time_ms = match &response {
-        Response::CreateTopics(response) => response.throttle_time_ms,
-        Response::CreatePartitions(response) => response.throttle_time_ms,
-        Response::DeleteTopics(response) => response.throttle_time_ms,
-        _ => 0,
-    };
-    context.connection.state.mute.for_at_least(Duration::from_millis(time_ms.max(0) as u64));
+    throttle_time_ms: fn(&R) -> i32,
+) -> Result<R, ResponseError> {
+    let response = context.node.submit(call.into().charged_to(mutation_payer(context)), timeout).await?;
+    context.connection.state.mute.for_at_least(Duration::from_millis(throttle_time_ms(&response).max(0) as u64));
     Ok(response)
 }
 

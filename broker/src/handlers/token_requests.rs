@@ -1,7 +1,7 @@
 //! What the four APIs of delegation tokens (KIP-48) share.
 
 use kafka_protocol::ResponseError;
-use milena_metadata::decide::{Operation, Response};
+use milena_metadata::decide::Call;
 use milena_protocol::principal::Principal;
 
 use super::context::Context;
@@ -18,11 +18,11 @@ pub(super) fn check_connection(context: &Context<'_>) -> Result<(), ResponseErro
     Ok(())
 }
 
-/// Checks the connection, and has the controller decide the operation of its principal.
-pub(super) async fn submit(
-    context: &Context<'_>,
-    operation: impl FnOnce(Principal) -> Operation,
-) -> Result<Response, ResponseError> {
+/// Checks the connection, and has the controller decide the request of its principal.
+pub(super) async fn submit<T, R: Clone>(context: &Context<'_>, version: i16, request: T) -> Result<R, ResponseError>
+where
+    (i16, T, Principal): Into<Call<R>>,
+{
     check_connection(context)?;
-    context.node.submit(operation(context.connection.principal.clone()), ADMIN_TIMEOUT).await
+    context.node.submit((version, request, context.connection.principal.clone()), ADMIN_TIMEOUT).await
 }

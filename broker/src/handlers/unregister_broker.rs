@@ -1,7 +1,6 @@
 //! UnregisterBroker (key 64): decided by the controller (`milena_metadata::decide::unregister_broker`). Version 0.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -16,12 +15,9 @@ pub(super) async fn handle(
     if let Err((code, message)) = alter.require(context) {
         return UnregisterBrokerResponse::default().with_error_code(code).with_error_message(message);
     }
-    let operation = Operation::UnregisterBroker { version: context.version, request };
-    match context.node.submit(operation, ADMIN_TIMEOUT).await {
-        Ok(Response::UnregisterBroker(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => UnregisterBrokerResponse::default()
+    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+        UnregisterBrokerResponse::default()
             .with_error_code(error.code())
-            .with_error_message(Some(text(&error.to_string()))),
-    }
+            .with_error_message(Some(text(&error.to_string())))
+    })
 }

@@ -4,7 +4,6 @@
 //! timeout has no effect, as in Kafka.
 
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use milena_metadata::decide::{Operation, Response};
 
 use super::context::Context;
 use super::permission::OnCluster;
@@ -18,10 +17,7 @@ pub(super) async fn handle(
     if let Err((code, message)) = alter.require(context) {
         return UpdateFeaturesResponse::default().with_error_code(code).with_error_message(message);
     }
-    let operation = Operation::UpdateFeatures { version: context.version, request };
-    match context.node.submit(operation, ADMIN_TIMEOUT).await {
-        Ok(Response::UpdateFeatures(response)) => response,
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
-        Err(error) => UpdateFeaturesResponse::default().with_error_code(error.code()).with_error_message(None),
-    }
+    context.node.submit((context.version, request), ADMIN_TIMEOUT).await.unwrap_or_else(|error| {
+        UpdateFeaturesResponse::default().with_error_code(error.code()).with_error_message(None)
+    })
 }

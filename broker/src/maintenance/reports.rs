@@ -16,7 +16,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::alter_partition_request::{self, BrokerState};
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerId};
-use milena_metadata::decide::{LOG_EPOCH, Operation, Response};
+use milena_metadata::decide::LOG_EPOCH;
 use milena_metadata::record::LEADER_RECOVERED;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -87,7 +87,7 @@ async fn told_of_failures(node: &Node, failed: Vec<Uuid>) -> bool {
         .with_broker_epoch(node.broker_epoch)
         .with_current_metadata_offset(node.image().offset)
         .with_offline_log_dirs(failed);
-    node.submit(Operation::BrokerHeartbeat { version: 1, request }, TIMEOUT).await.is_ok()
+    node.submit((1, request), TIMEOUT).await.is_ok()
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.
@@ -99,7 +99,7 @@ async fn told_where_all_lie(node: &Node, scope: &Scope) -> bool {
             .with_broker_id(BrokerId(node.id))
             .with_broker_epoch(node.broker_epoch)
             .with_directories(by_directory(misplaced));
-        if node.submit(Operation::AssignReplicasToDirs { version: 0, request }, TIMEOUT).await.is_err() {
+        if node.submit((0, request), TIMEOUT).await.is_err() {
             return false;
         }
         misplaced = later;
@@ -115,8 +115,7 @@ pub(crate) async fn told_of_new_leaders(node: &Node, scope: &Scope) -> bool {
             .with_broker_id(BrokerId(node.id))
             .with_broker_epoch(node.broker_epoch)
             .with_topics(by_topic(part));
-        let answered = node.submit(Operation::AlterPartition { version: 3, request }, TIMEOUT).await;
-        let Ok(Response::AlterPartition(response)) = answered else { return false };
+        let Ok(response) = node.submit((3, request), TIMEOUT).await else { return false };
         let mut rows = response.topics.iter().flat_map(|topic| &topic.partitions);
         if response.error_code != 0 || rows.any(|row| row.error_code != 0) {
             return false;

@@ -10,7 +10,6 @@ use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionDa
 use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionAnswer;
 use kafka_protocol::messages::{AlterPartitionRequest, BrokerId};
 use milena_controller::overtaken;
-use milena_metadata::decide::{Operation, Response};
 use milena_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica, Standing};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -58,18 +57,16 @@ async fn ask(node: &Node, number: u64, changes: &[Change], patience: Duration) -
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
         .with_topics(changes.iter().map(topic).collect());
-    let operation = Operation::AlterPartition { version: 3, request: overtaken::number(request, number) };
-    let submitted = node.controller.submit(operation, Instant::now() + patience).await;
+    let submitted = node.controller.submit((3, overtaken::number(request, number)), Instant::now() + patience).await;
     let mut rows = Vec::new();
     match submitted.map(|submitted| submitted.response) {
-        Ok(Response::AlterPartition(response)) if response.error_code == 0 => {
+        Ok(response) if response.error_code == 0 => {
             rows = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         }
-        Ok(Response::AlterPartition(response)) => {
+        Ok(response) => {
             let error = ResponseError::try_from_code(response.error_code);
             tracing::warn!(target: "kafka.server.AlterPartitionManager", "the controller refuses changes of in-sync replicas: {error:?}");
         }
-        Ok(_) => unreachable!("the controller answers with the operation's own response"),
         Err(error) => {
             tracing::debug!(target: "kafka.server.AlterPartitionManager", "no answer about in-sync replicas: {error}");
         }

@@ -8,7 +8,6 @@ use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
 use milena_controller::{Controller, SubmitError, set_metadata_aside};
-use milena_metadata::decide::{Operation, Response};
 use milena_metadata::image::LOG_REPORTS;
 use milena_storage::disk::Disk;
 use milena_storage::planted::{self, Bug};
@@ -109,21 +108,18 @@ pub(super) async fn register(
     let (mut began, mut is_duplicate) = (Instant::now(), false);
     loop {
         let deadline = began + config.quorum.registration_timeout;
-        match controller.submit(Operation::RegisterBroker { version: 4, request: request.clone() }, deadline).await {
-            Ok(submitted) => match submitted.response {
-                Response::RegisterBroker(response) => match ResponseError::try_from_code(response.error_code) {
-                    None => return Ok(response.broker_epoch),
-                    // As in Kafka: it may be this broker before its restart, until its session is over.
-                    Some(ResponseError::DuplicateBrokerRegistration) => {
-                        if !is_duplicate {
-                            lifecycle::waits_for_session(config.node_id);
-                        }
-                        is_duplicate = true;
-                        tokio::time::sleep(ASK_AGAIN).await;
+        match controller.submit((4, request.clone()), deadline).await {
+            Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
+                None => return Ok(submitted.response.broker_epoch),
+                // As in Kafka: it may be this broker before its restart, until its session is over.
+                Some(ResponseError::DuplicateBrokerRegistration) => {
+                    if !is_duplicate {
+                        lifecycle::waits_for_session(config.node_id);
                     }
-                    Some(error) => return Err(failed(&error.to_string())),
-                },
-                _ => return Err(failed("the controller gave another operation's answer")),
+                    is_duplicate = true;
+                    tokio::time::sleep(ASK_AGAIN).await;
+                }
+                Some(error) => return Err(failed(&error.to_string())),
             },
             // The controller takes this start of the broker for the same one, however often it registers.
             Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown) if Instant::now() < deadline => {
@@ -160,14 +156,12 @@ pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
             .with_broker_epoch(node.broker_epoch)
             .with_current_metadata_offset(node.image().offset);
         let left = deadline.saturating_duration_since(Instant::now());
-        match node.submit(Operation::BrokerHeartbeat { version: 1, request }, left).await {
-            Ok(Response::BrokerHeartbeat(response))
-                if response.error_code == ResponseError::StaleBrokerEpoch.code() =>
-            {
+        match node.submit((1, request), left).await {
+            Ok(response) if response.error_code == ResponseError::StaleBrokerEpoch.code() => {
                 return Err(StartError::DuplicateBroker(node.id));
             }
             // This broker has the metadata that it lacked by now.
-            Ok(Response::BrokerHeartbeat(response)) if response.error_code == 0 && !response.is_caught_up => {}
+            Ok(response) if response.error_code == 0 && !response.is_caught_up => {}
             Ok(_) => {
                 // Before the first client comes. If it fails, it is tried again later.
                 reports::told_of_new_leaders(node, &Scope::ALL).await;

@@ -25,7 +25,7 @@ pub mod topic_config;
 use uuid::Uuid;
 
 pub use config_def::{ConfigDef, ConfigType};
-pub use decide::{Context, Decision, Operation, Response, decide};
+pub use decide::{Call, Context, Decision, Operation, Response, decide};
 pub use image::{ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 pub use record::{Record, RecordError};
 

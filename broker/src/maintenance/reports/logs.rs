@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_metadata::decide::Operation;
 use milena_metadata::log_report::LogReport;
 use milena_protocol::LeaderEpoch;
 use tokio::time::Instant;
@@ -58,7 +57,7 @@ impl LogReporter {
         reports.retain(|report| !self.sent.contains(&key(report)));
         for part in reports.chunks(PARTITIONS_MAX) {
             let request = LogReport::request(node.id, node.broker_epoch, part);
-            if node.submit(Operation::AssignReplicasToDirs { version: 0, request }, TIMEOUT).await.is_err() {
+            if node.submit((0, request), TIMEOUT).await.is_err() {
                 return false;
             }
             self.sent.extend(part.iter().map(key));

@@ -130,129 +130,79 @@ pub struct Decision {
     pub response: Response,
 }
 
-/// Something to decide. Requests are as they came; a broker sends its own by the same way.
-#[derive(Debug, Clone, PartialEq)]
-#[expect(missing_docs, reason = "each variant is named after its request")]
-pub enum Operation {
-    CreateTopics {
-        version: i16,
-        request: CreateTopicsRequest,
-    },
-    /// Topics that a Metadata or FindCoordinator request wants to exist.
-    AutoCreateTopics(AutoCreateTopics),
-    DeleteTopics {
-        version: i16,
-        request: DeleteTopicsRequest,
-    },
-    CreatePartitions {
-        version: i16,
-        request: CreatePartitionsRequest,
-    },
-    IncrementalAlterConfigs {
-        version: i16,
-        request: IncrementalAlterConfigsRequest,
-    },
+/// Declares [`Operation`] and [`Response`]. Each row is one of Kafka's requests, and gives a variant of both enums and a [`Call`].
+macro_rules! operations {
+    ($($(#[$doc:meta])* $name:ident($request:ty $(, $field:ident: $field_type:ty)?) -> $response:ty;)*) => {
+        /// Something to decide. Requests are as they came; a broker sends its own by the same way.
+        #[derive(Debug, Clone, PartialEq)]
+        #[expect(missing_docs, reason = "each variant is named after its request")]
+        pub enum Operation {
+            $($(#[$doc])* $name { version: i16, request: $request $(, $field: $field_type)? },)*
+            /// Topics that a Metadata or FindCoordinator request wants to exist.
+            AutoCreateTopics(AutoCreateTopics),
+            /// Elects leaders where `unclean.leader.election.enable` allows it; decided by the controller itself.
+            ElectUncleanLeaders,
+            /// Which of its log directories a broker keeps free of new replicas (KIP-1066). Kafka's heartbeat of version 2 says it.
+            CordonLogDirs { broker_id: i32, broker_epoch: i64, cordoned: Vec<Uuid> },
+            /// A broker has not been heard of for its session timeout; decided by the controller itself.
+            FenceBroker { broker_id: i32, broker_epoch: i64 },
+            /// Removes expired delegation tokens; decided by the controller itself.
+            RemoveExpiredTokens,
+            /// A broker changes what the metadata says about remote storage.
+            ChangeTier(ChangeTier),
+            /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
+            Charged { client: QuotaClient, operation: Box<Operation> },
+        }
+
+        /// The answer to an [`Operation`] of the same name.
+        #[derive(Debug, Clone, PartialEq)]
+        #[expect(missing_docs, reason = "each variant is named after its response")]
+        pub enum Response {
+            $($name($response),)*
+            AutoCreateTopics(Vec<AutoCreatedTopic>),
+            ElectUncleanLeaders,
+            CordonLogDirs,
+            FenceBroker,
+            RemoveExpiredTokens,
+            ChangeTier,
+        }
+
+        $(impl From<(i16, $request $(, $field_type)?)> for Call<$response> {
+            fn from((version, request $(, $field)?): (i16, $request $(, $field_type)?)) -> Self {
+                let reply = |response| if let Response::$name(reply) = response { Some(reply) } else { None };
+                Self { operation: Operation::$name { version, request $(, $field)? }, reply }
+            }
+        })*
+    };
+}
+
+operations! {
+    CreateTopics(CreateTopicsRequest) -> CreateTopicsResponse;
+    DeleteTopics(DeleteTopicsRequest) -> DeleteTopicsResponse;
+    CreatePartitions(CreatePartitionsRequest) -> CreatePartitionsResponse;
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse;
     /// The older form, which replaces everything that is set.
-    AlterConfigs {
-        version: i16,
-        request: AlterConfigsRequest,
-    },
-    ElectLeaders {
-        version: i16,
-        request: ElectLeadersRequest,
-    },
-    /// Elects leaders where `unclean.leader.election.enable` allows it; decided by the controller itself.
-    ElectUncleanLeaders,
-    AlterPartitionReassignments {
-        version: i16,
-        request: AlterPartitionReassignmentsRequest,
-    },
-    ListPartitionReassignments {
-        version: i16,
-        request: ListPartitionReassignmentsRequest,
-    },
-    RegisterBroker {
-        version: i16,
-        request: BrokerRegistrationRequest,
-    },
+    AlterConfigs(AlterConfigsRequest) -> AlterConfigsResponse;
+    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse;
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse;
+    ListPartitionReassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse;
+    RegisterBroker(BrokerRegistrationRequest) -> BrokerRegistrationResponse;
     /// Unfences, fences, begins a controlled shutdown.
-    BrokerHeartbeat {
-        version: i16,
-        request: BrokerHeartbeatRequest,
-    },
-    /// Which of its log directories a broker keeps free of new replicas (KIP-1066). Kafka's heartbeat of version 2 says it.
-    CordonLogDirs {
-        broker_id: i32,
-        broker_epoch: i64,
-        cordoned: Vec<Uuid>,
-    },
+    BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse;
     /// In which of its log directories a broker has its replicas.
-    AssignReplicasToDirs {
-        version: i16,
-        request: AssignReplicasToDirsRequest,
-    },
+    AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse;
     /// A leader changes its in-sync replicas, or reports that it has recovered from an unclean election.
-    AlterPartition {
-        version: i16,
-        request: AlterPartitionRequest,
-    },
-    /// A broker has not been heard of for its session timeout; decided by the controller itself.
-    FenceBroker {
-        broker_id: i32,
-        broker_epoch: i64,
-    },
-    UnregisterBroker {
-        version: i16,
-        request: UnregisterBrokerRequest,
-    },
-    AllocateProducerIds {
-        version: i16,
-        request: AllocateProducerIdsRequest,
-    },
-    UpdateFeatures {
-        version: i16,
-        request: UpdateFeaturesRequest,
-    },
-    CreateAcls {
-        version: i16,
-        request: CreateAclsRequest,
-    },
-    DeleteAcls {
-        version: i16,
-        request: DeleteAclsRequest,
-    },
-    AlterUserScramCredentials {
-        version: i16,
-        request: AlterUserScramCredentialsRequest,
-    },
-    AlterClientQuotas {
-        version: i16,
-        request: AlterClientQuotasRequest,
-    },
-    CreateDelegationToken {
-        version: i16,
-        request: CreateDelegationTokenRequest,
-        requester: Principal,
-    },
-    RenewDelegationToken {
-        version: i16,
-        request: RenewDelegationTokenRequest,
-        requester: Principal,
-    },
-    ExpireDelegationToken {
-        version: i16,
-        request: ExpireDelegationTokenRequest,
-        requester: Principal,
-    },
-    /// Removes expired delegation tokens; decided by the controller itself.
-    RemoveExpiredTokens,
-    /// A broker changes what the metadata says about remote storage.
-    ChangeTier(ChangeTier),
-    /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
-    Charged {
-        client: QuotaClient,
-        operation: Box<Operation>,
-    },
+    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse;
+    UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
+    AllocateProducerIds(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse;
+    UpdateFeatures(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
+    CreateAcls(CreateAclsRequest) -> CreateAclsResponse;
+    DeleteAcls(DeleteAclsRequest) -> DeleteAclsResponse;
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse;
+    AlterClientQuotas(AlterClientQuotasRequest) -> AlterClientQuotasResponse;
+    CreateDelegationToken(CreateDelegationTokenRequest, requester: Principal) -> CreateDelegationTokenResponse;
+    RenewDelegationToken(RenewDelegationTokenRequest, requester: Principal) -> RenewDelegationTokenResponse;
+    ExpireDelegationToken(ExpireDelegationTokenRequest, requester: Principal) -> ExpireDelegationTokenResponse;
 }
 
 impl Operation {
@@ -266,38 +216,40 @@ impl Operation {
     }
 }
 
-/// The answer to an [`Operation`] of the same name.
-#[derive(Debug, Clone, PartialEq)]
-#[expect(missing_docs, reason = "each variant is named after its response")]
-pub enum Response {
-    CreateTopics(CreateTopicsResponse),
-    AutoCreateTopics(Vec<AutoCreatedTopic>),
-    DeleteTopics(DeleteTopicsResponse),
-    CreatePartitions(CreatePartitionsResponse),
-    IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
-    AlterConfigs(AlterConfigsResponse),
-    ElectLeaders(ElectLeadersResponse),
-    ElectUncleanLeaders,
-    AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
-    ListPartitionReassignments(ListPartitionReassignmentsResponse),
-    RegisterBroker(BrokerRegistrationResponse),
-    BrokerHeartbeat(BrokerHeartbeatResponse),
-    CordonLogDirs,
-    AssignReplicasToDirs(AssignReplicasToDirsResponse),
-    AlterPartition(AlterPartitionResponse),
-    FenceBroker,
-    UnregisterBroker(UnregisterBrokerResponse),
-    AllocateProducerIds(AllocateProducerIdsResponse),
-    UpdateFeatures(UpdateFeaturesResponse),
-    CreateAcls(CreateAclsResponse),
-    DeleteAcls(DeleteAclsResponse),
-    AlterUserScramCredentials(AlterUserScramCredentialsResponse),
-    AlterClientQuotas(AlterClientQuotasResponse),
-    CreateDelegationToken(CreateDelegationTokenResponse),
-    RenewDelegationToken(RenewDelegationTokenResponse),
-    ExpireDelegationToken(ExpireDelegationTokenResponse),
-    RemoveExpiredTokens,
-    ChangeTier,
+/// An operation whose reply has the type `R`.
+///
+/// | made from | `R` |
+/// |---|---|
+/// | `(version, request)`, or `(version, request, requester)` for a delegation token | Kafka's response to that request |
+/// | [`AutoCreateTopics`] | `Vec<AutoCreatedTopic>` |
+/// | any [`Operation`] | [`Response`], unchecked |
+#[derive(Debug, Clone)]
+pub struct Call<R> {
+    /// The operation to decide.
+    pub operation: Operation,
+    /// Takes the reply out of a response. Returns `None` for the response to another operation.
+    pub reply: fn(Response) -> Option<R>,
+}
+
+impl<R> Call<R> {
+    /// The same call, counted against the quota of `client` if there is one.
+    #[must_use]
+    pub fn charged_to(self, client: Option<QuotaClient>) -> Self {
+        Self { operation: self.operation.charged_to(client), reply: self.reply }
+    }
+}
+
+impl From<AutoCreateTopics> for Call<Vec<AutoCreatedTopic>> {
+    fn from(wanted: AutoCreateTopics) -> Self {
+        let reply = |response| if let Response::AutoCreateTopics(topics) = response { Some(topics) } else { None };
+        Self { operation: Operation::AutoCreateTopics(wanted), reply }
+    }
+}
+
+impl From<Operation> for Call<Response> {
+    fn from(operation: Operation) -> Self {
+        Self { operation, reply: Some }
+    }
 }
 
 /// Decides an operation, without a quota.
