@@ -63,7 +63,8 @@ async fn supervise(duties: &Arc<Duties>) {
         let is_tiered = |it: &Arc<Partition>| it.config().remote_storage_enable || it.tier_in(&image) != Tier::NONE;
         let wanted = node.replicas.all().into_iter().filter(is_tiered).filter_map(|partition| {
             let leader_epoch = partition.leader_epoch();
-            (leader_epoch.is_some() || partition.awaits_tier()).then(|| ((partition.place(), leader_epoch), partition))
+            (leader_epoch.is_some() || partition.tier_state.awaits_tier())
+                .then(|| ((partition.place(), leader_epoch), partition))
         });
         let wanted: BTreeMap<_, _> = wanted.collect();
 
@@ -97,7 +98,7 @@ async fn lead(led: Led) {
 async fn restart(duties: Arc<Duties>, partition: Arc<Partition>) {
     let (node, mut pauses) = (&duties.node, Pauses::new(&duties));
     let mut rebuilds = manifests::Rebuilds::default();
-    while partition.awaits_tier() {
+    while partition.tier_state.awaits_tier() {
         let (topic_id, index) = partition.place();
         let leader_epoch = duties.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);
         let led = Led { duties: Arc::clone(&duties), partition: Arc::clone(&partition), leader_epoch };

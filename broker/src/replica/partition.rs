@@ -15,10 +15,12 @@ mod nearest;
 mod outcome;
 mod pace;
 mod reading;
+mod sync_state;
 mod syncing;
+mod tier_state;
 mod tiered;
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -47,6 +49,8 @@ pub use milena_partition::Refusal;
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
+use sync_state::SyncState;
+pub use tier_state::TierState;
 
 /// How often, and how far apart, a thread of low priority looks whether the log is free before it waits for its turn.
 const BACKGROUND_TRIES: u32 = 100;
@@ -82,12 +86,9 @@ pub struct Partition {
     last_append_ms: AtomicI64,
     /// Until when consumers are expected to read from this follower.
     has_readers_until_ms: AtomicI64,
-    /// Whether the committer has this partition in its queue.
-    commit_requested: AtomicBool,
-    /// This broker is elected, and its log conflicts with the tier. It changes under the append lock.
-    awaits_tier: AtomicBool,
-    /// The leader epoch in which it has asked for another leader.
-    gives_way_in: AtomicI32,
+    sync_state: SyncState,
+    /// Whether the tier keeps this broker from leading.
+    pub tier_state: TierState,
     /// Its log is deleted: no checkpoint may list it any more.
     pub is_removed: AtomicBool,
     /// Fetches of consumers that wait for this partition.
@@ -125,9 +126,8 @@ impl Partition {
             writes: Pace::default(),
             last_append_ms: AtomicI64::new(0),
             has_readers_until_ms: AtomicI64::new(0),
-            commit_requested: AtomicBool::new(false),
-            awaits_tier: AtomicBool::new(false),
-            gives_way_in: AtomicI32::new(-1),
+            sync_state: SyncState::default(),
+            tier_state: TierState::new(),
             is_removed: AtomicBool::new(false),
             fetch_waiters: FetchWaiters::default(),
             followers: WaitingFollowers::default(),

@@ -50,7 +50,8 @@ impl Replicas {
                 let actual = match hosted.and_then(|partitions| partitions.get(index)) {
                     Some(partition) if partition.is_retired() => continue,
                     Some(partition)
-                        if partition.progress().hangs() || partition.gives_way(registration.leader_epoch) =>
+                        if partition.progress().hangs()
+                            || partition.tier_state.gives_way(registration.leader_epoch) =>
                     {
                         if registration.isr.len() < 2 || !registration.isr.contains(&self.host.id) {
                             continue;

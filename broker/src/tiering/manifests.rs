@@ -268,7 +268,11 @@ impl<'a> Manifests<'a> {
 
         let continued = found.as_ref().map(|found| found.next(id, found.start_after(tier), None));
         let next = match (continued, found) {
-            (Some(next), _) if partition.awaits_tier() || !partition.conflicts_with(&wanted(tier, id, &next))? => next,
+            (Some(next), _)
+                if partition.tier_state.awaits_tier() || !partition.conflicts_with(&wanted(tier, id, &next))? =>
+            {
+                next
+            }
             // The log lacks the newer records, and may have others at their offsets. The metadata's own manifest may be gone.
             (_, Some(found)) => {
                 let earlier = found.back_to(tier, self.end_of_agreement(tier, &found));

@@ -3,8 +3,6 @@
 //! Such a replica has a *gap*: an operator has removed a segment. A follower then copies its log again. `tiering/gap.rs` says what a
 //! leader does.
 
-use std::sync::atomic::Ordering;
-
 use milena_metadata::record::Tier;
 use milena_partition::{FollowerFetch, FollowerLog};
 use milena_protocol::{LeaderEpoch, Offset};
@@ -42,13 +40,8 @@ impl Partition {
 
     /// Asks the controller for another leader than this one of `leader_epoch`.
     pub(crate) fn give_way(&self, leader_epoch: LeaderEpoch) {
-        self.gives_way_in.store(leader_epoch, Ordering::Relaxed);
+        self.tier_state.give_way(leader_epoch);
         self.host.unreported.add([self.topic_id]);
-    }
-
-    /// Whether [`Partition::give_way`] was called in this leader epoch.
-    pub(in crate::replica) fn gives_way(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.gives_way_in.load(Ordering::Relaxed) == leader_epoch
     }
 
     /// How far a follower may follow its leader's log start: not over records that the tier lacks.

@@ -111,7 +111,7 @@ impl Partition {
             registration.leader == self.host.id && self.conflicts_with(&self.tier_in(image)).unwrap_or(true);
         let leaderless = awaits_tier.then(|| PartitionRegistration { leader: -1, ..registration.clone() });
         let registration = leaderless.as_ref().unwrap_or(registration);
-        if self.awaits_tier.swap(awaits_tier, Ordering::Relaxed) && !awaits_tier {
+        if self.tier_state.set_awaits_tier(awaits_tier) && !awaits_tier {
             self.core.lock().expect_metadata_again();
         }
 

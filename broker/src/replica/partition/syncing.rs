@@ -25,7 +25,7 @@ pub(super) fn note_config(host: &Host, config: &LogConfig) {
 
 impl Partition {
     pub(super) fn request_commit(&self) {
-        if !self.commit_requested.swap(true, Ordering::AcqRel) {
+        if self.sync_state.request() {
             self.directory().committer.request(Weak::<Self>::clone(&self.this));
         }
     }
@@ -122,8 +122,7 @@ impl Partition {
 
 impl Commit for Partition {
     fn commit(&self, now: Timestamp) {
-        // Cleared before the handle is taken: an append after this asks again.
-        self.commit_requested.store(false, Ordering::Release);
+        self.sync_state.begin();
         if self.is_offline() {
             return self.fail();
         }

@@ -235,11 +235,6 @@ impl Partition {
         if tier.is_on() { self.read(|reader| milena_tier::conflicts(tier, reader)) } else { Ok(false) }
     }
 
-    /// Whether this broker is elected, and must call [`Partition::restart_to_lead`] before it leads.
-    pub fn awaits_tier(&self) -> bool {
-        self.awaits_tier.load(Ordering::Relaxed)
-    }
-
     /// Replaces a log that conflicts with the tier by an empty one at its end, and leads. Cancel-safe.
     ///
     /// # Errors
@@ -259,7 +254,8 @@ impl Partition {
             let is_current =
                 image.offset >= self.metadata_offset.load(Ordering::Relaxed) && self.tier_in(&image) == tier;
             let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
-            let registration = registration.filter(|it| it.leader == self.host.id && is_current && self.awaits_tier());
+            let registration =
+                registration.filter(|it| it.leader == self.host.id && is_current && self.tier_state.awaits_tier());
             let registration = registration.ok_or(Refusal::NotLeader)?;
             if self.conflicts_with(&tier)? {
                 match producers {

@@ -64,7 +64,9 @@ fn is_writable(cluster: &Cluster) -> bool {
     let Some(image) = cluster.image() else { return false };
     let well = |isr: &[i32]| isr.iter().filter(|id| cluster.machine(**id).is_well()).count();
     let awaits_tier = |index| {
-        (1..=cluster.world.brokers).filter_map(|id| cluster.replica(id, TOPIC, index)).any(|it| it.awaits_tier())
+        (1..=cluster.world.brokers)
+            .filter_map(|id| cluster.replica(id, TOPIC, index))
+            .any(|it| it.tier_state.awaits_tier())
     };
     cluster.machines.iter().all(|machine| machine.is_well() || !machine.is_running())
         && (0..PARTITIONS).all(|index| image.topics.partition(TOPIC, index).is_some_and(|it| well(&it.isr) >= 2))
