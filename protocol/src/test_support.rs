@@ -1,6 +1,9 @@
 //! What several tests need: Kafka's own batches and random ones.
 
-use bytes::BytesMut;
+use std::fmt::Debug;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
 
 use crate::compression::{Codec, Level};
@@ -19,6 +22,14 @@ pub(crate) fn golden_message(name: &str) -> Vec<u8> {
 /// A body that a class of Kafka 3.9 wrote, by its name and version; see `tests/golden/OldMessages.java`.
 pub(crate) fn old_golden(name: &str) -> Vec<u8> {
     named_hex(include_str!("../tests/golden/old_messages.txt"), name)
+}
+
+/// Checks that `message` is written as `body`, and read from it.
+pub(crate) fn check_both_ways<T: Decodable + Encodable + Debug + PartialEq>(message: &T, version: i16, body: Vec<u8>) {
+    let mut written = BytesMut::new();
+    message.encode(&mut written, version).unwrap();
+    assert_eq!(written, body);
+    assert_eq!(T::decode(&mut Bytes::from(body), version).unwrap(), *message);
 }
 
 fn named_hex(file: &str, name: &str) -> Vec<u8> {

@@ -7,7 +7,6 @@ mod reader;
 mod writer;
 
 use bytes::{Buf, BufMut, Bytes};
-use kafka_protocol::protocol::StrBytes;
 
 pub use reader::Reader;
 pub use writer::{TaggedFields, Writer};
@@ -56,14 +55,6 @@ pub(crate) fn get_u8(bytes: &mut impl Buf) -> Result<u8, WireError> {
     bytes.try_get_u8().map_err(|_| WireError::UnexpectedEnd)
 }
 
-pub(crate) fn get_i8(bytes: &mut Bytes) -> Result<i8, WireError> {
-    bytes.try_get_i8().map_err(|_| WireError::UnexpectedEnd)
-}
-
-pub(crate) fn get_bool(bytes: &mut Bytes) -> Result<bool, WireError> {
-    get_u8(bytes).map(|byte| byte != 0)
-}
-
 pub(crate) fn get_i16(bytes: &mut Bytes) -> Result<i16, WireError> {
     bytes.try_get_i16().map_err(|_| WireError::UnexpectedEnd)
 }
@@ -93,21 +84,6 @@ pub(crate) fn get_slice(bytes: &mut Bytes, length: usize) -> Result<Bytes, WireE
         return Err(WireError::UnexpectedEnd);
     }
     Ok(bytes.split_to(length))
-}
-
-/// Length of a compact array whose elements take at least `element_bytes` each.
-pub(crate) fn get_compact_count(bytes: &mut Bytes, element_bytes: usize) -> Result<usize, WireError> {
-    let count = get_uvarint(bytes)?.checked_sub(1).ok_or(WireError::UnexpectedNull)? as usize;
-    let remaining = bytes.remaining();
-    if count > remaining / element_bytes.max(1) {
-        return Err(WireError::CountTooLarge { count, remaining });
-    }
-    Ok(count)
-}
-
-pub(crate) fn get_compact_string(bytes: &mut Bytes) -> Result<StrBytes, WireError> {
-    let length = get_uvarint(bytes)?.checked_sub(1).ok_or(WireError::UnexpectedNull)? as usize;
-    StrBytes::from_utf8(get_slice(bytes, length)?).map_err(|_| WireError::NotUtf8)
 }
 
 /// Step over tagged fields whose tags nobody knows.

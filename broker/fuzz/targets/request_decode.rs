@@ -6,6 +6,7 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use kafka_protocol::protocol::Decodable as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use milena_fuzz::allocations::allocated_by;
 use milena_fuzz::{Random, write_seeds};
@@ -79,9 +80,9 @@ fn request(key: i16, version: i16, body: &[u8]) {
     };
     match key {
         0 => _ = ProduceRequest::decode(BytesMut::from(&bytes[..]), version),
-        2 => _ = messages::list_offsets::decode_request(&mut bytes.clone(), version),
-        27 => _ = messages::write_txn_markers::decode_request(&mut bytes.clone(), version),
-        35 => _ = messages::describe_log_dirs::decode_request(&mut bytes.clone(), version),
+        27 => _ = messages::write_txn_markers::WriteTxnMarkersRequest::decode(&mut bytes.clone(), version),
+        35 => _ = messages::describe_log_dirs::DescribeLogDirsRequest::decode(&mut bytes.clone(), version),
+        80 => _ = messages::add_raft_voter::AddRaftVoterRequest::decode(&mut bytes.clone(), version),
         _ => {}
     }
     let Ok(api) = ApiKey::try_from(key) else { return };

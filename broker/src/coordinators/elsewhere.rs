@@ -9,16 +9,15 @@ use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
-use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::write_txn_markers_response::WritableTxnMarkerTopicResult;
-use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey, TopicName, WriteTxnMarkersResponse,
-};
+use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::Partitions;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
-use milena_protocol::messages::write_txn_markers::{self, TxnMarker};
+use milena_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
 
 use super::batches::{Batches, Sender};
 use crate::brokers::Brokers;
@@ -26,8 +25,6 @@ use crate::replica::Replicas;
 
 const ADD_PARTITIONS_VERSION: i16 = 5;
 const MARKERS_VERSION: i16 = 2;
-/// The answer to version 2 is that of version 1.
-const MARKERS_ANSWER_VERSION: i16 = 1;
 
 /// Errors by partition.
 pub(super) type Errors = BTreeMap<(Arc<str>, i32), ResponseError>;
@@ -56,16 +53,18 @@ impl Elsewhere {
         transaction_version: i16,
         partitions: &Partitions,
     ) -> Errors {
-        let topic = |(name, indexes): (&Arc<str>, &_)| {
-            WritableTxnMarkerTopic::default().with_name(topic_name(name)).with_partition_indexes(indexes_of(indexes))
+        let topic = |(name, indexes): (&Arc<str>, &_)| WritableTxnMarkerTopic {
+            name: topic_name(name).0,
+            partition_indexes: indexes_of(indexes),
         };
-        let marker = WritableTxnMarker::default()
-            .with_producer_id(producer.producer_id.into())
-            .with_producer_epoch(producer.producer_epoch)
-            .with_transaction_result(end.result == TransactionResult::Commit)
-            .with_coordinator_epoch(end.coordinator_epoch)
-            .with_topics(partitions.iter().map(topic).collect());
-        let marker = TxnMarker { marker, transaction_version: transaction_version as i8 };
+        let marker = WritableTxnMarker {
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            transaction_result: end.result == TransactionResult::Commit,
+            topics: partitions.iter().map(topic).collect(),
+            coordinator_epoch: end.coordinator_epoch,
+            transaction_version: transaction_version as i8,
+        };
         let answer = if self.replicas.image().features.takes_markers_together() {
             self.markers.ask(broker, marker).await
         } else {
@@ -78,7 +77,7 @@ impl Elsewhere {
         // A partition without a row was not written.
         let mut errors = all(partitions, ResponseError::UnknownServerError);
         for (name, row) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |row| (&topic.name, row))) {
-            let partition = (Arc::from(&***name), row.partition_index);
+            let partition = (Arc::from(name.as_str()), row.partition_index);
             match ResponseError::try_from_code(row.error_code) {
                 None => _ = errors.remove(&partition),
                 Some(error) => _ = errors.insert(partition, error),
@@ -124,30 +123,31 @@ impl Elsewhere {
 struct MarkerSender(Arc<Brokers>);
 
 impl Sender for MarkerSender {
-    type Question = TxnMarker;
+    type Question = WritableTxnMarker;
     type Answer = Option<Vec<WritableTxnMarkerTopicResult>>;
 
-    fn key(question: &TxnMarker) -> i64 {
-        question.marker.producer_id.0
+    fn key(question: &WritableTxnMarker) -> i64 {
+        question.producer_id
     }
 
-    async fn send(&self, broker: i32, markers: Vec<TxnMarker>) -> Vec<Self::Answer> {
-        let mut body = BytesMut::new();
-        write_txn_markers::encode_request(&mut body, &markers, MARKERS_VERSION);
-        let answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, MARKERS_VERSION, &body).await;
-        let answer = answer.and_then(|mut answer| {
-            WriteTxnMarkersResponse::decode(&mut answer, MARKERS_ANSWER_VERSION).map_err(io::Error::other)
-        });
-        let mut response = answer.unwrap_or_else(|error| {
+    async fn send(&self, broker: i32, markers: Vec<WritableTxnMarker>) -> Vec<Self::Answer> {
+        let request = WriteTxnMarkersRequest { markers };
+        let asked = async {
+            let mut body = BytesMut::new();
+            request.encode(&mut body, MARKERS_VERSION).map_err(io::Error::other)?;
+            let mut answer = self.0.ask(broker, ApiKey::WriteTxnMarkers as i16, MARKERS_VERSION, &body).await?;
+            WriteTxnMarkersResponse::decode(&mut answer, MARKERS_VERSION).map_err(io::Error::other)
+        };
+        let mut response = asked.await.unwrap_or_else(|error| {
             tracing::debug!(target: "kafka.coordinator.transaction", "broker {broker} has written no markers: {error}");
             WriteTxnMarkersResponse::default()
         });
 
-        let result_of = |TxnMarker { marker, .. }: &TxnMarker| {
+        let result_of = |marker: &WritableTxnMarker| {
             let result = response.markers.iter_mut().find(|result| result.producer_id == marker.producer_id)?;
             Some(std::mem::take(&mut result.topics))
         };
-        markers.iter().map(result_of).collect()
+        request.markers.iter().map(result_of).collect()
     }
 }
 

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::DescribeLogDirsRequest;
-use kafka_protocol::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+use kafka_protocol::protocol::Decodable as _;
+use milena_protocol::messages::describe_log_dirs::{
+    DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
+    DescribeLogDirsTopic,
 };
-use milena_protocol::messages::describe_log_dirs::{self, LogDir};
 
 use super::context::Context;
 use super::permission::OnCluster;
-use super::wire::{text, topic_name};
-use super::{Reply, encode_with};
+use super::wire::text;
+use super::{Reply, answer};
 use crate::replica::Replicas;
 use crate::replica::partition::Partition;
 
@@ -28,16 +28,13 @@ type Row = (Arc<str>, DescribeLogDirsPartition);
 const SPACE: i16 = 4;
 
 pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster) -> Reply {
-    let request = match describe_log_dirs::decode_request(&mut body.freeze(), context.version) {
+    // v0 is v1 on the wire, so it is read without a rewritten copy.
+    let request = match DescribeLogDirsRequest::decode(&mut body.freeze(), context.version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
-    let reply = |error_code, log_dirs: Vec<LogDir>| {
-        let outcome = log_dirs.iter().map(|dir| dir.result.error_code).chain([error_code]).collect();
-        encode_with(context.head(), 256, outcome, |frame| {
-            describe_log_dirs::encode_response(frame, 0, error_code, log_dirs, context.version)
-        })
-    };
+    let reply =
+        |error_code, results| answer(context, &DescribeLogDirsResponse { throttle_time_ms: 0, error_code, results });
     if let Err(error) = describe.check(context) {
         return reply(error.code(), Vec::new());
     }
@@ -53,7 +50,11 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster)
     let rows = rows(replicas, is_wanted);
     let mut log_dirs = Vec::new();
     for (index, directory) in replicas.directories().iter().enumerate() {
-        let mut result = DescribeLogDirsResult::default().with_log_dir(text(&directory.path.to_string_lossy()));
+        let mut result = DescribeLogDirsResult {
+            log_dir: text(&directory.path.to_string_lossy()),
+            is_cordoned: directory.is_cordoned(),
+            ..Default::default()
+        };
         if directory.health.is_offline() {
             result.error_code = ResponseError::KafkaStorageError.code();
         } else {
@@ -63,7 +64,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster)
                 result.usable_bytes = space.usable_bytes as i64;
             }
         }
-        log_dirs.push(LogDir { result, is_cordoned: directory.is_cordoned() });
+        log_dirs.push(result);
     }
     reply(0, log_dirs)
 }
@@ -80,26 +81,25 @@ fn wanted(request: &DescribeLogDirsRequest) -> Option<BTreeMap<&str, BTreeSet<i3
 /// Every replica and future replica by log dir, each looked at once: what moves meanwhile is listed all the same.
 fn rows(replicas: &Replicas, is_wanted: impl Fn(&Partition) -> bool) -> BTreeMap<usize, Vec<Row>> {
     let mut rows: BTreeMap<usize, Vec<Row>> = BTreeMap::new();
-    let mut add = |log_dir: usize, partition: &Partition, row: DescribeLogDirsPartition| {
+    let mut add = |log_dir: usize, partition: &Partition, partition_size: i64, offset_lag: i64, is_future_key: bool| {
         let name = &partition.topic_partition;
-        rows.entry(log_dir).or_default().push((Arc::clone(&name.topic), row.with_partition_index(name.partition)));
+        let row =
+            DescribeLogDirsPartition { partition_index: name.partition, partition_size, offset_lag, is_future_key };
+        rows.entry(log_dir).or_default().push((Arc::clone(&name.topic), row));
     };
     let mut moves = replicas.moves().all();
     for partition in replicas.all().iter().filter(|partition| is_wanted(partition)) {
         let (log_dir, reader) = (partition.log_dir(), partition.reader());
-        let row = DescribeLogDirsPartition::default()
-            .with_partition_size(reader.size_in_bytes() as i64)
-            .with_offset_lag((partition.high_watermark() - reader.log_end_offset()).max(0));
-        add(log_dir, partition, row);
+        let size = reader.size_in_bytes() as i64;
+        let lag = (partition.high_watermark() - reader.log_end_offset()).max(0);
+        add(log_dir, partition, size, lag, false);
         moves.retain(|moving| !(Arc::ptr_eq(&moving.partition, partition) && moving.target == log_dir));
     }
     for moving in moves.iter().filter(|moving| is_wanted(&moving.partition) && !moving.partition.is_retired()) {
         let log_end_offset = moving.partition.reader().log_end_offset();
-        let row = DescribeLogDirsPartition::default()
-            .with_partition_size(moving.replica.size_in_bytes() as i64)
-            .with_offset_lag((log_end_offset - moving.replica.log_end_offset()).max(0))
-            .with_is_future_key(true);
-        add(moving.target, &moving.partition, row);
+        let size = moving.replica.size_in_bytes() as i64;
+        let lag = (log_end_offset - moving.replica.log_end_offset()).max(0);
+        add(moving.target, &moving.partition, size, lag, true);
     }
     rows
 }
@@ -109,8 +109,5 @@ fn topics<'a>(rows: impl Iterator<Item = &'a Row>) -> Vec<DescribeLogDirsTopic> 
     for (topic, row) in rows {
         topics.entry(topic).or_default().push(row.clone());
     }
-    topics
-        .into_iter()
-        .map(|(name, rows)| DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(rows))
-        .collect()
+    topics.into_iter().map(|(name, rows)| DescribeLogDirsTopic { name: text(name), partitions: rows }).collect()
 }

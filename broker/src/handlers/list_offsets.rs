@@ -20,8 +20,8 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
+use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use milena_metadata::image::MetadataImage;
-use milena_protocol::messages::list_offsets;
 use milena_share::PartitionId;
 use tokio::time::timeout;
 
@@ -47,6 +47,8 @@ const DEBUGGING: i32 = -2;
 const LEADER_EPOCH: i16 = 4;
 /// Older clients know LEADER_NOT_AVAILABLE instead.
 const OFFSET_NOT_AVAILABLE: i16 = 5;
+/// v11 is v10 on the wire, which is the last version that the `kafka-protocol` crate has.
+const WIRE_MAX: i16 = 10;
 
 /// Timestamp, offset, leader epoch: what a time comes to. -1 where there is none.
 struct Found {
@@ -61,7 +63,8 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     if context.version == 0 {
         return Box::pin(v0::handle(context, body, describe)).await;
     }
-    let request = match list_offsets::decode_request(&mut body.freeze(), context.version) {
+    let wire_version = context.version.min(WIRE_MAX);
+    let request = match ListOffsetsRequest::decode(&mut body.freeze(), wire_version) {
         Ok(request) => request,
         Err(error) => return Reply::Close(error.to_string()),
     };
@@ -104,9 +107,7 @@ pub(super) async fn handle(context: &Context<'_>, body: BytesMut, describe: OnTo
     }
 
     let response = ListOffsetsResponse::default().with_topics(topics);
-    encode_with(context.head(), 64, response.outcome(), |frame| {
-        list_offsets::encode_response(frame, &response, context.version)
-    })
+    encode_with(context.head(), 64, response.outcome(), |frame| response.encode(frame, wire_version))
 }
 
 /// The partitions of a request whose end this broker may not know.

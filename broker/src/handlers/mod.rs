@@ -235,7 +235,7 @@ apis! {
     AddPartitionsToTxn 0..=5 => add_partitions_to_txn (message later) [Write OnTransactionalId, Write OnTopic, ClusterAction OnCluster];
     AddOffsetsToTxn 0..=4 => add_offsets_to_txn (message later) [Write OnTransactionalId, Read OnGroup];
     EndTxn 0..=5 => end_txn (message later) [Write OnTransactionalId];
-    WriteTxnMarkers 0..=2 => write_txn_markers (raw async) [Alter OnCluster, ClusterAction OnCluster];
+    WriteTxnMarkers 0..=2 => write_txn_markers (message async) [Alter OnCluster, ClusterAction OnCluster];
     TxnOffsetCommit 0..=5 => txn_offset_commit (message later) [Write OnTransactionalId, Read OnGroup, Read OnTopic];
     OffsetForLeaderEpoch 0..=4 => offset_for_leader_epoch (message) [ClusterAction OnCluster, Describe OnTopic];
     DescribeAcls 0..=3 => describe_acls (raw) [Describe OnCluster];
@@ -278,7 +278,7 @@ apis! {
     ShareGroupDescribe 1..=1 => share_group_describe (message async) [Describe OnGroup, Describe OnTopic];
     ShareFetch 1..=2 => share_fetch (raw async) [Read OnGroup, Read OnTopic];
     ShareAcknowledge 1..=2 => share_acknowledge (message async) [Read OnGroup, Read OnTopic];
-    AddRaftVoter 0..=1 => add_raft_voter (raw async) [Alter OnCluster];
+    AddRaftVoter 0..=1 => add_raft_voter (message async) [Alter OnCluster];
     RemoveRaftVoter 0..=0 => remove_raft_voter (message async) [Alter OnCluster];
     UpdateRaftVoter 0..=0 => update_raft_voter (message async) [ClusterAction OnCluster];
     InitializeShareGroupState 0..=0 => initialize_share_group_state (message async) [ClusterAction OnCluster];

@@ -7,6 +7,8 @@ use milena_protocol::fetch_response::FetchResponse;
 /// The messages of the `kafka-protocol` crate, and our own where it lacks a version.
 mod messages {
     pub(super) use kafka_protocol::messages::*;
+    pub(super) use milena_protocol::messages::add_raft_voter::AddRaftVoterResponse;
+    pub(super) use milena_protocol::messages::describe_log_dirs::DescribeLogDirsResponse;
     pub(super) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
     pub(super) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
     pub(super) use milena_protocol::messages::share_state::{
@@ -15,6 +17,7 @@ mod messages {
     pub(super) use milena_protocol::messages::streams_group::{
         StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
     };
+    pub(super) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 
 /// How a request ended. It allocates only if there is an error.

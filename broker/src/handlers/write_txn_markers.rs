@@ -2,38 +2,28 @@
 //!
 //! Versions 0-2: v1 flexible, v2 the transaction version of each marker (KIP-1228). Source: `KafkaApis.handleWriteTxnMarkersRequest`.
 
-use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::WriteTxnMarkersResponse;
-use kafka_protocol::messages::write_txn_markers_response::{
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
-};
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
-use milena_protocol::messages::write_txn_markers::{TxnMarker, decode_request, encode_response};
+use milena_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
 
 use super::context::Context;
-use super::outcome::HasOutcome as _;
 use super::permission::OnCluster;
-use super::{Reply, at_floor, encode, encode_with};
 use crate::coordinators::Marker;
 
 pub(super) async fn handle(
     context: &Context<'_>,
-    body: BytesMut,
+    request: WriteTxnMarkersRequest,
     alter: OnCluster,
     cluster_action: OnCluster,
-) -> Reply {
-    let decoded = at_floor(context, body).and_then(|(mut body, version)| {
-        decode_request(&mut body, version).map_err(|error| Reply::Close(error.to_string()))
-    });
-    let mut markers = match decoded {
-        Ok(markers) => markers,
-        Err(reply) => return reply,
-    };
+) -> WriteTxnMarkersResponse {
+    let mut markers = request.markers;
     let allowed = if alter.allows(context) { Ok(()) } else { cluster_action.check(context) };
     // Kafka knows partitions only: a topic or a marker that names none has no row.
-    markers.retain_mut(|TxnMarker { marker, .. }| {
+    markers.retain_mut(|marker| {
         marker.topics.retain(|topic| !topic.partition_indexes.is_empty());
         !marker.topics.is_empty()
     });
@@ -53,20 +43,14 @@ pub(super) async fn handle(
             None => results.push(result),
         }
     }
-    let (head, response) = (context.head(), WriteTxnMarkersResponse::default().with_markers(results));
-    if head.version < 1 {
-        return encode(head, &response);
-    }
-    encode_with(head, 0, response.outcome(), |frame| encode_response(frame, &response, head.version))
+    WriteTxnMarkersResponse { markers: results }
 }
 
-fn by_partition(
-    TxnMarker { marker, transaction_version }: &TxnMarker,
-) -> Box<dyn Iterator<Item = Marker<'_>> + Send + '_> {
-    let producer = ProducerIdAndEpoch { producer_id: marker.producer_id.0, producer_epoch: marker.producer_epoch };
+fn by_partition(marker: &WritableTxnMarker) -> Box<dyn Iterator<Item = Marker<'_>> + Send + '_> {
+    let producer = ProducerIdAndEpoch { producer_id: marker.producer_id, producer_epoch: marker.producer_epoch };
     let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
     let end = EndTransactionMarker { result, coordinator_epoch: marker.coordinator_epoch };
-    let transaction_version = i16::from(*transaction_version);
+    let transaction_version = i16::from(marker.transaction_version);
     Box::new(marker.topics.iter().flat_map(move |topic| {
         let indexes = topic.partition_indexes.iter();
         indexes.map(move |index| Marker { topic: &topic.name, index: *index, producer, end, transaction_version })
@@ -75,15 +59,15 @@ fn by_partition(
 
 /// The rows of one marker, with the next `outcomes`.
 fn answer(
-    TxnMarker { marker, .. }: TxnMarker,
+    marker: WritableTxnMarker,
     outcomes: &mut impl Iterator<Item = Result<(), ResponseError>>,
 ) -> WritableTxnMarkerResult {
     let topics = marker.topics.into_iter().map(|topic| {
         let rows = topic.partition_indexes.into_iter().zip(&mut *outcomes).map(|(index, written)| {
             let error_code = written.map_or_else(|error| error.code(), |()| 0);
-            WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(error_code)
+            WritableTxnMarkerPartitionResult { partition_index: index, error_code }
         });
-        WritableTxnMarkerTopicResult::default().with_name(topic.name).with_partitions(rows.collect())
+        WritableTxnMarkerTopicResult { name: topic.name, partitions: rows.collect() }
     });
-    WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics.collect())
+    WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect() }
 }

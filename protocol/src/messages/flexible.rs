@@ -1,11 +1,13 @@
-//! Structs that are flexible in all their versions (KIP-482), declared by their fields.
+//! Structs of Kafka's protocol, declared by their fields.
 //!
-//! [`flexible_structs!`](crate::flexible_structs) declares them. It serves the messages of share and streams groups that the
-//! `kafka-protocol` crate lacks, and the records of these groups.
+//! [`flexible_structs!`](crate::flexible_structs) declares them. It serves the messages that the `kafka-protocol` crate lacks,
+//! and the records of share and streams groups. A message may also have versions from before the flexible encoding (KIP-482).
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::file_range::Chunk;
@@ -13,7 +15,7 @@ use crate::wire::{Encoding, Reader, WireError, Writer};
 
 /// A value that a flexible struct can contain.
 pub trait Field: Sized {
-    /// Fewest bytes of a value. This bounds what a wrong count can allocate.
+    /// Fewest bytes of a value in a flexible version. This bounds what a wrong count can allocate.
     const BYTES_MIN: usize = 1;
 
     /// Reads a value in this version of its message.
@@ -47,13 +49,14 @@ pub trait Field: Sized {
 pub struct Sink<'a> {
     bytes: &'a mut BytesMut,
     version: i16,
+    encoding: Encoding,
     records: Vec<(usize, Vec<Chunk>)>,
 }
 
 impl<'a> Sink<'a> {
-    /// A sink that appends to `bytes` in this version.
+    /// A sink that appends to `bytes` in this flexible version.
     pub fn new(bytes: &'a mut BytesMut, version: i16) -> Self {
-        Self { bytes, version, records: Vec::new() }
+        Self { bytes, version, encoding: Encoding::Flexible, records: Vec::new() }
     }
 
     /// The version that is written.
@@ -61,9 +64,14 @@ impl<'a> Sink<'a> {
         self.version
     }
 
+    /// Whether structs end with tagged fields.
+    pub fn is_flexible(&self) -> bool {
+        self.encoding == Encoding::Flexible
+    }
+
     /// Writes primitive values.
     pub fn writer(&mut self) -> Writer<'_> {
-        Writer::new(self.bytes, Encoding::Flexible)
+        Writer::new(self.bytes, self.encoding)
     }
 
     /// Appends a tagged field: its tag, its length and its value.
@@ -131,7 +139,7 @@ impl Field for Records {
 
     fn write(&self, sink: &mut Sink<'_>) {
         let bytes: usize = self.0.iter().map(Chunk::len).sum();
-        sink.writer().unsigned_varint(bytes as u32 + 1);
+        sink.writer().length(bytes);
         if bytes > 0 {
             sink.records.push((sink.bytes.len(), self.0.clone()));
         }
@@ -174,20 +182,50 @@ impl Field for Arc<str> {
     }
 }
 
+/// Unlike an `Arc<str>`, it is not copied out of the frame.
+impl Field for StrBytes {
+    fn read(reader: &mut Reader<'_>, _: i16) -> Result<Self, WireError> {
+        reader.nullable_str_bytes()?.ok_or(WireError::UnexpectedNull)
+    }
+
+    fn write(&self, sink: &mut Sink<'_>) {
+        sink.writer().string(self);
+    }
+
+    fn read_nullable(reader: &mut Reader<'_>, _: i16) -> Result<Option<Self>, WireError> {
+        reader.nullable_str_bytes()
+    }
+
+    fn write_nullable(value: Option<&Self>, sink: &mut Sink<'_>) {
+        sink.writer().nullable_string(value.map(Self::as_str));
+    }
+}
+
+impl Field for GroupId {
+    fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {
+        StrBytes::read(reader, version).map(Self)
+    }
+
+    fn write(&self, sink: &mut Sink<'_>) {
+        self.0.write(sink);
+    }
+}
+
 impl<T: Field> Field for Vec<T> {
     fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {
         Self::read_nullable(reader, version)?.ok_or(WireError::UnexpectedNull)
     }
 
     fn write(&self, sink: &mut Sink<'_>) {
-        sink.writer().unsigned_varint(self.len() as u32 + 1);
+        sink.writer().length(self.len());
         for value in self {
             value.write(sink);
         }
     }
 
     fn read_nullable(reader: &mut Reader<'_>, version: i16) -> Result<Option<Self>, WireError> {
-        reader.nullable_array(T::BYTES_MIN, |reader| T::read(reader, version))
+        let element_bytes = if reader.is_flexible() { T::BYTES_MIN } else { 1 };
+        reader.nullable_array(element_bytes, |reader| T::read(reader, version))
     }
 
     fn write_nullable(value: Option<&Self>, sink: &mut Sink<'_>) {
@@ -214,6 +252,7 @@ impl<T: Field> Field for Option<T> {
 /// flexible_structs! {
 ///     pub struct Example {
 ///         partitions: Vec<i32>,
+///         [until 0] short_lag: i32,
 ///         [since 1] lag: i64 = -1,
 ///     } + tagged {
 ///         0 => epoch: i32 = -1,
@@ -221,12 +260,56 @@ impl<T: Field> Field for Option<T> {
 /// }
 /// ```
 ///
-/// A field that its version lacks has its default. A tagged field that has its default is not written.
+/// Both bounds are inclusive. A field that its version lacks has its default. A tagged field that has its default is not written.
+///
+/// With `impl` in place of `pub struct`, the fields are those of an existing struct, which has its own defaults.
 #[macro_export]
 macro_rules! flexible_structs {
     ($(
+        impl $name:ident {
+            $($([since $since:literal])? $([until $until:literal])? $field:ident: $type:ty,)*
+        } $(+ tagged {
+            $($tag:literal => $tagged:ident: $tagged_type:ty $(= $tagged_default:expr)?,)*
+        })?
+    )*) => {$(
+        impl $crate::messages::flexible::Field for $name {
+            const BYTES_MIN: usize = 1 $(
+                + <$type as $crate::messages::flexible::Field>::BYTES_MIN
+                    $(* ($since == 0) as usize)? $(* ($until == i16::MAX) as usize)?
+            )*;
+
+            fn read(reader: &mut $crate::wire::Reader<'_>, version: i16) -> Result<Self, $crate::wire::WireError> {
+                let mut value = Self::default();
+                $(if true $(&& version >= $since)? $(&& version <= $until)? {
+                    value.$field = $crate::messages::flexible::Field::read(reader, version)?;
+                })*
+                reader.tagged_fields(|_tag, _reader| {
+                    $($(if _tag == $tag {
+                        value.$tagged = $crate::messages::flexible::Field::read(_reader, version)?;
+                    })*)?
+                    Ok(())
+                })?;
+                Ok(value)
+            }
+
+            fn write(&self, sink: &mut $crate::messages::flexible::Sink<'_>) {
+                $(if true $(&& sink.version() >= $since)? $(&& sink.version() <= $until)? {
+                    $crate::messages::flexible::Field::write(&self.$field, sink);
+                })*
+                if !sink.is_flexible() {
+                    return;
+                }
+                $($(let $tagged = self.$tagged != $crate::flexible_structs!(@default $tagged_type $(, $tagged_default)?);)*)?
+                sink.writer().unsigned_varint(0 $($(+ u32::from($tagged))*)?);
+                $($(if $tagged {
+                    sink.tagged($tag, &self.$tagged);
+                })*)?
+            }
+        }
+    )*};
+    ($(
         $(#[$note:meta])* $visibility:vis struct $name:ident {
-            $($([since $since:literal])? $field:ident: $type:ty $(= $default:expr)?,)*
+            $($([since $since:literal])? $([until $until:literal])? $field:ident: $type:ty $(= $default:expr)?,)*
         } $(+ tagged {
             $($tag:literal => $tagged:ident: $tagged_type:ty $(= $tagged_default:expr)?,)*
         })?
@@ -248,57 +331,35 @@ macro_rules! flexible_structs {
             }
         }
 
-        impl $crate::messages::flexible::Field for $name {
-            const BYTES_MIN: usize =
-                1 $(+ <$type as $crate::messages::flexible::Field>::BYTES_MIN $(* ($since == 0) as usize)?)*;
-
-            fn read(reader: &mut $crate::wire::Reader<'_>, version: i16) -> Result<Self, $crate::wire::WireError> {
-                let mut value = Self::default();
-                $(if true $(&& version >= $since)? {
-                    value.$field = $crate::messages::flexible::Field::read(reader, version)?;
-                })*
-                reader.tagged_fields(|_tag, _reader| {
-                    $($(if _tag == $tag {
-                        value.$tagged = $crate::messages::flexible::Field::read(_reader, version)?;
-                    })*)?
-                    Ok(())
-                })?;
-                Ok(value)
-            }
-
-            fn write(&self, sink: &mut $crate::messages::flexible::Sink<'_>) {
-                $(if true $(&& sink.version() >= $since)? {
-                    $crate::messages::flexible::Field::write(&self.$field, sink);
-                })*
-                $($(let $tagged = self.$tagged != $crate::flexible_structs!(@default $tagged_type $(, $tagged_default)?);)*)?
-                sink.writer().unsigned_varint(0 $($(+ u32::from($tagged))*)?);
-                $($(if $tagged {
-                    sink.tagged($tag, &self.$tagged);
-                })*)?
-            }
+        $crate::flexible_structs! {
+            impl $name {
+                $($([since $since])? $([until $until])? $field: $type,)*
+            } $(+ tagged {
+                $($tag => $tagged: $tagged_type $(= $tagged_default)?,)*
+            })?
         }
     )*};
     (@default $type:ty) => { <$type>::default() };
     (@default $type:ty, $default:expr) => { $default };
 }
 
-/// Gives a request and its response the traits of the `kafka-protocol` crate.
+/// Gives a request and its response the traits of the `kafka-protocol` crate. [`crate::api`] says which versions are flexible.
 macro_rules! flexible_api {
     ($key:literal, $min:literal..=$max:literal, $request:ident, $response:ident) => {
-        flexible_api!(@message $request, $min, $max, 2);
-        flexible_api!(@message $response, $min, $max, 1);
+        flexible_api!(@message $request, $key, $min, $max, request_header_version);
+        flexible_api!(@message $response, $key, $min, $max, response_header_version);
 
         impl kafka_protocol::protocol::Request for $request {
             const KEY: i16 = $key;
             type Response = $response;
         }
     };
-    (@message $name:ident, $min:literal, $max:literal, $header_version:literal) => {
+    (@message $name:ident, $key:literal, $min:literal, $max:literal, $header_version:ident) => {
         const _: () = {
             use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
             use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
 
-            use super::flexible::{decode, encode, size};
+            use super::flexible::{decode, encode, encoding, size};
 
             impl Message for $name {
                 const VERSIONS: VersionRange = VersionRange { min: $min, max: $max };
@@ -306,25 +367,26 @@ macro_rules! flexible_api {
             }
 
             impl HeaderVersion for $name {
-                fn header_version(_: i16) -> i16 {
-                    $header_version
+                fn header_version(version: i16) -> i16 {
+                    $crate::api::$header_version($key, version)
                 }
             }
 
             impl Encodable for $name {
                 fn encode<B: ByteBufMut>(&self, buffer: &mut B, version: i16) -> anyhow::Result<()> {
-                    encode(self, version)?.iter().for_each(|bytes| buffer.put_slice(bytes));
+                    encode(self, version, encoding($key, version))?.iter().for_each(|bytes| buffer.put_slice(bytes));
                     Ok(())
                 }
 
                 fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-                    Ok(size(self, version))
+                    Ok(size(self, version, encoding($key, version)))
                 }
             }
 
             impl Decodable for $name {
                 fn decode<B: ByteBuf>(buffer: &mut B, version: i16) -> anyhow::Result<Self> {
-                    let (message, length) = decode(&buffer.peek_bytes(0..buffer.remaining()), version)?;
+                    let body = buffer.peek_bytes(0..buffer.remaining());
+                    let (message, length) = decode(&body, version, encoding($key, version))?;
                     buffer.advance(length);
                     Ok(message)
                 }
@@ -335,16 +397,20 @@ macro_rules! flexible_api {
 
 pub(super) use flexible_api;
 
+pub(super) fn encoding(key: i16, version: i16) -> Encoding {
+    if crate::api::is_flexible(key, version) { Encoding::Flexible } else { Encoding::Plain }
+}
+
 /// A message, and how many bytes it took.
-pub(super) fn decode<T: Field>(bytes: &[u8], version: i16) -> Result<(T, usize), WireError> {
-    let mut reader = Reader::new(bytes, Encoding::Flexible);
+pub(super) fn decode<T: Field>(bytes: &Bytes, version: i16, encoding: Encoding) -> Result<(T, usize), WireError> {
+    let mut reader = Reader::of_frame(bytes, encoding);
     Ok((T::read(&mut reader, version)?, bytes.len() - reader.remaining()))
 }
 
 /// The pieces of a message whose records are in memory.
-pub(super) fn encode(message: &impl Field, version: i16) -> anyhow::Result<Vec<Bytes>> {
+pub(super) fn encode(message: &impl Field, version: i16, encoding: Encoding) -> anyhow::Result<Vec<Bytes>> {
     let mut bytes = BytesMut::new();
-    let mut sink = Sink::new(&mut bytes, version);
+    let mut sink = Sink { encoding, ..Sink::new(&mut bytes, version) };
     message.write(&mut sink);
     let in_memory = |chunk| match chunk {
         Chunk::Bytes(bytes) => Ok(bytes),
@@ -353,9 +419,9 @@ pub(super) fn encode(message: &impl Field, version: i16) -> anyhow::Result<Vec<B
     sink.into_chunks().into_iter().map(in_memory).collect()
 }
 
-pub(super) fn size(message: &impl Field, version: i16) -> usize {
+pub(super) fn size(message: &impl Field, version: i16, encoding: Encoding) -> usize {
     let mut bytes = BytesMut::new();
-    let mut sink = Sink::new(&mut bytes, version);
+    let mut sink = Sink { encoding, ..Sink::new(&mut bytes, version) };
     message.write(&mut sink);
     sink.size()
 }
@@ -363,8 +429,11 @@ pub(super) fn size(message: &impl Field, version: i16) -> usize {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::protocol::{Decodable, Encodable, Request};
+    use proptest::prelude::*;
 
-    use super::super::{share_fetch, share_offsets, share_state, streams_group};
+    use super::super::{
+        add_raft_voter, describe_log_dirs, share_fetch, share_offsets, share_state, streams_group, write_txn_markers,
+    };
     use super::*;
     use crate::schema::sample::{self, Sample, SiteKind};
     use crate::schema::{self, Message};
@@ -421,6 +490,9 @@ mod tests {
 
     #[test]
     fn every_message_writes_back_the_samples_of_kafkas_schema() {
+        check::<write_txn_markers::WriteTxnMarkersRequest>();
+        check::<describe_log_dirs::DescribeLogDirsRequest>();
+        check::<add_raft_voter::AddRaftVoterRequest>();
         check::<share_fetch::ShareFetchRequest>();
         check::<share_fetch::ShareAcknowledgeRequest>();
         check::<share_state::WriteShareGroupStateRequest>();
@@ -428,6 +500,34 @@ mod tests {
         check::<share_offsets::DescribeShareGroupOffsetsRequest>();
         check::<streams_group::StreamsGroupHeartbeatRequest>();
         check::<streams_group::StreamsGroupDescribeRequest>();
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_parsed_or_refused(bytes: Vec<u8>, version in 1_i16..=2) {
+            let mut body = Bytes::from(bytes);
+            let _ = write_txn_markers::WriteTxnMarkersRequest::decode(&mut body.clone(), version);
+            let _ = describe_log_dirs::DescribeLogDirsRequest::decode(&mut body.clone(), version);
+            let _ = add_raft_voter::AddRaftVoterRequest::decode(&mut body, version - 1);
+        }
+    }
+
+    #[test]
+    fn a_version_has_only_its_own_fields() {
+        flexible_structs! {
+            struct Replaced {
+                [until 1] old: i8,
+                [since 2] new: i16,
+            }
+        }
+        for (version, encoding, expected, read) in [
+            (0, Encoding::Plain, &[1][..], Replaced { old: 1, new: 0 }),
+            (1, Encoding::Flexible, &[1, 0], Replaced { old: 1, new: 0 }),
+            (2, Encoding::Flexible, &[0, 2, 0], Replaced { old: 0, new: 2 }),
+        ] {
+            assert_eq!(encode(&Replaced { old: 1, new: 2 }, version, encoding).unwrap().concat(), expected);
+            assert_eq!(decode(&Bytes::copy_from_slice(expected), version, encoding), Ok((read, expected.len())));
+        }
     }
 
     flexible_structs! {
@@ -446,8 +546,8 @@ mod tests {
             (Tagged { id: 7, epoch: 0, names: Vec::new() }, &[7, 1, 0, 2, 0, 0]),
             (Tagged { id: 7, epoch: -1, names: vec!["a".into()] }, &[7, 1, 2, 3, 2, 2, b'a']),
         ] {
-            assert_eq!(encode(&value, 0).unwrap().concat(), expected);
-            assert_eq!(decode(expected, 0), Ok((value, expected.len())));
+            assert_eq!(encode(&value, 0, Encoding::Flexible).unwrap().concat(), expected);
+            assert_eq!(decode(&Bytes::copy_from_slice(expected), 0, Encoding::Flexible), Ok((value, expected.len())));
         }
     }
 }

@@ -1,14 +1,11 @@
-//! Messages written by hand: versions that Kafka 4.3.1 serves and the `kafka-protocol` crate does not reach. Those that
-//! are too old for it are rewritten by [`crate::legacy`].
+//! Messages and versions that the `kafka-protocol` crate lacks. All are declared with [`flexible`]. Versions that are too old
+//! for the crate are rewritten by [`crate::legacy`].
 //!
-//! One file per API. Each offers the same functions for every version, so that a handler need not know which ones the
-//! crate reaches. Bodies must have passed the guard: what is left to the crate here trusts the counts in them.
-//! The messages of share and streams groups are declared with [`flexible`], and have the traits of the crate.
+//! Bodies must have passed the guard. Fetch and Produce are not here: their codecs are written by hand, for speed.
 
 pub mod add_raft_voter;
 pub mod describe_log_dirs;
 pub mod flexible;
-pub mod list_offsets;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod share_fetch;
@@ -16,8 +13,6 @@ pub mod share_offsets;
 pub mod share_state;
 pub mod streams_group;
 pub mod write_txn_markers;
-
-use kafka_protocol::protocol::StrBytes;
 
 pub use crate::legacy::LegacyError;
 pub use crate::wire::WireError;
@@ -40,7 +35,21 @@ pub(crate) fn crate_error(error: impl std::fmt::Display) -> MessageError {
     MessageError::Crate(error.to_string())
 }
 
-/// Text that may not be null, copied out of the frame.
-pub(crate) fn text(text: Option<&str>) -> Result<StrBytes, WireError> {
-    text.map(|text| StrBytes::from_string(text.to_owned())).ok_or(WireError::UnexpectedNull)
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use kafka_protocol::messages::ListOffsetsRequest;
+    use kafka_protocol::protocol::Decodable as _;
+
+    use crate::test_support::golden_message;
+
+    #[test]
+    fn list_offsets_11_is_version_10_on_the_wire() {
+        let mut body = Bytes::from(golden_message("list-offsets-11"));
+        let request = ListOffsetsRequest::decode(&mut body, 10).unwrap();
+        assert!(body.is_empty());
+        assert_eq!((request.isolation_level, request.timeout_ms), (1, 7));
+        let partition = &request.topics[0].partitions[0];
+        assert_eq!((partition.partition_index, partition.timestamp), (2, -6));
+    }
 }

@@ -2,19 +2,40 @@
 //! only up to v9.
 
 use bytes::Bytes;
-use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
 use kafka_protocol::protocol::{Decodable, StrBytes};
+use uuid::Uuid;
 
-use super::{MessageError, crate_error, text};
-use crate::wire::{Encoding, Reader, WireError};
+use super::{MessageError, crate_error, flexible};
+use crate::flexible_structs;
+use crate::wire::Encoding;
 
 /// The highest version that the crate reads.
 const CRATE_MAX: i16 = 9;
-/// An id, no partitions, no tagged fields.
-const TOPIC_BYTES_MIN: usize = 18;
-/// Index, offset, epoch, null, no tagged fields.
-const PARTITION_BYTES_MIN: usize = 18;
+
+// The fields of v10.
+flexible_structs! {
+    impl OffsetCommitRequest {
+        group_id: GroupId,
+        generation_id_or_member_epoch: i32,
+        member_id: StrBytes,
+        group_instance_id: Option<StrBytes>,
+        topics: Vec<OffsetCommitRequestTopic>,
+    }
+
+    impl OffsetCommitRequestTopic {
+        topic_id: Uuid,
+        partitions: Vec<OffsetCommitRequestPartition>,
+    }
+
+    impl OffsetCommitRequestPartition {
+        partition_index: i32,
+        committed_offset: i64,
+        committed_leader_epoch: i32,
+        committed_metadata: Option<StrBytes>,
+    }
+}
 
 /// Read a request's body.
 ///
@@ -24,33 +45,8 @@ pub fn decode_request(body: &mut Bytes, version: i16) -> Result<OffsetCommitRequ
     if version <= CRATE_MAX {
         return OffsetCommitRequest::decode(body, version).map_err(crate_error);
     }
-    let mut reader = Reader::new(body, Encoding::Flexible);
-    let mut request = OffsetCommitRequest::default();
-    request.group_id = text(reader.nullable_str()?)?.into();
-    request.generation_id_or_member_epoch = reader.int32()?;
-    request.member_id = text(reader.nullable_str()?)?;
-    request.group_instance_id = reader.nullable_str()?.map(|id| StrBytes::from_string(id.to_owned()));
-    request.topics = reader.array(TOPIC_BYTES_MIN, read_topic)?;
-    reader.skip_tagged_fields()?;
+    let (request, _) = flexible::decode(body, version, Encoding::Flexible)?;
     Ok(request)
-}
-
-fn read_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, WireError> {
-    let topic = OffsetCommitRequestTopic::default()
-        .with_topic_id(reader.uuid()?)
-        .with_partitions(reader.array(PARTITION_BYTES_MIN, read_partition)?);
-    reader.skip_tagged_fields()?;
-    Ok(topic)
-}
-
-fn read_partition(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestPartition, WireError> {
-    let partition = OffsetCommitRequestPartition::default()
-        .with_partition_index(reader.int32()?)
-        .with_committed_offset(reader.int64()?)
-        .with_committed_leader_epoch(reader.int32()?)
-        .with_committed_metadata(reader.nullable_str()?.map(|metadata| StrBytes::from_string(metadata.to_owned())));
-    reader.skip_tagged_fields()?;
-    Ok(partition)
 }
 
 #[cfg(test)]

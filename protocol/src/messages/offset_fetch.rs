@@ -2,19 +2,37 @@
 //! only up to v9.
 
 use bytes::Bytes;
-use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 use kafka_protocol::protocol::{Decodable, StrBytes};
+use uuid::Uuid;
 
-use super::{MessageError, crate_error, text};
-use crate::wire::{Encoding, Reader, WireError};
+use super::{MessageError, crate_error, flexible};
+use crate::flexible_structs;
+use crate::wire::Encoding;
 
 /// The highest version that the crate reads.
 const CRATE_MAX: i16 = 9;
-/// An empty id, no member, its epoch, no topics, no tagged fields.
-const GROUP_BYTES_MIN: usize = 8;
-/// An id, no partitions, no tagged fields.
-const TOPIC_BYTES_MIN: usize = 18;
+
+// The fields of v10.
+flexible_structs! {
+    impl OffsetFetchRequest {
+        groups: Vec<OffsetFetchRequestGroup>,
+        require_stable: bool,
+    }
+
+    impl OffsetFetchRequestGroup {
+        group_id: GroupId,
+        member_id: Option<StrBytes>,
+        member_epoch: i32,
+        topics: Option<Vec<OffsetFetchRequestTopics>>,
+    }
+
+    impl OffsetFetchRequestTopics {
+        topic_id: Uuid,
+        partition_indexes: Vec<i32>,
+    }
+}
 
 /// Read a request's body.
 ///
@@ -24,28 +42,8 @@ pub fn decode_request(body: &mut Bytes, version: i16) -> Result<OffsetFetchReque
     if version <= CRATE_MAX {
         return OffsetFetchRequest::decode(body, version).map_err(crate_error);
     }
-    let mut reader = Reader::new(body, Encoding::Flexible);
-    let groups = reader.array(GROUP_BYTES_MIN, read_group)?;
-    let request = OffsetFetchRequest::default().with_groups(groups).with_require_stable(reader.boolean()?);
-    reader.skip_tagged_fields()?;
+    let (request, _) = flexible::decode(body, version, Encoding::Flexible)?;
     Ok(request)
-}
-
-fn read_group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, WireError> {
-    let group = OffsetFetchRequestGroup::default()
-        .with_group_id(text(reader.nullable_str()?)?.into())
-        .with_member_id(reader.nullable_str()?.map(|id| StrBytes::from_string(id.to_owned())))
-        .with_member_epoch(reader.int32()?)
-        .with_topics(reader.nullable_array(TOPIC_BYTES_MIN, read_topic)?);
-    reader.skip_tagged_fields()?;
-    Ok(group)
-}
-
-fn read_topic(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestTopics, WireError> {
-    let topic =
-        OffsetFetchRequestTopics::default().with_topic_id(reader.uuid()?).with_partition_indexes(reader.int32s()?);
-    reader.skip_tagged_fields()?;
-    Ok(topic)
 }
 
 #[cfg(test)]

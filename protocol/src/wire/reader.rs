@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{Encoding, WireError, get_uvarint};
@@ -12,13 +13,24 @@ use super::{Encoding, WireError, get_uvarint};
 pub struct Reader<'a> {
     bytes: &'a [u8],
     encoding: Encoding,
+    /// The buffer that contains `bytes`, if strings may share it.
+    frame: Option<&'a Bytes>,
 }
 
 #[expect(missing_docs, reason = "each method is named after the type it reads")]
 #[expect(clippy::missing_errors_doc, reason = "each reads a value or says with a WireError why there is none")]
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8], encoding: Encoding) -> Self {
-        Reader { bytes, encoding }
+        Reader { bytes, encoding, frame: None }
+    }
+
+    /// A reader whose [`StrBytes`] are slices of `frame`.
+    pub(crate) fn of_frame(frame: &'a Bytes, encoding: Encoding) -> Self {
+        Reader { bytes: frame, encoding, frame: Some(frame) }
+    }
+
+    pub(crate) fn is_flexible(&self) -> bool {
+        self.encoding == Encoding::Flexible
     }
 
     /// How many bytes are left.
@@ -83,6 +95,13 @@ impl<'a> Reader<'a> {
     pub fn nullable_str(&mut self) -> Result<Option<&'a str>, WireError> {
         let Some(length) = self.length(|reader| reader.int16().map(i32::from))? else { return Ok(None) };
         std::str::from_utf8(self.take(length)?).map(Some).map_err(|_| WireError::NotUtf8)
+    }
+
+    pub(crate) fn nullable_str_bytes(&mut self) -> Result<Option<StrBytes>, WireError> {
+        let Some(length) = self.length(|reader| reader.int16().map(i32::from))? else { return Ok(None) };
+        let text = self.take(length)?;
+        let text = self.frame.map_or_else(|| Bytes::copy_from_slice(text), |frame| frame.slice_ref(text));
+        StrBytes::from_utf8(text).map(Some).map_err(|_| WireError::NotUtf8)
     }
 
     /// Empty text costs no allocation.
@@ -155,7 +174,8 @@ impl<'a> Reader<'a> {
         for _ in 0..self.unsigned_varint()? {
             let tag = self.unsigned_varint()?;
             let length = self.unsigned_varint()?;
-            read(tag, &mut Reader::new(self.take(length as usize)?, self.encoding))?;
+            let bytes = self.take(length as usize)?;
+            read(tag, &mut Reader { bytes, encoding: self.encoding, frame: self.frame })?;
         }
         Ok(())
     }

@@ -77,7 +77,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn length(&mut self, length: usize) {
+    pub(crate) fn length(&mut self, length: usize) {
         match self.encoding {
             Encoding::Plain => self.int32(length as i32),
             Encoding::Flexible => self.unsigned_varint(length as u32 + 1),
