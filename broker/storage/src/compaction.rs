@@ -17,7 +17,6 @@ mod dirtiness;
 mod filter;
 mod groups;
 mod key_map;
-mod siphash;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};

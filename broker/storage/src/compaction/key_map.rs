@@ -7,6 +7,7 @@
 //! Nearly every look at a large table waits for memory. [`KeyMap::warm`] looks at many places at once, which waits hardly longer than one look, before they are needed.
 
 use milena_protocol::types::Offset;
+use siphasher::sip128::SipHasher13;
 
 /// Bytes that Kafka counts for a key.
 const KAFKA_ENTRY_BYTES: usize = 24;
@@ -67,8 +68,8 @@ impl KeyMap {
     }
 
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
-        let [high, low] = super::siphash::siphash_128::<1, 3>(self.secret, key);
-        KeyHash { high, low }
+        let hash = SipHasher13::new_with_keys(self.secret[0], self.secret[1]).hash(key);
+        KeyHash { high: hash.h1, low: hash.h2 }
     }
 
     /// Whether no record at `offset` can be taken any more.
