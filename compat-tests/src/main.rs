@@ -8,14 +8,17 @@ mod cluster;
 mod cluster_faults;
 mod compare;
 mod context;
+mod copiers;
 mod crash;
 mod crash_groups;
 mod daemon;
 mod debug_json;
 mod deviations;
 mod differential;
+mod distant;
 mod failover;
 mod faults;
+mod full_cluster;
 mod guides;
 mod java;
 mod load;
@@ -28,7 +31,13 @@ mod readable;
 mod recording;
 mod runner;
 mod scenarios;
+mod share_failover;
 mod side_by_side;
+mod soak;
+mod streams_failover;
+mod testbed;
+mod tiering;
+mod upgrade;
 mod zookeeper;
 
 use std::{error::Error, path::Path, process::ExitCode, time::Duration};
@@ -116,17 +125,17 @@ enum Task {
     /// Three nodes whose processes and connections break under load; nothing acknowledged may be lost.
     ClusterFaults(cluster_faults::Options),
     /// Three nodes with slow networks and disks keep their controller, and survive a kill.
-    Distant(cluster_faults::distant::Options),
+    Distant(distant::Options),
     /// Java share consumers keep their promises through the kill of each coordinator and of the partition's leader.
-    ShareFailover(cluster_faults::shares::Options),
+    ShareFailover(share_failover::Options),
     /// Waves of topics, groups and producers come and expire on three nodes; no record may be wrong, and nothing may grow.
-    Soak(cluster_faults::soak::Options),
+    Soak(soak::Options),
     /// Two exactly-once copiers with librdkafka's defaults, while the internal topics move and brokers are killed.
-    Copiers(cluster_faults::copiers::Options),
+    Copiers(copiers::Options),
     /// A Streams application in a streams group gives exact results through the kill of its coordinator and of an instance.
     StreamsFailover,
     /// Tiered storage on three nodes with an S3 server, through kills, a store that stands still, and a new disk.
-    Tiering(cluster_faults::tiering::Options),
+    Tiering(tiering::Options),
     /// The S3 server of `cargo xtask bench`. Prints the keys that name it, and serves until standard input ends.
     ObjectStore {
         /// The time that is added to each round trip.
@@ -140,7 +149,7 @@ enum Task {
         only: Option<String>,
     },
     /// Roll a cluster under load from an earlier binary to the present one, and back.
-    Upgrade(cluster_faults::upgrade::Options),
+    Upgrade(upgrade::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
     Failover(failover::Options),
     /// How long three nodes need to create many partitions, and to lead them again after a kill.
@@ -260,17 +269,17 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Crash(options) => Ok(crash::run(&options.plan(), &tools)),
         Task::CrashGroups(options) => Ok(crash_groups::run(&options.plan(), &tools)),
         Task::ClusterFaults(options) => cluster_faults::run(&options, &tools),
-        Task::ShareFailover(options) => Ok(cluster_faults::shares::run(&options, &tools)),
-        Task::Soak(options) => Ok(cluster_faults::soak::run(&options, &tools)),
-        Task::Copiers(options) => Ok(cluster_faults::copiers::run(&options, &tools)),
-        Task::StreamsFailover => Ok(cluster_faults::streams::run(&tools)),
-        Task::Tiering(options) => Ok(cluster_faults::tiering::run(&options, &tools)),
+        Task::ShareFailover(options) => Ok(share_failover::run(&options, &tools)),
+        Task::Soak(options) => Ok(soak::run(&options, &tools)),
+        Task::Copiers(options) => Ok(copiers::run(&options, &tools)),
+        Task::StreamsFailover => Ok(streams_failover::run(&tools)),
+        Task::Tiering(options) => Ok(tiering::run(&options, &tools)),
         Task::ObjectStore { latency_ms } => {
-            cluster_faults::tiering::store::serve(&tools, Duration::from_millis(latency_ms)).map(|()| true)
+            tiering::store::serve(&tools, Duration::from_millis(latency_ms)).map(|()| true)
         }
-        Task::FullCluster { only } => Ok(cluster_faults::full::run(&tools, only.as_deref())),
-        Task::Distant(options) => Ok(cluster_faults::distant::run(&options, &tools)),
-        Task::Upgrade(options) => Ok(cluster_faults::upgrade::run(&options, &tools)),
+        Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
+        Task::Distant(options) => Ok(distant::run(&options, &tools)),
+        Task::Upgrade(options) => Ok(upgrade::run(&options, &tools)),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
         Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {

@@ -9,13 +9,14 @@ use std::{
 
 use rand::{Rng, rngs::SmallRng, seq::IndexedRandom as _};
 
-use super::{
-    leaders,
-    network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids, others},
-    prepared, quorum,
+use super::{leaders, prepared, quorum};
+use crate::{
+    Outcome,
+    testbed::{
+        network::{Network, NodeId},
+        nodes::{NODES, Nodes, ids, others},
+    },
 };
-use crate::Outcome;
 
 const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(10);
 

@@ -5,15 +5,15 @@ use std::thread;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, describe_topic_partitions_request::TopicRequest};
 use rand::{Rng, rngs::SmallRng};
 
-use super::{
-    changes,
-    fault::a_while,
-    network::{Network, NodeId},
-    nodes::{Nodes, others, until},
-};
+use super::fault::a_while;
 use crate::{
     Outcome,
     raw::{requests::list_offsets, topic_name},
+    testbed::{
+        changes,
+        network::{Network, NodeId},
+        nodes::{Nodes, others, until},
+    },
 };
 
 /// The leader's answer to a follower's fetch is held up until the leader has changed twice. TCP delivers it then.

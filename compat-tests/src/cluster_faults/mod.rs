@@ -6,32 +6,16 @@
 //!
 //! Compaction and retention run in every round. With `--tables`, further clients check what these leave.
 
-mod changes;
-mod clients;
-pub(crate) mod copiers;
-pub(crate) mod distant;
 mod fault;
-pub(crate) mod full;
-mod java;
 mod leaders;
-pub(crate) mod network;
-pub(crate) mod nodes;
 mod prepared;
 mod progress;
-mod proxy;
 mod quorum;
-mod records;
 mod scratch;
-pub(crate) mod shares;
-pub(crate) mod soak;
-pub(crate) mod streams;
 mod tables;
-pub(crate) mod tiering;
-pub(crate) mod upgrade;
 
 use std::{
     fs,
-    path::{Path, PathBuf},
     process::Command,
     thread,
     time::{Duration, Instant},
@@ -42,35 +26,24 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
     Outcome,
-    cluster::{Config, Program, Tools},
+    cluster::{Program, Tools},
     crash_groups,
     logged_errors::LoggedErrors,
     print_line,
+    testbed::{
+        FREQUENT_SNAPSHOTS, PAST, changes,
+        clients::Clients,
+        judge, keep_if_failed,
+        network::Network,
+        nodes::{NODES, Nodes, SYNCED},
+        results,
+    },
 };
-use clients::Clients;
 use fault::Fault;
-use network::Network;
-use nodes::{NODES, Nodes, SYNCED};
 use progress::Progress;
 use scratch::Scratch;
 use tables::Tables;
 
-/// Of each topic.
-const PARTITIONS: i32 = crash_groups::PARTITIONS;
-const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-/// Gives logs a past within seconds: segments roll, retention deletes, and tombstones and markers expire.
-const PAST: Config = &[
-    ("log.initial.task.delay.ms", "0"),
-    ("log.retention.check.interval.ms", "500"),
-    ("log.roll.ms", "2000"),
-    ("log.segment.delete.delay.ms", "1000"),
-    ("log.cleaner.backoff.ms", "300"),
-    ("log.cleaner.delete.retention.ms", "1000"),
-    ("log.cleaner.min.cleanable.ratio", "0.01"),
-    // The cleaner's map holds some forty keys.
-    ("log.cleaner.dedupe.buffer.size", "2000000"),
-    ("log.cleaner.io.buffer.load.factor", "0.0005"),
-];
 /// How many faults there are in a round.
 const FAULTS: std::ops::Range<usize> = 2..4;
 
@@ -147,11 +120,6 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
     Ok(failed == 0)
 }
 
-/// What is kept of the rounds: how far they came, and the nodes' logs and data of those that failed.
-fn results() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/cluster-faults")
-}
-
 /// Runs one round and says how it went.
 fn round(seed: u64, options: &Options, tools: &Tools) -> bool {
     let started = Instant::now();
@@ -175,7 +143,7 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
     let network = if options.apart { Network::cuttable(voters) } else { Network::loopback(voters) }?;
     let mut config = [crash_groups::CONFIG, PAST].concat();
     config.extend((random.random() || first == Fault::PowerCut).then_some(SYNCED));
-    config.extend((voters > NODES).then_some(quorum::FREQUENT_SNAPSHOTS));
+    config.extend((voters > NODES).then_some(FREQUENT_SNAPSHOTS));
     let mut nodes = Nodes::prepare(&network, &Program::milena(tools), &config)?;
     if options.tiered {
         nodes.prepare_tiering()?;
@@ -195,17 +163,6 @@ fn cluster(seed: u64, options: &Options, tools: &Tools, story: &mut Vec<String>)
         live(&mut nodes, &network, clients, tables, (first, options.faults), &mut random, story)
     });
     keep_if_failed(outcome, &mut nodes, &format!("seed-{seed}"))
-}
-
-/// Keeps the logs and the data of a failed cluster under this name.
-fn keep_if_failed(outcome: Outcome, nodes: &mut Nodes<'_>, name: &str) -> Outcome {
-    outcome.map_err(|error| {
-        let kept = results().join(name);
-        match nodes.keep(&kept) {
-            Ok(()) => format!("{error}\n    logs and data: {}", kept.display()).into(),
-            Err(not_kept) => format!("{error}\n    logs and data are lost: {not_kept}").into(),
-        }
-    })
 }
 
 fn live(
@@ -247,17 +204,4 @@ fn live(
             None => errors.check(&log),
         }
     })
-}
-
-/// Stops clients and nodes once all is whole, and checks what they saw and what the replicas hold. Returns a summary.
-fn judge(nodes: &mut Nodes<'_>, clients: Clients, random: &mut SmallRng) -> Outcome<String> {
-    nodes.until_whole(clients.all_topics())?;
-    let topics = clients.topics();
-    topics.iter().try_for_each(|topic| nodes.end_local_retention(topic))?;
-    let summary = clients.finish(nodes, random)?;
-    // The session of a broker that was cut off may have ended only now.
-    nodes.until_whole(topics)?;
-    nodes::ids().try_for_each(|id| nodes.stop(id))?;
-    topics.iter().try_for_each(|topic| nodes.compare_logs(topic, PARTITIONS))?;
-    Ok(summary)
 }

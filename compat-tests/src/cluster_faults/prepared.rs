@@ -11,17 +11,17 @@ use rand::{Rng, rngs::SmallRng};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer};
 use uuid::Uuid;
 
-use super::{
-    changes,
-    network::NodeId,
-    nodes::{Nodes, PATIENCE, ids, others, until},
-};
 use crate::{
     Outcome,
     crash_groups::client,
     raw::{
         requests::{Topic, fetch, from_offset},
         text, topic_name,
+    },
+    testbed::{
+        changes,
+        network::NodeId,
+        nodes::{Nodes, PATIENCE, ids, others, until},
     },
 };
 

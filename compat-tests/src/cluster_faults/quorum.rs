@@ -4,15 +4,15 @@ use std::{fs, thread, time::Duration};
 
 use rand::{Rng, rngs::SmallRng, seq::SliceRandom as _};
 
-use super::{
-    changes,
-    network::{Network, NodeId},
-    nodes::{Nodes, ids, others, until},
+use crate::{
+    Outcome,
+    raw::requests::metadata,
+    testbed::{
+        changes,
+        network::{Network, NodeId},
+        nodes::{Nodes, ids, others, until},
+    },
 };
-use crate::{Outcome, raw::requests::metadata};
-
-/// With this, the metadata log keeps only the last few changes.
-pub(super) const FREQUENT_SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.bytes.between.snapshots", "4096");
 
 /// Longer than new nodes wait for the other voters before they form a cluster.
 const FORMATION: Duration = Duration::from_secs(5);

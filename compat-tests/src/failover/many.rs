@@ -5,11 +5,11 @@ use std::time::Instant;
 use crate::{
     Outcome,
     cluster::{Program, Tools},
-    cluster_faults::{
+    print_line,
+    testbed::{
         network::Network,
         nodes::{NODES, Nodes, others, until},
     },
-    print_line,
 };
 
 const PARTITIONS_A_TOPIC: u32 = 1_000;

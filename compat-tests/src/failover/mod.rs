@@ -20,12 +20,12 @@ use kafka_protocol::messages::{
 use crate::{
     Outcome,
     cluster::{Program, Release, Tools},
-    cluster_faults::{
+    print_line,
+    raw::topic_name,
+    testbed::{
         network::{Network, NodeId},
         nodes::{self, NODES, Nodes, until},
     },
-    print_line,
-    raw::topic_name,
 };
 use clients::{Clients, Pauses};
 use report::{Reading, Report};

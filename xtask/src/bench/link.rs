@@ -3,7 +3,7 @@
 //! A proxy delays the bytes between the nodes. It acknowledges them at once, so TCP's window does not limit the rate: this shows
 //! only what the size and the number of Fetch requests allow.
 
-#[path = "../../../compat-tests/src/cluster_faults/proxy.rs"]
+#[path = "../../../compat-tests/src/testbed/proxy.rs"]
 mod proxy;
 
 use std::{

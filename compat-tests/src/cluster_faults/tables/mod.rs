@@ -4,11 +4,11 @@
 //! deleted and created again. An operator works on these topics between the faults. In the end every replica must give a
 //! `read_committed` reader what the model holds.
 
-pub(super) mod model;
+mod model;
 mod operator;
 mod reading;
 mod watch;
-pub(super) mod writer;
+mod writer;
 
 use std::{
     sync::{
@@ -21,16 +21,17 @@ use std::{
 
 use rand::{SeedableRng, rngs::SmallRng};
 
-use super::{
-    INTERNAL_TOPICS,
-    nodes::{Nodes, ids, until},
-};
 use crate::{
     Outcome,
     cluster::{Config, Tools},
+    testbed::{
+        INTERNAL_TOPICS,
+        nodes::{Nodes, ids, until},
+        transactions::{Client, Transaction},
+    },
 };
-use model::{Model, Transaction, last_values};
-use writer::{Client, Writer};
+use model::{Model, last_values};
+use writer::Writer;
 
 /// Is compacted, except while the operator says otherwise.
 const TABLE: &str = "table";

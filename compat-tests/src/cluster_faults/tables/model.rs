@@ -3,27 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DRAFTS, EVENTS, LEDGER, reading::Read};
+use crate::testbed::transactions::Transaction;
 
 /// A key, and its value or a tombstone.
 pub(super) type Pair<'a> = (&'a str, Option<&'a str>);
-
-/// A record that a writer has sent. Its key begins with the writer's index, and its value is the name of its transaction.
-pub(crate) struct Write {
-    pub(crate) topic: &'static str,
-    pub(crate) partition: i32,
-    pub(crate) key: String,
-    pub(crate) value: Option<String>,
-}
-
-pub(crate) struct Transaction {
-    pub(crate) name: String,
-    /// Of the topic [`DRAFTS`].
-    pub(crate) generation: u32,
-    pub(crate) writes: Vec<Write>,
-    pub(crate) asks_to_commit: bool,
-    /// The error, if the writer has not heard the outcome.
-    pub(crate) failure: Option<String>,
-}
 
 /// The committed records of each partition, in the order of each writer.
 pub(super) struct Model<'a>(BTreeMap<(&'a str, i32), Vec<Pair<'a>>>);
@@ -95,6 +78,7 @@ fn of_writer<'a>(pairs: &[Pair<'a>], writer: char) -> Vec<Pair<'a>> {
 #[cfg(test)]
 mod tests {
     use super::{super::TABLE, *};
+    use crate::testbed::transactions::Write;
 
     fn transaction(name: &str, topic: &'static str, value: Option<&str>, asks_to_commit: bool) -> Transaction {
         let write = Write { topic, partition: 0, key: "0/k".to_owned(), value: value.map(str::to_owned) };

@@ -7,7 +7,7 @@ use rand::{Rng, rngs::SmallRng, seq::IndexedRandom as _};
 use super::{ALL_TOPICS, DRAFTS, EVENTS, TABLE, TOPICS, Tables};
 use crate::{
     Outcome,
-    cluster_faults::{
+    testbed::{
         changes,
         nodes::{Nodes, ids},
     },

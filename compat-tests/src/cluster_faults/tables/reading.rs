@@ -9,11 +9,11 @@ use uuid::Uuid;
 use super::model::Pair;
 use crate::{
     Outcome,
-    cluster_faults::{network::NodeId, nodes::Nodes},
     raw::{
         records::describe_batch,
         requests::{Topic, fetch, from_offset, list_offsets},
     },
+    testbed::{network::NodeId, nodes::Nodes},
 };
 
 pub(super) const READ_COMMITTED: i8 = 1;

@@ -13,11 +13,6 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord},
 };
 
-use super::{
-    keep_if_failed,
-    network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids, until},
-};
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools},
@@ -26,6 +21,11 @@ use crate::{
     logged_errors::LoggedErrors,
     raw::{groups::coordinator_of, streams::streams_describe},
     side_by_side,
+    testbed::{
+        keep_if_failed,
+        network::{Network, NodeId},
+        nodes::{NODES, Nodes, ids, until},
+    },
 };
 
 const GROUP: &str = "paid-orders";

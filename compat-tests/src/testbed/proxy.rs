@@ -12,7 +12,7 @@ use std::{
 const WINDOW: usize = 1024;
 
 /// Listens until this process ends, and returns the address.
-pub(super) fn start(target: String, round_trip: Duration) -> io::Result<String> {
+pub(crate) fn start(target: String, round_trip: Duration) -> io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?.to_string();
     thread::spawn(move || {

@@ -21,12 +21,9 @@ use super::{
 use crate::{
     Outcome,
     cluster::Tools,
-    cluster_faults::{
+    testbed::{
         nodes::PATIENCE,
-        tables::{
-            model::{Transaction, Write},
-            writer::Client,
-        },
+        transactions::{Client, Transaction, Write},
     },
 };
 

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 use crate::{
     Outcome,
     cluster::{Tools, free_port},
-    cluster_faults::{nodes::until, proxy},
     print_line,
+    testbed::{nodes::until, proxy},
 };
 
 pub(super) const SECRET: &str = "made-up-secret-7Qx";

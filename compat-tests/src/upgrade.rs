@@ -7,19 +7,19 @@ use clap::Args;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
 use rand::{SeedableRng, rngs::SmallRng};
 
-use super::{
-    clients::Clients,
-    judge, keep_if_failed,
-    network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids, until},
-    quorum::FREQUENT_SNAPSHOTS,
-};
 use crate::{
     Outcome,
     cluster::{Program, Tools},
     crash_groups, print_line,
     raw::text,
     side_by_side,
+    testbed::{
+        FREQUENT_SNAPSHOTS,
+        clients::Clients,
+        judge, keep_if_failed,
+        network::{Network, NodeId},
+        nodes::{NODES, Nodes, ids, until},
+    },
 };
 
 const FEATURES: [&str; 3] = ["milena.version", "share.version", "streams.version"];

@@ -13,11 +13,6 @@ use super::store::{SECRET, Store, body, curl};
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools, free_port},
-    cluster_faults::{
-        changes,
-        network::{Network, NodeId},
-        nodes::{Nodes, ids, until},
-    },
     context::kafka_text,
     raw::{
         Batch, Connection,
@@ -25,6 +20,11 @@ use crate::{
         text,
     },
     scenarios::produce::now_ms,
+    testbed::{
+        changes,
+        network::{Network, NodeId},
+        nodes::{Nodes, ids, until},
+    },
 };
 
 pub(super) const LATEST: i64 = -1;

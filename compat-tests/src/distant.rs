@@ -12,18 +12,18 @@ use std::{
 use clap::Args;
 use rand::{SeedableRng, rngs::SmallRng};
 
-use super::{
-    clients::Clients,
-    judge, keep_if_failed,
-    network::Network,
-    nodes::{NODES, Nodes, ids, others, until},
-    proxy,
-};
 use crate::{
     Outcome,
     cluster::{Program, Tools},
     logged_errors::LoggedErrors,
     print_line, side_by_side,
+    testbed::{
+        clients::Clients,
+        judge, keep_if_failed,
+        network::Network,
+        nodes::{NODES, Nodes, ids, others, until},
+        proxy,
+    },
 };
 
 /// What the command line says.

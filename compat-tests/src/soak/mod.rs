@@ -16,17 +16,17 @@ use clap::Args;
 use kafka_protocol::messages::{ListGroupsRequest, ListTransactionsRequest};
 use rand::{SeedableRng, rngs::SmallRng};
 
-use super::{
-    INTERNAL_TOPICS, PARTITIONS, changes, keep_if_failed,
-    network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids, until},
-    results,
-};
 use crate::{
     Outcome,
     cluster::{Program, Tools},
     logged_errors::LoggedErrors,
     print_line, side_by_side,
+    testbed::{
+        INTERNAL_TOPICS, PARTITIONS, changes, keep_if_failed,
+        network::{Network, NodeId},
+        nodes::{NODES, Nodes, ids, until},
+        results,
+    },
 };
 use team::{EVENTS, TABLE, Team};
 use usage::Usage;

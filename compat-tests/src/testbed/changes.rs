@@ -37,14 +37,14 @@ pub(crate) fn make(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) ->
 }
 
 /// Makes one broker the leader of all partitions of these topics.
-pub(super) fn let_lead(nodes: &Nodes<'_>, topics: &[&str], leader: NodeId) -> Outcome {
+pub(crate) fn let_lead(nodes: &Nodes<'_>, topics: &[&str], leader: NodeId) -> Outcome {
     let [second, third] = others(leader);
     assign(nodes, topics, &[leader, second, third])?;
     elect_preferred(nodes)
 }
 
 /// Returns when one node leads all partitions of a topic, and all replicas are in sync.
-pub(super) fn until_leading(nodes: &Nodes<'_>, topic: &str, leader: NodeId) -> Outcome {
+pub(crate) fn until_leading(nodes: &Nodes<'_>, topic: &str, leader: NodeId) -> Outcome {
     nodes.until_whole(&[topic])?;
     until("a role has moved", || {
         if nodes.partitions(leader, topic)?.iter().all(|row| row.leader_id.0 == leader as i32) {
@@ -56,16 +56,16 @@ pub(super) fn until_leading(nodes: &Nodes<'_>, topic: &str, leader: NodeId) -> O
 }
 
 /// Sets a dynamic config of all brokers.
-pub(super) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value: &str) -> Outcome {
+pub(crate) fn set_for_brokers(nodes: &Nodes<'_>, asked: NodeId, key: &str, value: &str) -> Outcome {
     set(nodes, asked, AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE), key, value)
 }
 
-pub(super) fn set_for_topic(nodes: &Nodes<'_>, topic: &str, key: &str, value: &str) -> Outcome {
+pub(crate) fn set_for_topic(nodes: &Nodes<'_>, topic: &str, key: &str, value: &str) -> Outcome {
     let resource = AlterConfigsResource::default().with_resource_type(TOPIC_RESOURCE).with_resource_name(text(topic));
     set(nodes, 1, resource, key, value)
 }
 
-pub(super) fn set_for_group(nodes: &Nodes<'_>, group: &str, key: &str, value: &str) -> Outcome {
+pub(crate) fn set_for_group(nodes: &Nodes<'_>, group: &str, key: &str, value: &str) -> Outcome {
     let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_resource_name(text(group));
     set(nodes, 1, resource, key, value)
 }
@@ -81,7 +81,7 @@ fn set(nodes: &Nodes<'_>, asked: NodeId, resource: AlterConfigsResource, key: &s
 }
 
 /// Takes one replica of each partition away, and gives a new one to the node that lost it.
-pub(super) fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) -> Outcome {
+pub(crate) fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut SmallRng) -> Outcome {
     let mut all: Vec<NodeId> = ids().collect();
     all.shuffle(random);
     assign(nodes, topics, &all[1..])?;
@@ -91,7 +91,7 @@ pub(super) fn move_partitions(nodes: &Nodes<'_>, topics: &[&str], random: &mut S
 }
 
 /// Waits until every node sees these replicas, in sync, and no others.
-pub(super) fn until_assigned(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
+pub(crate) fn until_assigned(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
     let replicas = broker_ids(replicas);
     until("partitions have moved", || {
         for (id, topic) in ids().flat_map(|id| topics.iter().map(move |topic| (id, topic))) {
@@ -107,7 +107,7 @@ pub(super) fn until_assigned(nodes: &Nodes<'_>, topics: &[&str], replicas: &[Nod
 }
 
 /// Begins to move all partitions of these topics.
-pub(super) fn assign(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
+pub(crate) fn assign(nodes: &Nodes<'_>, topics: &[&str], replicas: &[NodeId]) -> Outcome {
     let partition =
         |index| ReassignablePartition::default().with_partition_index(index).with_replicas(Some(broker_ids(replicas)));
     let topics = topics.iter().map(|topic| {
@@ -135,7 +135,7 @@ fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
     nodes.iter().map(|id| BrokerId(*id as i32)).collect()
 }
 
-pub(super) fn elect_preferred(nodes: &Nodes<'_>) -> Outcome {
+pub(crate) fn elect_preferred(nodes: &Nodes<'_>) -> Outcome {
     let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(30_000);
     until("preferred replicas lead", || {
         let response = nodes.ask(1, 2, &request)?;
@@ -153,7 +153,7 @@ fn create_again(nodes: &Nodes<'_>) -> Outcome {
 }
 
 /// Deletes a topic, if it exists.
-pub(super) fn delete_topic(nodes: &Nodes<'_>, name: &str) -> Outcome {
+pub(crate) fn delete_topic(nodes: &Nodes<'_>, name: &str) -> Outcome {
     let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]).with_timeout_ms(30_000);
     until("a topic is deleted", || {
         let response = nodes.ask(1, 5, &request)?;

@@ -8,11 +8,11 @@ use super::{
 };
 use crate::{
     Outcome,
-    cluster_faults::{
+    scenarios::offsets::delete_records,
+    testbed::{
         changes,
         nodes::{ids, until},
     },
-    scenarios::offsets::delete_records,
 };
 
 pub(super) const DAMAGE_ERRORS: &[&str] = &[];

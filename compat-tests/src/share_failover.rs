@@ -10,11 +10,6 @@ use std::{
 
 use clap::Args;
 
-use super::{
-    changes, keep_if_failed,
-    network::Network,
-    nodes::{NODES, Nodes, ids, until},
-};
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools},
@@ -22,6 +17,11 @@ use crate::{
     java,
     logged_errors::LoggedErrors,
     print_line, side_by_side,
+    testbed::{
+        changes, keep_if_failed,
+        network::Network,
+        nodes::{NODES, Nodes, ids, until},
+    },
 };
 
 /// The name of the topic and of the group.

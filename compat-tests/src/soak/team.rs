@@ -18,7 +18,7 @@ use rdkafka::{
 
 use crate::{
     Outcome,
-    cluster_faults::{
+    testbed::{
         PARTITIONS,
         nodes::{PATIENCE, until},
     },

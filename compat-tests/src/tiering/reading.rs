@@ -16,7 +16,6 @@ use uuid::Uuid;
 use crate::{
     Outcome,
     cluster::Tools,
-    cluster_faults::nodes::PATIENCE,
     crash_groups::client,
     java,
     raw::{
@@ -24,6 +23,7 @@ use crate::{
         requests::{Topic, fetch, from_offset},
         route,
     },
+    testbed::nodes::PATIENCE,
 };
 
 pub(super) const ISOLATION_LEVELS: [&str; 2] = ["read_uncommitted", "read_committed"];

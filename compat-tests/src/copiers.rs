@@ -8,18 +8,18 @@ use std::{fmt::Write as _, fs, thread, time::Duration};
 use clap::Args;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::SliceRandom as _};
 
-use super::{
-    INTERNAL_TOPICS, PARTITIONS, PAST, changes, keep_if_failed,
-    network::Network,
-    nodes::{NODES, Nodes, ids},
-    results,
-};
 use crate::{
     Outcome,
     cluster::{Program, Tools},
     crash_groups::{self, World, trace},
     logged_errors::LoggedErrors,
     print_line, side_by_side,
+    testbed::{
+        INTERNAL_TOPICS, PARTITIONS, PAST, changes, keep_if_failed,
+        network::Network,
+        nodes::{NODES, Nodes, ids},
+        results,
+    },
 };
 
 const REASSIGNMENTS_PER_KILL: u32 = 5;

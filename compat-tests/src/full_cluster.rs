@@ -12,14 +12,6 @@ use bytes::Bytes;
 use rand::{SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
-use super::{
-    PARTITIONS, changes,
-    clients::Clients,
-    judge, keep_if_failed,
-    network::{Network, NodeId},
-    nodes::{NODES, Nodes, ids, until},
-    records::{self, Records},
-};
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools},
@@ -31,6 +23,14 @@ use crate::{
         requests::{Topic, produce},
     },
     side_by_side,
+    testbed::{
+        PARTITIONS, changes,
+        clients::Clients,
+        judge, keep_if_failed,
+        network::{Network, NodeId},
+        nodes::{NODES, Nodes, ids, until},
+        records::{self, Records},
+    },
 };
 
 type Cure = fn(&mut Nodes<'_>) -> Outcome;

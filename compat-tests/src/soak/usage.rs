@@ -4,7 +4,7 @@ use std::{fmt, fs, path::Path};
 
 use crate::{
     Outcome,
-    cluster_faults::{network::NodeId, nodes::Nodes},
+    testbed::{network::NodeId, nodes::Nodes},
 };
 
 /// The name and the margin of each measure.

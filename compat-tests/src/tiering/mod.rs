@@ -15,13 +15,19 @@ use clap::Args;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 
-use super::{
-    keep_if_failed,
-    network::{Network, NodeId},
-    nodes::{NODES, PATIENCE, ids},
-    tables::model::{Transaction, Write},
+use crate::{
+    Outcome,
+    cluster::Tools,
+    crash_groups::client,
+    logged_errors::LoggedErrors,
+    print_line, side_by_side,
+    testbed::{
+        keep_if_failed,
+        network::{Network, NodeId},
+        nodes::{NODES, PATIENCE, ids},
+        transactions::{Transaction, Write},
+    },
 };
-use crate::{Outcome, cluster::Tools, crash_groups::client, logged_errors::LoggedErrors, print_line, side_by_side};
 use load::Load;
 use reading::{Batches, ISOLATION_LEVELS, Step};
 use site::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, SEGMENT_BYTES, Site};
