@@ -181,6 +181,9 @@ fn modules_do_not_import_each_other_in_circles() {
         "net/src",
         "coordinator/src",
         "partition/src",
+        "sasl/src",
+        "client/src",
+        "metrics/src",
         "../controller/src",
         "../controller/metadata/src",
     ] {

@@ -16,63 +16,10 @@ use kafka_protocol::{
 };
 use milena_protocol::guard;
 
-use crate::{
-    client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name},
-    share_groups, streams_groups,
-};
+use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name};
 
 /// Types of groups, as tools show them.
 pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
-
-/// The kinds of groups that have requests and a tool of their own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupKind {
-    /// A group of the classic protocol or of KIP-848.
-    Consumer,
-    /// A share group (KIP-932).
-    Share,
-    /// A streams group (KIP-1071).
-    Streams,
-}
-
-impl GroupKind {
-    /// The kind of a listed group.
-    pub fn of(group: &ListedGroup) -> Self {
-        let is_named = |kind: &Self| group.group_type.eq_ignore_ascii_case(kind.name());
-        [Self::Share, Self::Streams].into_iter().find(is_named).unwrap_or(Self::Consumer)
-    }
-
-    /// The word before "group" in messages, and in the name of the tool.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consumer => "consumer",
-            Self::Share => "share",
-            Self::Streams => "streams",
-        }
-    }
-
-    /// Describes a group of this kind.
-    pub async fn describe(self, client: &mut Client, id: &str) -> Result<Group, Error> {
-        match self {
-            Self::Consumer => describe(client, id).await,
-            Self::Share => share_groups::describe(client, id).await,
-            Self::Streams => Ok(streams_groups::describe(client, id).await?.to_group()),
-        }
-    }
-
-    /// Sets where a group without members continues.
-    pub async fn set_offsets(
-        self,
-        client: &mut Client,
-        id: &str,
-        offsets: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<(), Error> {
-        match self {
-            Self::Consumer | Self::Streams => commit(client, id, offsets).await,
-            Self::Share => share_groups::set_start_offsets(client, id, offsets).await,
-        }
-    }
-}
 
 /// The groups of all brokers, by id; only those in one of these states and of one of these types, if any are named.
 pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {

@@ -7,7 +7,8 @@ use std::{
 
 use crate::{
     client::{Client, Error, TopicPartition, timestamp},
-    groups::{Committed, Group, GroupKind, Member, Positions, committed},
+    group_kind::GroupKind,
+    groups::{Committed, Group, Member, Positions, committed},
     share_groups,
 };
 

@@ -9,6 +9,7 @@ pub mod activity;
 pub mod brokers;
 mod client;
 pub mod consumer;
+mod group_kind;
 pub mod groups;
 pub mod lag;
 pub mod pattern;
@@ -26,3 +27,4 @@ pub use client::{
     Address, Client, Cluster, Coordinated, Error, Leader, ListedOffset, Node, Servers, Settings, To, Topic,
     TopicPartition, Topics, addresses, by_topic, check, error, leader, text, timestamp, topic_name,
 };
+pub use group_kind::GroupKind;

@@ -6,6 +6,7 @@
 //!
 //! This crate uses no files, sockets or clocks, and does not depend on the broker.
 
+mod families;
 mod histogram;
 mod meter;
 mod rules;

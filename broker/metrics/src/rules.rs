@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use milena_jvm::{Groups, Pattern};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::scrape::{Families, push_label};
+use crate::families::{Families, push_label};
 use crate::table::Metric;
 use crate::value::Value;
 use names::{ObjectPattern, safe_name, snake_case};

@@ -3,7 +3,6 @@
 use milena_jvm::JvmOptions;
 
 use crate::mechanism::Mechanism;
-use crate::oauth::Endpoint;
 use crate::settings::{ConfigError, list};
 
 const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
@@ -21,9 +20,9 @@ pub(crate) fn check_module(class: &str, jvm: &JvmOptions) -> Result<(), ConfigEr
 }
 
 /// Without the option Kafka allows no address. Here all are allowed then, because no request can set one.
-pub(crate) fn check_endpoint(endpoint: &Endpoint, jvm: &JvmOptions) -> Result<(), ConfigError> {
-    match is_listed(&endpoint.url, ALLOWED_URLS, jvm) {
-        Some(false) => Err(not_allowed(&endpoint.url, ALLOWED_URLS)),
+pub(crate) fn check_url(url: &str, jvm: &JvmOptions) -> Result<(), ConfigError> {
+    match is_listed(url, ALLOWED_URLS, jvm) {
+        Some(false) => Err(not_allowed(url, ALLOWED_URLS)),
         _ => Ok(()),
     }
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use milena_jvm::JvmOptions;
 
 use crate::jaas::{JaasFile, Modules};
-use crate::jvm::{check_endpoint, check_mechanism};
+use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{Initiator, unusable};
 use crate::mechanism::Mechanism;
 use crate::oauth::Provider;
 use crate::oauth::unsigned::Template;
 use crate::scram::client::Account;
 use crate::secret::Secret;
-use crate::settings::{ConfigError, LOGIN_HANDLER, Settings, UNSECURED_LOGIN};
+use crate::settings::{ConfigError, LOGIN_HANDLER, Settings, UNSECURED_LOGIN, configured_mechanism};
 
 /// A mechanism, and the credentials for it.
 #[derive(Debug, Clone)]
@@ -69,7 +69,7 @@ impl Login {
         modules: impl FnOnce(Settings<'_>) -> Result<Modules, ConfigError>,
     ) -> Result<Self, ConfigError> {
         let mechanism =
-            Mechanism::configured(mechanism_key, keys.get(mechanism_key).map_or("GSSAPI", |name| name.trim()))?;
+            configured_mechanism(mechanism_key, keys.get(mechanism_key).map_or("GSSAPI", |name| name.trim()))?;
         let settings = Settings::of(keys, mechanism)?;
         let explained = |reason: String| match mechanism {
             Mechanism::Gssapi => unusable(&reason, mechanism_key, keys),
@@ -90,7 +90,7 @@ impl Login {
             }
             Mechanism::OAuthBearer if settings.text(LOGIN_HANDLER).is_some_and(|class| class != UNSECURED_LOGIN) => {
                 let provider = Provider::configure(settings, &modules)?;
-                check_endpoint(&provider.endpoint, &modules.1)?;
+                check_url(&provider.endpoint.url, &modules.1)?;
                 Proof::ProvidedToken(Arc::new(provider))
             }
             Mechanism::OAuthBearer => Proof::UnsignedToken(Template::configure(&modules)?),

@@ -2,8 +2,6 @@
 
 use milena_metadata::scram::ScramMechanism;
 
-use crate::settings::ConfigError;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mechanism {
     Plain,
@@ -21,16 +19,6 @@ impl Mechanism {
         Self::Scram(ScramMechanism::Sha256),
         Self::OAuthBearer,
     ];
-
-    /// The mechanism that the configuration key `key` names.
-    pub(crate) fn configured(key: &str, name: &str) -> Result<Self, ConfigError> {
-        Self::ALL.into_iter().find(|mechanism| mechanism.name() == name).ok_or_else(|| {
-            ConfigError(format!(
-                "the SASL mechanism {name} is not supported: set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \
-                 OAUTHBEARER or GSSAPI"
-            ))
-        })
-    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {

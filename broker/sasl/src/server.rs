@@ -8,13 +8,13 @@ use milena_jvm::JvmOptions;
 use milena_metadata::scram::ScramMechanism;
 
 use crate::jaas::{JaasFile, Modules};
-use crate::jvm::{check_endpoint, check_mechanism};
+use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{server::Acceptor, unusable};
 use crate::mechanism::Mechanism;
 use crate::oauth::{Jwks, Validator};
 use crate::scram::token_credentials::TokenCredentials;
 use crate::secret::Secret;
-use crate::settings::{ConfigError, Settings, list};
+use crate::settings::{ConfigError, Settings, configured_mechanism, list};
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
@@ -54,7 +54,7 @@ impl Server {
     ) -> Result<Self, ConfigError> {
         let common = Settings { keys, mechanism: None };
         let named = list(common.text(MECHANISMS).unwrap_or("GSSAPI"));
-        let named = named.map(|name| Mechanism::configured(MECHANISMS, name)).collect::<Result<Vec<_>, _>>()?;
+        let named = named.map(|name| configured_mechanism(MECHANISMS, name)).collect::<Result<Vec<_>, _>>()?;
         let mut enabled = Vec::new();
         for mechanism in Mechanism::ALL.into_iter().filter(|mechanism| named.contains(mechanism)) {
             check_mechanism(mechanism, jvm)?;
@@ -74,7 +74,7 @@ impl Server {
                 }
             };
             if let Check::OAuthBearer(Validator::Signed(rules)) = &check {
-                check_endpoint(&rules.jwks.endpoint, jvm)?;
+                check_url(&rules.jwks.endpoint.url, jvm)?;
             }
             let lifetime_ms_max = Some(settings.number("connections.max.reauth.ms", 0)?).filter(|ms| *ms > 0);
             enabled.push(Arc::new(Enabled { mechanism, check, lifetime_ms_max }));

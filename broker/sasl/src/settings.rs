@@ -81,6 +81,16 @@ impl<'a> Settings<'a> {
     }
 }
 
+/// The mechanism that the configuration key `key` names.
+pub(crate) fn configured_mechanism(key: &str, name: &str) -> Result<Mechanism, ConfigError> {
+    Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name).ok_or_else(|| {
+        ConfigError(format!(
+            "the SASL mechanism {name} is not supported: set {key} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, \
+             OAUTHBEARER or GSSAPI"
+        ))
+    })
+}
+
 pub(crate) fn number<T: FromStr>(key: &str, text: Option<&str>, default: T) -> Result<T, ConfigError> {
     let Some(text) = text else { return Ok(default) };
     text.trim().parse().map_err(|_| ConfigError(format!("Invalid value {text} for configuration {key}")))

@@ -12,8 +12,8 @@ use std::{
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::{ListGroupsRequest, list_groups_response::ListedGroup};
 use milena_client::{
-    Client, Error, To, TopicPartition, by_topic, check,
-    groups::{Group, GroupKind, Member},
+    Client, Error, GroupKind, To, TopicPartition, by_topic, check,
+    groups::{Group, Member},
     lag::Standing,
     timestamp,
 };

@@ -5,11 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join;
 use jiff::Timestamp;
 use maud::{Markup, html};
-use milena_client::{
-    TopicPartition, by_topic,
-    groups::{self as requests, GroupKind},
-    timestamp,
-};
+use milena_client::{GroupKind, TopicPartition, by_topic, groups as requests, timestamp};
 
 use super::Outcome;
 use crate::{

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use futures_util::future::join;
 use maud::{Markup, html};
 use milena_client::{
-    Error, TopicPartition, by_topic,
-    groups::{Group, GroupKind, Member},
+    Error, GroupKind, TopicPartition, by_topic,
+    groups::{Group, Member},
     lag, timestamp,
 };
 

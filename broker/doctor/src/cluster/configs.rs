@@ -7,9 +7,7 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResult,
 };
 use milena_client::{
-    Client, Error, To, check,
-    groups::{self, GroupKind},
-    text,
+    Client, Error, GroupKind, To, check, groups, text,
     throttles::{FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS},
 };
 

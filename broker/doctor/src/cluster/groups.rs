@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use milena_client::{
-    Client, Error,
-    groups::{self, Group, GroupKind, Positions},
+    Client, Error, GroupKind,
+    groups::{self, Group, Positions},
     timestamp,
 };
 use milena_protocol::coordinator_key::partition_for;

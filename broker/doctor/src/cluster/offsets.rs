@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use milena_client::{
-    Client, Error, ListedOffset, TopicPartition,
-    groups::{self, GroupKind, Positions},
+    Client, Error, GroupKind, ListedOffset, TopicPartition,
+    groups::{self, Positions},
     timestamp,
 };
 

@@ -8,9 +8,7 @@ use kafka_protocol::messages::{
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
 use milena_client::{
-    Client, Coordinated, Error, To, TopicPartition, by_topic, check,
-    groups::{self, GroupKind},
-    text, topic_name,
+    Client, Coordinated, Error, GroupKind, To, TopicPartition, by_topic, check, groups, text, topic_name,
 };
 
 use super::{error_text, failed, reset};

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use milena_client::{
-    Client, Error, Node, TopicPartition,
-    groups::{self, Group, GroupKind},
+    Client, Error, GroupKind, Node, TopicPartition,
+    groups::{self, Group},
 };
 
 use crate::{

@@ -4,11 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use milena_client::{
-    Client, Error, TopicPartition, check,
-    consumer::time_before,
-    error::code,
-    groups::{self, GroupKind},
-    timestamp,
+    Client, Error, GroupKind, TopicPartition, check, consumer::time_before, error::code, groups, timestamp,
 };
 use regex::Regex;
 

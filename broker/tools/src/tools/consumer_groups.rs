@@ -6,10 +6,7 @@ mod describe;
 mod reset;
 
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use milena_client::{
-    Client, Error,
-    groups::{GROUP_TYPES, GroupKind},
-};
+use milena_client::{Client, Error, GroupKind, groups::GROUP_TYPES};
 use regex::Regex;
 
 use crate::{

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
-    Client, Error, Node, TopicPartition,
+    Client, Error, GroupKind, Node, TopicPartition,
     error::code,
-    groups::{Group, GroupKind, Member},
+    groups::{Group, Member},
     share_groups::{self, SharePosition},
 };
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::{LeaveGroupRequest, leave_group_request::MemberIdentity};
 use milena_client::{
-    Client, Error, To, TopicPartition, check,
+    Client, Error, GroupKind, To, TopicPartition, check,
     error::code,
-    groups::{self, Group, GroupKind, Member},
+    groups::{self, Group, Member},
     text, timestamp,
 };
 

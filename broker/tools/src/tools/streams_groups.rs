@@ -7,9 +7,8 @@ mod describe;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
-    Client, Error, TopicPartition,
+    Client, Error, GroupKind, TopicPartition,
     error::code,
-    groups::GroupKind,
     streams_groups::{self, StreamsGroup},
 };
 
