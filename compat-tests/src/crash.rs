@@ -21,7 +21,7 @@ use crate::{
     cluster::{Cluster, Kind, Release, Tools},
     context::Context,
     load::{self, Ended, Finish, From, Load},
-    print_line,
+    print_line, print_result,
     raw::Connection,
 };
 
@@ -39,6 +39,19 @@ pub(crate) struct Plan {
     pub(crate) kind: Kind,
     /// Print what each round did.
     pub(crate) verbose: bool,
+}
+
+impl Plan {
+    /// Runs `rounds`, which counts the rounds that pass, and reports each round as a test of `suite`.
+    pub(crate) fn report(&self, suite: &str, title: &str, rounds: impl FnOnce(&mut u32) -> Outcome) -> bool {
+        print_line(&format!("\nrunning {} tests\n{title}: seed {}", self.rounds, self.seed));
+        let mut passed = 0;
+        let outcome = rounds(&mut passed);
+        if let Err(error) = &outcome {
+            print_line(&format!("test {suite} round {} ... FAILED\n    seed {}: {error}", passed + 1, self.seed));
+        }
+        print_result(passed as usize, usize::from(outcome.is_err()))
+    }
 }
 
 /// What the command line says of it.
@@ -68,15 +81,7 @@ impl Options {
 
 /// Runs all rounds; true if nothing was lost. Each round counts as a test.
 pub(crate) fn run(plan: &Plan, tools: &Tools) -> bool {
-    print_line(&format!("\nrunning {} tests\ncrash: seed {}", plan.rounds, plan.seed));
-    let mut passed = 0;
-    let outcome = rounds(plan, tools, &mut passed);
-    if let Err(error) = &outcome {
-        print_line(&format!("test crash round {} ... FAILED\n    seed {}: {error}", passed + 1, plan.seed));
-    }
-    let (verdict, failed) = if outcome.is_ok() { ("ok", 0) } else { ("FAILED", 1) };
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    outcome.is_ok()
+    plan.report("crash", "crash", |passed| rounds(plan, tools, passed))
 }
 
 fn rounds(plan: &Plan, tools: &Tools, passed: &mut u32) -> Outcome {

@@ -16,7 +16,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rand::{SeedableRng, rngs::SmallRng};
 
-use crate::{Outcome, cluster::Tools, deviations::glob, print_line};
+use crate::{Outcome, cluster::Tools, deviations::glob, print_line, print_result};
 
 /// What to run.
 pub(crate) struct Plan {
@@ -114,9 +114,7 @@ pub(crate) fn run(plan: &Plan, tools: &Tools) -> bool {
             }
         }
     }
-    let (verdict, passed) = (if failed == 0 { "ok" } else { "FAILED" }, chosen.len() - failed);
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    failed == 0
+    print_result(chosen.len() - failed, failed)
 }
 
 /// An error unless something holds.

@@ -40,7 +40,12 @@ mod tiering;
 mod upgrade;
 mod zookeeper;
 
-use std::{error::Error, path::Path, process::ExitCode, time::Duration};
+use std::{
+    error::Error,
+    path::Path,
+    process::{Command, ExitCode},
+    time::Duration,
+};
 
 use clap::{Parser, Subcommand};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -306,6 +311,22 @@ fn reference() -> Outcome<Reference> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("deviations");
     let deviations = Deviations::parse(&std::fs::read_to_string(file)?)?;
     Ok(Reference { deviations, recordings: Recordings::open()? })
+}
+
+/// Runs a program to its end. The error contains its standard error.
+pub(crate) fn run_command(command: &mut Command) -> Outcome {
+    let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+}
+
+/// Prints the last line of a suite, as `cargo test` does. Returns whether no test failed.
+pub(crate) fn print_result(passed: usize, failed: usize) -> bool {
+    let verdict = if failed == 0 { "ok" } else { "FAILED" };
+    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
+    failed == 0
 }
 
 /// One line of output.

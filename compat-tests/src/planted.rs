@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{Outcome, cluster::Tools, print_line};
+use crate::{Outcome, cluster::Tools, print_line, print_result};
 
 /// Names the bug; read by the test build only.
 pub(crate) const VARIABLE: &str = "MILENA_PLANTED_BUG";
@@ -231,8 +231,6 @@ impl Tally {
     }
 
     fn finish(self) -> bool {
-        let verdict = if self.failed == 0 { "ok" } else { "FAILED" };
-        print_line(&format!("\ntest result: {verdict}. {} passed; {} failed; 0 ignored", self.passed, self.failed));
-        self.failed == 0
+        print_result(self.passed, self.failed)
     }
 }

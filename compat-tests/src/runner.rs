@@ -17,7 +17,7 @@ use crate::{
     deviations::{Deviations, Normalised, OWN_TOOLS, glob},
     java::SharedJvm,
     logged_errors::LoggedErrors,
-    print_line,
+    print_line, print_result,
     recording::Recordings,
     scenarios::Scenario,
 };
@@ -336,12 +336,7 @@ impl Tests<'_> {
         for (took, name) in results.took.iter().take(SLOWEST) {
             print_line(&format!("{:>7.1} s  {name}", took.as_secs_f64()));
         }
-        let verdict = if results.failed == 0 { "ok" } else { "FAILED" };
-        print_line(&format!(
-            "\ntest result: {verdict}. {} passed; {} failed; 0 ignored",
-            results.passed, results.failed
-        ));
-        results.failed == 0
+        print_result(results.passed, results.failed)
     }
 }
 

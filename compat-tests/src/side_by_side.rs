@@ -6,7 +6,7 @@ use std::{
     thread,
 };
 
-use crate::{Outcome, print_line};
+use crate::{Outcome, print_line, print_result};
 
 /// Each test runs a cluster.
 const JOBS: usize = 3;
@@ -47,8 +47,5 @@ pub(crate) fn run_with<T: Sync>(
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         workers.into_iter().filter_map(|worker| worker.join().ok()).sum()
     });
-    let failed = chosen.len() - passed;
-    let verdict = if failed == 0 { "ok" } else { "FAILED" };
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    failed == 0
+    print_result(passed, chosen.len() - passed)
 }

@@ -24,6 +24,8 @@ use milena_storage::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use crate::empty_disk;
+
 const DIRECTORY: Uuid = Uuid::from_u128(0x00d1_0000);
 const NOW: i64 = 1_000_000;
 
@@ -43,14 +45,6 @@ fn env(disk_threads: impl DiskThreads + 'static) -> Env {
 
 fn config(dir: &Path) -> ControllerConfig {
     ControllerConfig::new(1, DIRECTORY, Some("cluster".to_owned()), dir)
-}
-
-/// A disk in memory with a log dir on it.
-fn sim_disk() -> SimDisk {
-    let disk = SimDisk::new(0);
-    disk.create_dir_all(Path::new("/data")).unwrap();
-    disk.sync_dir(Path::new("/")).unwrap();
-    disk
 }
 
 async fn start(disk: &SimDisk) -> Controller {
@@ -121,7 +115,7 @@ fn deletion(name: &str) -> Operation {
 
 #[tokio::test]
 async fn a_fresh_cluster_begins_with_its_features_finalized() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     register(&controller, 1).await;
     let features: Vec<_> = controller.image().features.iter().map(|(name, level)| (name.to_string(), level)).collect();
     let expected = [
@@ -139,7 +133,7 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
 
 #[tokio::test]
 async fn what_was_answered_is_there_after_an_orderly_stop() {
-    let disk = sim_disk();
+    let disk = empty_disk();
     let controller = start(&disk).await;
     let epoch = register(&controller, 1).await;
     unfence(&controller, epoch).await;
@@ -159,7 +153,7 @@ async fn what_was_answered_is_there_after_an_orderly_stop() {
 #[tokio::test]
 async fn what_was_answered_is_there_after_a_power_cut() {
     for seed in 0..20 {
-        let disk = sim_disk();
+        let disk = empty_disk();
         let controller = start(&disk).await;
         let epoch = register(&controller, 1).await;
         unfence(&controller, epoch).await;
@@ -179,7 +173,7 @@ async fn what_was_answered_is_there_after_a_power_cut() {
 
 #[tokio::test]
 async fn changes_come_in_order_and_each_builds_upon_the_one_before() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     let epoch = register(&controller, 1).await;
     let mut changes = controller.changes();
     let mut latest = changes.start();
@@ -199,7 +193,7 @@ async fn changes_come_in_order_and_each_builds_upon_the_one_before() {
 /// A broker waits for the offset of an answer in the changes it follows: an offset that no change carries would be waited for in vain.
 #[tokio::test]
 async fn a_subscriber_passes_every_offset_that_an_answer_can_name() {
-    let disk = sim_disk();
+    let disk = empty_disk();
     let controller = start(&disk).await;
     register(&controller, 1).await;
     controller.shutdown().await;
@@ -221,7 +215,7 @@ async fn a_subscriber_passes_every_offset_that_an_answer_can_name() {
 /// subscriber.
 #[tokio::test]
 async fn a_subscriber_that_does_not_read_delays_no_entry_and_loses_no_change() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     let epoch = register(&controller, 1).await;
     unfence(&controller, epoch).await;
     controller.submit(topic("old"), soon()).await.unwrap();
@@ -278,7 +272,7 @@ async fn many_askers_at_once_get_answers_that_build_upon_each_other() {
 
 #[tokio::test]
 async fn a_refusal_needs_no_entry_in_the_log() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     let epoch = register(&controller, 1).await;
     let offset = controller.image().offset;
     let submitted = controller.submit(producer_ids(epoch + 1), soon()).await.unwrap();
@@ -298,7 +292,7 @@ async fn a_reply_of_another_type_is_an_error() {
 
 #[tokio::test]
 async fn a_deadline_that_has_passed_changes_nothing() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     register(&controller, 1).await;
     let before = controller.image();
     assert_eq!(controller.submit(registration(2), Instant::now()).await, Err(SubmitError::TimedOut));
@@ -309,7 +303,7 @@ async fn a_deadline_that_has_passed_changes_nothing() {
 
 #[tokio::test]
 async fn after_the_stop_nothing_is_answered_and_subscriptions_end() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     let mut changes = controller.changes();
     register(&controller, 1).await;
     controller.shutdown().await;
@@ -320,7 +314,7 @@ async fn after_the_stop_nothing_is_answered_and_subscriptions_end() {
 
 #[tokio::test]
 async fn the_quorum_tells_offsets_and_members_as_they_are() {
-    let controller = start(&sim_disk()).await;
+    let controller = start(&empty_disk()).await;
     register(&controller, 1).await;
     let member = NodeId { id: 1, directory_id: DIRECTORY };
     let quorum = controller.quorum();
@@ -343,7 +337,7 @@ async fn snapshots_keep_the_log_short_and_hold_everything() {
 }
 
 async fn keeps_the_log_short(mut config: ControllerConfig) {
-    let disk = sim_disk();
+    let disk = empty_disk();
     config.segment_bytes = 400;
     let start = async || Controller::start(config.clone(), Arc::new(disk.clone()), env(InlineThreads)).await.unwrap();
     let controller = start().await;
@@ -370,7 +364,7 @@ async fn keeps_the_log_short(mut config: ControllerConfig) {
 
 #[tokio::test]
 async fn a_disk_that_fails_stops_the_controller_and_says_so() {
-    let disk = sim_disk();
+    let disk = empty_disk();
     let controller = start(&disk).await;
     register(&controller, 1).await;
     disk.fail_after(0, Fault::Broken);
@@ -411,12 +405,12 @@ async fn create_topics_until(disk: &SimDisk, fault: Fault, fails_at: u64) -> Vec
 
 /// Every operation of the disk meets `fault` once, then `crash` follows and another life begins.
 async fn loses_nothing(fault: Fault, crash: impl Fn(u64) -> Crash) {
-    let disk = sim_disk();
+    let disk = empty_disk();
     let before = disk.operations();
     assert_eq!(create_topics_until(&disk, fault, u64::MAX / 2).await.len(), 8);
     let operations = disk.operations() - before;
     for fails_at in 0..=operations {
-        let disk = sim_disk();
+        let disk = empty_disk();
         let acknowledged = create_topics_until(&disk, fault, fails_at).await;
         disk.crash(crash(fails_at));
         let controller = start(&disk).await;
@@ -448,7 +442,7 @@ async fn no_acknowledged_topic_is_lost_by_a_full_disk() {
 
 #[tokio::test]
 async fn refuses_a_directory_with_the_metadata_of_an_apache_kafka_and_leaves_it_alone() {
-    let disk = sim_disk();
+    let disk = empty_disk();
     disk.create_dir_all(Path::new("/data/__cluster_metadata-0")).unwrap();
     let operations = disk.operations();
     let error =
@@ -459,7 +453,7 @@ async fn refuses_a_directory_with_the_metadata_of_an_apache_kafka_and_leaves_it_
 
 #[tokio::test]
 async fn refuses_the_metadata_log_of_another_member() {
-    let disk = sim_disk();
+    let disk = empty_disk();
     start(&disk).await.shutdown().await;
     let mut config = config(Path::new("/data"));
     config.directory_id = Uuid::from_u128(0x00d2_0000);

@@ -17,12 +17,14 @@ use milena_controller::{
 };
 use milena_metadata::decide::AutoCreateTopics;
 use milena_storage::{
-    disk::{Disk, SimDisk},
+    disk::SimDisk,
     env::{Env, InlineThreads, ManualClock},
 };
 use milena_test_nodes::free_port;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
+
+use crate::empty_disk;
 
 const ENOUGH: Duration = Duration::from_mins(1);
 
@@ -127,13 +129,6 @@ impl Node {
     async fn remove(&self, through: &Controller) -> Result<(), ChangeVoterError> {
         through.change_voter(self.request(VoterChange::Remove), Instant::now() + ENOUGH).await
     }
-}
-
-fn empty_disk() -> SimDisk {
-    let disk = SimDisk::new(0);
-    disk.create_dir_all(Path::new("/data")).unwrap();
-    disk.sync_dir(Path::new("/")).unwrap();
-    disk
 }
 
 async fn stop(controller: Controller) {

@@ -99,11 +99,6 @@ impl Chunks {
         self.0.blocking_send(Ok(chunk.into())).map_err(|_| Gone)
     }
 
-    /// Waits until the connection has ended. Cancel-safe.
-    pub async fn gone(&self) {
-        self.0.closed().await;
-    }
-
     /// Breaks the connection, so that the peer knows that the body is incomplete.
     pub async fn fail(self) {
         _ = self.0.send(Err(io::ErrorKind::Interrupted.into())).await;

@@ -4,7 +4,6 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use milena_protocol::types::Timestamp;
@@ -46,27 +45,22 @@ impl DiskThreads for InlineThreads {
     }
 }
 
-/// A clock that moves when told to.
+/// A clock for tests, which stands still.
 #[derive(Debug, Default)]
 pub struct ManualClock {
-    now_ms: AtomicI64,
+    now_ms: Timestamp,
 }
 
 impl ManualClock {
     /// A clock that stands at `now`.
     pub fn new(now: Timestamp) -> ManualClock {
-        ManualClock { now_ms: AtomicI64::new(now) }
-    }
-
-    /// Move both clocks forward.
-    pub fn advance(&self, by: Duration) {
-        self.now_ms.fetch_add(by.as_millis() as i64, Ordering::SeqCst);
+        ManualClock { now_ms: now }
     }
 }
 
 impl Clock for ManualClock {
     fn now(&self) -> Timestamp {
-        self.now_ms.load(Ordering::SeqCst)
+        self.now_ms
     }
 
     fn monotonic(&self) -> Duration {

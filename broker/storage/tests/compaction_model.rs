@@ -4,21 +4,20 @@
 //! grow, every offset with the value it always had, and of each key the last value, or nothing if that was a tombstone whose time is over.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::sync::Arc;
 
 use milena_protocol::compression::{Codec, Level};
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::records::BatchBuilder;
-use milena_protocol::types::{Offset, Timestamp, TopicPartition};
+use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::compaction::KeyMapLimits;
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
-use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, SimDisk};
+use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, LogDir, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::support::compaction::{clean_with, committed_entries};
+use crate::support::crashing::{Failed, checkpoint, failed, open_in_log_dir, seeds};
 use crate::support::{NOW, headers, read_bytes};
 
 const DELETE_RETENTION_MS: i64 = 1000;
@@ -31,10 +30,6 @@ fn config() -> LogConfig {
         delete_retention_ms: DELETE_RETENTION_MS,
         ..LogConfig::default()
     }
-}
-
-fn partition() -> TopicPartition {
-    TopicPartition::new("topic", 0)
 }
 
 /// What stands at an offset, or stood there.
@@ -55,34 +50,14 @@ struct Model {
     open: BTreeSet<i64>,
 }
 
-type Failed = String;
-
-fn text(error: impl std::fmt::Display) -> Failed {
-    error.to_string()
-}
-
 fn open(disk: &SimDisk, now: Timestamp) -> Result<(LogDir, Log), Failed> {
-    let disk = Arc::new(disk.clone());
-    let dir = LogDir::open(disk, Descriptors::new(2, 500), Path::new("/data")).map_err(text)?;
-    dir.begin().map_err(text)?;
-    let load = LoadLog {
-        topic_partition: partition(),
-        topic_id: Some(uuid::Uuid::from_u128(7)),
-        config: Arc::new(config()),
-        now,
-        producer_id_expiration_ms: 86_400_000,
-    };
-    let (mut log, _) = dir.load_one(load).map_err(text)?;
+    let (dir, mut log) = open_in_log_dir(disk, config(), now)?;
     log.on_high_watermark(log.log_end_offset());
     Ok((dir, log))
 }
 
-fn checkpoint(dir: &LogDir, which: OffsetCheckpoint, offset: Offset) -> Result<(), Failed> {
-    dir.write_checkpoint(which, &BTreeMap::from([(partition(), offset)])).map_err(text)
-}
-
 fn sync(dir: &LogDir, log: &mut Log, model: &mut Model) -> Result<(), Failed> {
-    log.flush(model.now).map_err(text)?;
+    log.flush(model.now).map_err(failed)?;
     model.synced = log.recovery_point();
     checkpoint(dir, OffsetCheckpoint::RecoveryPoint, log.recovery_point())
 }
@@ -106,7 +81,7 @@ fn append(log: &mut Log, model: &mut Model, random: &mut SmallRng, step: usize) 
         let producer = producer.filter(|_| is_transactional);
         model.interrupted.push(Written::Record { key, value, producer, at: model.now });
     }
-    log.append_as_leader(builder.build().unwrap(), 0, AppendOrigin::Client, model.now).map_err(text)?;
+    log.append_as_leader(builder.build().unwrap(), 0, AppendOrigin::Client, model.now).map_err(failed)?;
     model.acknowledged.append(&mut model.interrupted);
     model.open.extend(producer.filter(|_| is_transactional));
     log.on_high_watermark(log.log_end_offset());
@@ -119,7 +94,7 @@ fn end_transaction(log: &mut Log, model: &mut Model, random: &mut SmallRng) -> R
     let result = if commits { TransactionResult::Commit } else { TransactionResult::Abort };
     let marker = EndTransactionMarker { result, coordinator_epoch: 0 }.batch(producer, 0, model.now);
     model.interrupted = vec![Written::Marker { producer, commits }];
-    log.append_as_leader(marker, 0, AppendOrigin::Coordinator, model.now).map_err(text)?;
+    log.append_as_leader(marker, 0, AppendOrigin::Coordinator, model.now).map_err(failed)?;
     model.acknowledged.append(&mut model.interrupted);
     model.open.remove(&producer);
     log.on_high_watermark(log.log_end_offset());
@@ -137,14 +112,14 @@ fn run(
     let mut random = SmallRng::seed_from_u64(seed);
     model.now = NOW;
     let (mut dir, mut log) = open(disk, NOW)?;
-    log.start_leader_epoch(0).map_err(text)?;
+    log.start_leader_epoch(0).map_err(failed)?;
     sync(&dir, &mut log, model)?;
     for step in 0..steps {
         let what = random.random_range(0..20);
         match what {
             0..11 => append(&mut log, model, &mut random, step)?,
             11..14 => end_transaction(&mut log, model, &mut random)?,
-            14 => log.roll(model.now).map_err(text)?,
+            14 => log.roll(model.now).map_err(failed)?,
             15 => sync(&dir, &mut log, model)?,
             16..19 => {
                 model.now += random.random_range(0..800);
@@ -157,10 +132,10 @@ fn run(
                 dirty.map_or(Ok(()), |dirty| checkpoint(&dir, OffsetCheckpoint::Cleaner, dirty))?;
             }
             _ if random.random_bool(0.5) => {
-                log.close(model.now).map_err(text)?;
+                log.close(model.now).map_err(failed)?;
                 model.synced = log.log_end_offset();
                 checkpoint(&dir, OffsetCheckpoint::RecoveryPoint, log.recovery_point())?;
-                dir.close(1).map_err(text)?;
+                dir.close(1).map_err(failed)?;
                 (dir, log) = open(disk, model.now)?;
             }
             _ => {
@@ -346,14 +321,7 @@ fn a_disk_that_refuses_while_a_log_is_cleaned_loses_nothing() {
 }
 
 fn sync_and_clean(log: &mut Log, disk: &SimDisk, model: &Model) -> Result<(), Failed> {
-    log.roll(model.now).map_err(text)?;
-    log.flush(model.now).map_err(text)?;
+    log.roll(model.now).map_err(failed)?;
+    log.flush(model.now).map_err(failed)?;
     clean_with(log, disk, model.now, KeyMapLimits { bytes: 4096, load_factor: 0.9 }).map(|_| ())
-}
-
-/// `MILENA_CRASH_SEEDS=100..200` tries others.
-fn seeds(usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
-    let Ok(text) = std::env::var("MILENA_CRASH_SEEDS") else { return usual };
-    let (first, end) = text.split_once("..").unwrap();
-    first.parse().unwrap()..end.parse().unwrap()
 }

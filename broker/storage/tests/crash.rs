@@ -3,17 +3,14 @@
 //! A scenario runs on a simulated disk until operation number `n` stops the machine, for every `n`. After a process's death everything written must be
 //! there; after a power cut everything that was synced, and of the rest a beginning. Recovery itself is stopped, too, and must end the same.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::Arc;
-
-use milena_protocol::types::{Offset, TopicPartition};
+use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
-use milena_storage::log_dir::{LoadLog, OffsetCheckpoint};
-use milena_storage::{AppendOrigin, CleanupPolicy, Descriptors, Log, LogConfig, LogDir, Reason, SimDisk};
+use milena_storage::log_dir::OffsetCheckpoint;
+use milena_storage::{AppendOrigin, CleanupPolicy, Log, LogConfig, LogDir, Reason, SimDisk};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use crate::support::crashing::{Failed, checkpoint, open_in_log_dir, seeds};
 use crate::support::*;
 
 const PRODUCER: i64 = 5;
@@ -42,29 +39,8 @@ fn config() -> LogConfig {
     }
 }
 
-fn partition() -> TopicPartition {
-    TopicPartition::new("topic", 0)
-}
-
-type Failed = String;
-
 fn open(disk: &SimDisk) -> Result<(LogDir, Log), Failed> {
-    let disk = Arc::new(disk.clone());
-    let dir = LogDir::open(disk, Descriptors::new(2, 500), Path::new("/data")).map_err(|error| error.to_string())?;
-    dir.begin().map_err(|error| error.to_string())?;
-    let load = LoadLog {
-        topic_partition: partition(),
-        topic_id: Some(uuid::Uuid::from_u128(7)),
-        config: Arc::new(config()),
-        now: NOW,
-        producer_id_expiration_ms: 86_400_000,
-    };
-    let (log, _) = dir.load_one(load).map_err(|error| error.to_string())?;
-    Ok((dir, log))
-}
-
-fn checkpoint(dir: &LogDir, which: OffsetCheckpoint, offset: Offset) -> Result<(), Failed> {
-    dir.write_checkpoint(which, &BTreeMap::from([(partition(), offset)])).map_err(|error| error.to_string())
+    open_in_log_dir(disk, config(), NOW)
 }
 
 /// Run until the first failure or the end.
@@ -212,30 +188,23 @@ fn crash_everywhere(seed: u64, crash_of: impl Fn(u64) -> Crash) {
 
 #[test]
 fn after_a_process_died_everything_written_is_there() {
-    for seed in seeds() {
+    for seed in seeds(0..8) {
         crash_everywhere(seed, |_| Crash::Process);
     }
 }
 
 #[test]
 fn after_a_power_cut_everything_synced_is_there() {
-    for seed in seeds() {
+    for seed in seeds(0..8) {
         crash_everywhere(seed, |stop_at| Crash::Power(seed << 32 | stop_at));
     }
-}
-
-/// `MILENA_CRASH_SEEDS=100..200` tries others.
-fn seeds() -> std::ops::Range<u64> {
-    let Ok(text) = std::env::var("MILENA_CRASH_SEEDS") else { return 0..8 };
-    let (first, end) = text.split_once("..").unwrap();
-    first.parse().unwrap()..end.parse().unwrap()
 }
 
 /// A follower that is cut back while the machine stops: it holds what it held before the cut, or what the cut left, or a beginning of it that the next cut
 /// finds; never anything else, and never a record behind the cut once the cut was answered.
 #[test]
 fn a_cut_that_is_interrupted_leaves_a_log_that_can_be_cut_again() {
-    for (seed, power) in seeds().flat_map(|seed| [(seed, false), (seed, true)]) {
+    for (seed, power) in seeds(0..8).flat_map(|seed| [(seed, false), (seed, true)]) {
         let script = |disk: &SimDisk| -> Result<Vec<(Offset, String)>, (bool, Failed)> {
             let mut random = SmallRng::seed_from_u64(seed);
             let fail = |is_cut: bool| move |error: String| (is_cut, error);

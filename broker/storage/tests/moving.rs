@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::types::{Offset, TopicPartition};
+use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
 use milena_storage::log_dir::{LoadLog, OffsetCheckpoint, PartitionDirKind, finish_moves};
 use milena_storage::{
@@ -17,15 +17,12 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
+use crate::support::crashing::{Failed, failed, load_log, partition, seeds};
 use crate::support::*;
 
 const PRODUCER: i64 = 5;
 /// Much less than a segment: a move needs more than one round.
 const LAST_PIECE_BYTES: u64 = 200;
-
-fn partition() -> TopicPartition {
-    TopicPartition::new("topic", 0)
-}
 
 fn load() -> LoadLog {
     let config = LogConfig {
@@ -36,13 +33,7 @@ fn load() -> LoadLog {
         cleanup_policy: CleanupPolicy { delete: true, compact: false },
         ..LogConfig::default()
     };
-    LoadLog {
-        topic_partition: partition(),
-        topic_id: Some(Uuid::from_u128(7)),
-        config: Arc::new(config),
-        now: NOW,
-        producer_id_expiration_ms: 86_400_000,
-    }
+    load_log(config, NOW)
 }
 
 /// A broker with two log dirs and one partition, and what the outside knows of it.
@@ -67,12 +58,6 @@ struct Model {
     log_start_max: Offset,
     next_sequence: i32,
     moves: usize,
-}
-
-type Failed = String;
-
-fn failed(error: impl ToString) -> Failed {
-    error.to_string()
 }
 
 impl Broker {
@@ -224,18 +209,11 @@ fn check_after(disk: &SimDisk, model: &Model, crash: Crash, context: &str) -> Br
     broker
 }
 
-/// `MILENA_CRASH_SEEDS=100..200` tries others.
-fn seeds() -> std::ops::Range<u64> {
-    let Ok(text) = std::env::var("MILENA_CRASH_SEEDS") else { return 0..3 };
-    let (first, end) = text.split_once("..").unwrap();
-    first.parse().unwrap()..end.parse().unwrap()
-}
-
 const STEPS: usize = 90;
 
 fn crash_everywhere(crash_of: impl Fn(u64) -> Crash) {
     let mut moves = 0;
-    for seed in seeds() {
+    for seed in seeds(0..3) {
         let run = |disk: &SimDisk, model: &mut Model| {
             Broker::start(disk)?.run(&mut SmallRng::seed_from_u64(seed), model, STEPS)
         };
@@ -271,7 +249,7 @@ fn crash_everywhere(crash_of: impl Fn(u64) -> Crash) {
             broker.check(&model, &context);
         }
     }
-    assert!(moves > seeds().count(), "the scenarios move too little");
+    assert!(moves > seeds(0..3).count(), "the scenarios move too little");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! This file sends and receives frames. `requests` has common requests, and a test file may add its own.
 
-mod requests;
+pub(crate) mod requests;
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs};

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
     DeleteTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, FetchRequest, FetchResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ProduceRequest, ProduceResponse,
 };
+use milena_metadata::image::ConfigResourceType;
 use milena_protocol::BatchHeader;
 use milena_protocol::records::BatchBuilder;
 
@@ -82,9 +83,7 @@ impl Client {
     }
 
     pub(crate) fn append_to(&mut self, topic: &str, partition: i32, value: &[u8]) -> i64 {
-        let mut builder = BatchBuilder::new();
-        builder.append(1_000, None, Some(value), []);
-        self.append_batch_to(topic, partition, builder.build().unwrap().freeze())
+        self.append_batch_to(topic, partition, one_record(value))
     }
 
     /// Appends a batch and returns its offset.
@@ -93,10 +92,7 @@ impl Client {
     }
 
     fn append_batch_to(&mut self, topic: &str, partition: i32, records: Bytes) -> i64 {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
-        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
-        self.send(ApiKey::Produce, 9, &request);
+        self.send(ApiKey::Produce, 9, &produce_to(topic, partition, -1, records));
         let response: ProduceResponse = self.receive(ApiKey::Produce, 9);
         let row = &response.responses[0].partition_responses[0];
         assert_eq!(row.error_code, 0);
@@ -125,14 +121,43 @@ impl Client {
 
     /// Sets a config of broker 1 and returns the error code.
     pub(crate) fn set_broker_config(&mut self, key: &str, value: &str) -> i16 {
-        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_resource_name(text("1"))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        self.alter_broker_config("1", key, Some(value))
+    }
+
+    /// Sets or removes a config of a node, or of all if the name is empty. Returns the error code.
+    pub(crate) fn alter_broker_config(&mut self, node: &str, key: &str, value: Option<&str>) -> i16 {
+        let request = config_change(ConfigResourceType::Broker, node, key, value);
         self.send(ApiKey::IncrementalAlterConfigs, 1, &request);
         let response: IncrementalAlterConfigsResponse = self.receive(ApiKey::IncrementalAlterConfigs, 1);
         response.responses[0].error_code
     }
+}
+
+/// A batch of one record without a key.
+pub(crate) fn one_record(value: &[u8]) -> Bytes {
+    let mut builder = BatchBuilder::new();
+    builder.append(1_000, None, Some(value), []);
+    builder.build().unwrap().freeze()
+}
+
+/// A request for one partition, with a timeout of one minute.
+pub(crate) fn produce_to(topic: &str, partition: i32, acks: i16, records: Bytes) -> ProduceRequest {
+    let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
+    let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
+    ProduceRequest::default().with_acks(acks).with_timeout_ms(60_000).with_topic_data(vec![topic])
+}
+
+/// A request that sets one config, or removes it if there is no value.
+pub(crate) fn config_change(
+    kind: ConfigResourceType,
+    name: &str,
+    key: &str,
+    value: Option<&str>,
+) -> IncrementalAlterConfigsRequest {
+    let config = AlterableConfig::default().with_name(text(key)).with_config_operation(i8::from(value.is_none()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind as i8)
+        .with_resource_name(text(name))
+        .with_configs(vec![config.with_value(value.map(text))]);
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }

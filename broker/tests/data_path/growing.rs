@@ -5,17 +5,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, DescribeTransactionsRequest, DescribeTransactionsResponse, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse,
+    ProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::records::BatchBuilder;
 use milena_test_nodes::{Nodes, Voters, until};
 
 use super::earlier::{read, try_committed, unpack};
-use crate::client::{Client, topic_name};
+use crate::client::Client;
+use crate::client::requests::produce_to;
 use crate::support;
 
 /// `cluster.id` of the archives.
@@ -76,11 +76,7 @@ fn write(addresses: &[String], stop: &AtomicBool) -> Vec<(i64, String)> {
         let value = format!("during the restarts {}", written.len());
         let mut batch = BatchBuilder::new();
         batch.append(1_700_000_000_000, Some(b"key"), Some(value.as_bytes()), []);
-        let records = Some(batch.build().unwrap().freeze());
-        let partition = PartitionProduceData::default().with_records(records);
-        let topic =
-            TopicProduceData::default().with_name(topic_name("codec-none")).with_partition_data(vec![partition]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5_000).with_topic_data(vec![topic]);
+        let request = produce_to("codec-none", 0, -1, batch.build().unwrap().freeze()).with_timeout_ms(5_000);
         let offset = ask_at(addresses, "a record is acknowledged", |client| {
             client.try_to_send(ApiKey::Produce, 9, &request).ok()?;
             let response: ProduceResponse = client.try_to_receive(ApiKey::Produce, 9).ok()?;

@@ -5,12 +5,11 @@ use std::process::Command;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceRequest, ProduceResponse};
-use milena_protocol::records::BatchBuilder;
+use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceResponse};
 use milena_test_nodes::Process;
 use tempfile::TempDir;
 
+use crate::client::requests::{one_record, produce_to};
 use crate::client::{Client, topic_name};
 use crate::support::milena;
 
@@ -92,10 +91,7 @@ impl Client {
     }
 
     pub(crate) fn send_produce(&mut self, topic: &str, partition: i32, records: Bytes) {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
-        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
-        self.send(ApiKey::Produce, 9, &request);
+        self.send(ApiKey::Produce, 9, &produce_to(topic, partition, -1, records));
     }
 
     /// Asks for the first partition, and waits for a byte.
@@ -114,9 +110,7 @@ impl Client {
 }
 
 pub(crate) fn batch(value_bytes: usize) -> Bytes {
-    let mut builder = BatchBuilder::new();
-    builder.append(1_000, None, Some(&vec![b'x'; value_bytes]), []);
-    builder.build().unwrap().freeze()
+    one_record(&vec![b'x'; value_bytes])
 }
 
 pub(crate) fn copy_dir(from: &Path, to: &Path) {

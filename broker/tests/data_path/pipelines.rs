@@ -1,16 +1,14 @@
 //! Requests that arrive together. Their answers may leave together, too.
 
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 
 use super::*;
+use crate::client::requests::produce_to;
 use crate::client::{encoded, frame, topic_name};
 
 fn produce(partition: i32, acks: i16) -> Vec<u8> {
-    let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch(10)));
-    let topic = TopicProduceData::default().with_name(topic_name("t")).with_partition_data(vec![data]);
-    let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(60_000).with_topic_data(vec![topic]);
+    let request = produce_to("t", partition, acks, batch(10));
     frame(ApiKey::Produce as i16, 9, &encoded(&request, 9))
 }
 

@@ -1,38 +1,16 @@
 //! Few bytes that mean many: compressed zeros, messages inside messages.
 
-use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use milena_protocol::compression::{Codec, Level, compress};
 use milena_protocol::legacy::{Magic, MessageSetBuilder};
-use milena_protocol::record_batch::{BatchHeader, recompute_crc};
-use milena_protocol::records::BatchBuilder;
 
-use crate::client::{encoded, topic_name};
-use crate::harness::{MIB, TOPIC, Target, memory_of};
+use crate::client::encoded;
+use crate::client::requests::produce_to;
+use crate::harness::{MIB, TOPIC, Target, batch_around, memory_of};
 
 const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_RECORD: i16 = 87;
-
-/// A batch whose records are what `compressed` holds, with a true checksum.
-fn batch_around(codec: Codec, compressed: &[u8], records_count: i32) -> Bytes {
-    let mut builder = BatchBuilder::new();
-    builder.append(1_700_000_000_000, None, Some(b"x"), []);
-    let mut batch = builder.build().unwrap();
-    let header = BatchHeader::parse(&batch).unwrap();
-    batch.truncate(61);
-    batch.extend_from_slice(compressed);
-    let header = BatchHeader {
-        batch_length: batch.len() as i32 - 12,
-        attributes: header.attributes.with_codec(codec),
-        last_offset_delta: records_count.wrapping_sub(1),
-        records_count,
-        ..header
-    };
-    header.write(&mut batch);
-    recompute_crc(&mut batch);
-    batch.freeze()
-}
 
 fn zeros(codec: Codec, bytes: usize) -> Vec<u8> {
     compress(codec, Level::DEFAULT, &vec![0; bytes]).unwrap()
@@ -104,8 +82,6 @@ fn a_batch_that_says_it_has_two_billion_records_is_refused() {
 /// Wrappers inside wrappers, as clients of before 0.11 could have made them; Kafka reads one level.
 #[test]
 fn a_message_set_nested_deeply_is_refused() {
-    use kafka_protocol::messages::ProduceRequest;
-    use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
     let target = Target::start();
     for magic in [Magic::V0, Magic::V1] {
         let mut set = {
@@ -120,9 +96,7 @@ fn a_message_set_nested_deeply_is_refused() {
         }
         // The value of the only message inside is a set; what matters is the wrapper's codec bit inside a wrapper.
         let nested = nest(magic, &set);
-        let data = PartitionProduceData::default().with_records(Some(nested.into()));
-        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
+        let request = produce_to(TOPIC, 0, 1, nested.into());
         // Version 2 is version 3 without the transactional id.
         let body = encoded(&request, 3).slice(2..);
         let (answer, memory) = memory_of(|| target.ask_with(ApiKey::Produce as i16, 2, &body));

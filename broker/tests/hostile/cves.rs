@@ -3,7 +3,6 @@
 
 use std::net::Shutdown;
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
@@ -17,7 +16,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::schema::{self, sample};
 
 use crate::client::{frame, topic_name};
-use crate::harness::{MIB, TOPIC, Target, memory_of, uvarint};
+use crate::harness::{MIB, TOPIC, Target, batch_around, memory_of, uvarint};
 
 /// Whoever says in a Fetch that he is a replica could make the leader believe what he has replicated, and lose data. He
 /// is told what a stranger is told, and the high watermark stays.
@@ -82,27 +81,13 @@ fn cve_2023_34455_a_snappy_chunk_allocates_what_is_there() {
         // And a raw block whose varint declares as much.
         let raw = [&uvarint(declared as u32)[..], &[0; 16]].concat();
         for compressed in [chunk, raw] {
-            let batch = batch_of(Codec::Snappy, &compressed);
+            let batch = batch_around(Codec::Snappy, &compressed, 1);
             let (error, memory) = memory_of(|| target.produce(batch));
             assert_ne!(error.expect("an answer"), 0);
             assert!(memory < 8 * MIB, "{memory} bytes for a chunk of {declared}");
         }
     }
     target.assert_serves();
-}
-
-fn batch_of(codec: Codec, compressed: &[u8]) -> Bytes {
-    use milena_protocol::record_batch::{BatchHeader, recompute_crc};
-    let mut builder = BatchBuilder::new();
-    builder.append(1_700_000_000_000, None, Some(b"x"), []);
-    let mut batch = builder.build().unwrap();
-    let header = BatchHeader::parse(&batch).unwrap();
-    batch.truncate(61);
-    batch.extend_from_slice(compressed);
-    let attributes = header.attributes.with_codec(codec);
-    BatchHeader { batch_length: batch.len() as i32 - 12, attributes, ..header }.write(&mut batch);
-    recompute_crc(&mut batch);
-    batch.freeze()
 }
 
 /// Kafka decompressed the metrics of a PushTelemetry without a limit.

@@ -5,15 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_protocol::api;
+use milena_protocol::compression::Codec;
+use milena_protocol::record_batch::{BatchHeader, recompute_crc};
 use milena_protocol::records::BatchBuilder;
 use milena_storage::OsDisk;
 use milena_test_nodes::Nodes;
 
-use crate::client::{Client, encoded, frame, topic_name};
+use crate::client::requests::produce_to;
+use crate::client::{Client, encoded, frame};
 use crate::support::{self, InProcess};
 
 pub(crate) const TOPIC: &str = "well-behaved";
@@ -92,10 +94,7 @@ impl Target {
 
     /// Writes records to the topic with acks=1; the partition's error code.
     pub(crate) fn produce(&self, records: Bytes) -> Option<i16> {
-        let data = PartitionProduceData::default().with_records(Some(records));
-        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
-        let mut answer = self.ask(ApiKey::Produce, 9, &request)?;
+        let mut answer = self.ask(ApiKey::Produce, 9, &produce_to(TOPIC, 0, 1, records))?;
         let answer = ProduceResponse::decode(&mut answer, 9).unwrap();
         Some(answer.responses[0].partition_responses[0].error_code)
     }
@@ -165,4 +164,24 @@ impl Random {
 #[expect(clippy::print_stderr, reason = "the seed of a failed test is what repeats it")]
 fn eprintln_seed(seed: u64) {
     eprintln!("MILENA_SEED={seed}");
+}
+
+/// A batch whose records are what `compressed` holds, with a true checksum.
+pub(crate) fn batch_around(codec: Codec, compressed: &[u8], records_count: i32) -> Bytes {
+    let mut builder = BatchBuilder::new();
+    builder.append(1_700_000_000_000, None, Some(b"x"), []);
+    let mut batch = builder.build().unwrap();
+    let header = BatchHeader::parse(&batch).unwrap();
+    batch.truncate(61);
+    batch.extend_from_slice(compressed);
+    let header = BatchHeader {
+        batch_length: batch.len() as i32 - 12,
+        attributes: header.attributes.with_codec(codec),
+        last_offset_delta: records_count.wrapping_sub(1),
+        records_count,
+        ..header
+    };
+    header.write(&mut batch);
+    recompute_crc(&mut batch);
+    batch.freeze()
 }

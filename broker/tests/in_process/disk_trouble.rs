@@ -9,17 +9,15 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, DeleteRecordsRequest, DeleteRecordsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, FetchRequest,
-    FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
-    ProduceResponse,
+    FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceResponse,
 };
 use milena_metadata::UNASSIGNED_DIRECTORY;
-use milena_protocol::records::BatchBuilder;
 use milena_storage::SimDisk;
 use milena_storage::disk::{Crash, DirEntry, Disk, DiskFile, DiskLock, Fault, Metadata, Open, Space};
 
+use crate::client::requests::{one_record, produce_to};
 use crate::client::{Client, topic_name};
 use crate::support::{InProcess, lone_config, until_equal};
 
@@ -121,12 +119,6 @@ impl InProcess {
     }
 }
 
-fn batch(value: &[u8]) -> Bytes {
-    let mut builder = BatchBuilder::new();
-    builder.append(1_000, None, Some(value), []);
-    builder.build().unwrap().freeze()
-}
-
 impl Client {
     /// Error code and base offset.
     fn produce(&mut self, topic: &str, partition: i32, value: &[u8]) -> (i16, i64) {
@@ -141,10 +133,7 @@ impl Client {
     }
 
     fn send_produce(&mut self, version: i16, topic: &str, partition: i32, value: &[u8]) {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch(value)));
-        let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
-        self.send(ApiKey::Produce, version, &request);
+        self.send(ApiKey::Produce, version, &produce_to(topic, partition, -1, one_record(value)));
     }
 
     /// Error code, and how many bytes came.

@@ -1,10 +1,8 @@
 //! Partitions move between the log dirs of a broker, on a simulated disk: what clients are told, and what restarts, deletions and failing disks do to a move.
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use milena_storage::SimDisk;
 use milena_storage::disk::Fault;
@@ -55,18 +53,8 @@ impl Client {
 
     /// Lets moves copy so many bytes a second: with 1 none ends. `None` is no limit.
     fn limit_moves(&mut self, rate: Option<i64>) {
-        let config = AlterableConfig::default()
-            .with_name(text("replica.alter.log.dirs.io.max.bytes.per.second"))
-            .with_config_operation(i8::from(rate.is_none()))
-            .with_value(rate.map(|rate| text(&rate.to_string())));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_resource_name(text("1"))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.send(ApiKey::IncrementalAlterConfigs, 1, &request);
-        let response: IncrementalAlterConfigsResponse = self.receive(ApiKey::IncrementalAlterConfigs, 1);
-        assert_eq!(response.responses[0].error_code, 0);
+        let rate = rate.map(|rate| rate.to_string());
+        assert_eq!(self.alter_broker_config("1", "replica.alter.log.dirs.io.max.bytes.per.second", rate.as_deref()), 0);
     }
 
     /// Base offsets of the batches from 0 on.

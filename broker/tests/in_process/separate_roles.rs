@@ -6,11 +6,10 @@ use std::net::ToSocketAddrs;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
-    DescribeQuorumRequest, DescribeQuorumResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    MetadataRequest, UpdateFeaturesRequest, UpdateFeaturesResponse, update_features_request::FeatureUpdateKey,
+    DescribeQuorumRequest, DescribeQuorumResponse, MetadataRequest, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    update_features_request::FeatureUpdateKey,
 };
 use kafka_protocol::protocol::StrBytes;
 use milena::Broker;
@@ -130,15 +129,8 @@ async fn the_controllers_listener_answers_kafkas_clients() {
 
 /// Sets a config of a node, or of all if the name is empty. Returns the error.
 fn set_config(address: impl ToSocketAddrs, node: &str, key: &str, value: &str) -> Option<ResponseError> {
-    let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-    let resource = AlterConfigsResource::default().with_resource_type(4).with_resource_name(text(node));
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
     block_in_place(|| {
-        let mut client = Client::connect(address);
-        client.send(ApiKey::IncrementalAlterConfigs, 1, &request);
-        let response: IncrementalAlterConfigsResponse = client.receive(ApiKey::IncrementalAlterConfigs, 1);
-        ResponseError::try_from_code(response.responses[0].error_code)
+        ResponseError::try_from_code(Client::connect(address).alter_broker_config(node, key, Some(value)))
     })
 }
 

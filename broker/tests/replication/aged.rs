@@ -2,7 +2,6 @@
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
@@ -66,20 +65,6 @@ impl Cluster {
                 (text.split_whitespace().last()?.parse::<i64>().ok()? >= offset).then_some(())
             });
         }
-    }
-
-    pub(super) fn create_partitions(&self, name: &str, count: i32, replicas: &[i32]) {
-        let brokers: Vec<_> = replicas.iter().map(|id| BrokerId(*id)).collect();
-        let place =
-            |index| CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers.clone());
-        let topic =
-            CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(-1).with_replication_factor(-1);
-        let topic = topic.with_assignments((0..count).map(place).collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        until("all brokers take part", || {
-            let created: CreateTopicsResponse = self.ask_any(ApiKey::CreateTopics, 7, &request)?;
-            (created.topics[0].error_code == 0).then_some(())
-        });
     }
 }
 

@@ -4,7 +4,6 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, ListOffsetsRequest, ListOffsetsResponse};
 
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
@@ -143,17 +142,7 @@ fn metadata_of_version_0_leaves_out_a_replica_that_is_down() {
 fn every_marker_of_a_request_is_appended_while_the_first_waits_for_a_follower() {
     const PARTITIONS: i32 = 150;
     let cluster = Cluster::start_with("broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n");
-    let on_two = |index| {
-        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(vec![1.into(), 2.into()])
-    };
-    let topic =
-        CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
-    let topic = topic.with_assignments((0..PARTITIONS).map(on_two).collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-    until("both brokers take part", || {
-        let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
-        (created.topics[0].error_code == 0).then_some(())
-    });
+    cluster.until_created(Some(1), placed_topic(TOPIC, PARTITIONS, &[1, 2]));
     cluster.until_in_sync(&[1, 2]);
     cluster.signal_all("STOP", &[2]);
 

@@ -1,7 +1,5 @@
 //! A follower copies the partitions of one leader with several fetchers.
 
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
-
 use super::*;
 
 const PARTITIONS: i32 = 32;
@@ -9,21 +7,7 @@ const PARTITIONS: i32 = 32;
 #[test]
 fn the_number_of_fetchers_changes_while_records_are_acknowledged() {
     let cluster = Cluster::start_with("num.replica.fetchers=4\nmin.insync.replicas=2\n");
-    let assignment = |index| {
-        CreatableReplicaAssignment::default()
-            .with_partition_index(index)
-            .with_broker_ids(vec![BrokerId(1), BrokerId(2)])
-    };
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(TOPIC))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
-        .with_assignments((0..PARTITIONS).map(assignment).collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-    until("both brokers take part", || {
-        let created: CreateTopicsResponse = cluster.ask(1, ApiKey::CreateTopics, 7, &request)?;
-        (created.topics[0].error_code == 0).then_some(())
-    });
+    cluster.until_created(Some(1), placed_topic(TOPIC, PARTITIONS, &[1, 2]));
 
     // As in Kafka, a change at most doubles or halves the number.
     for (value, fetchers) in [(None, 4), (Some("2"), 2), (Some("1"), 1), (Some("2"), 2), (None, 4)] {

@@ -2,8 +2,6 @@
 
 mod disk;
 
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
-
 use super::*;
 use crate::support::InProcess;
 use disk::{Calls, HangingDisk};
@@ -35,20 +33,7 @@ impl Hanging {
     }
 
     fn create(&self, name: &str, partitions: i32, replicas: &[i32]) {
-        let assignment = |index| {
-            let replicas = replicas.iter().map(|id| BrokerId(*id)).collect();
-            CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(replicas)
-        };
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments((0..partitions).map(assignment).collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        until("the topic is created", || {
-            let created: CreateTopicsResponse = self.cluster.ask(2, ApiKey::CreateTopics, 7, &request)?;
-            (created.topics[0].error_code == 0).then_some(())
-        });
+        self.cluster.until_created(Some(2), placed_topic(name, partitions, replicas));
     }
 
     /// The log dir of node 1 that holds a partition.

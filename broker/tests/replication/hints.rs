@@ -8,14 +8,8 @@ fn produce_names_the_leader_at_its_dynamic_address() {
     // Only a configuration that names ZooKeeper may change the key. Beside `process.roles`, nothing connects there.
     let cluster = Cluster::start_with("zookeeper.connect=127.0.0.1:1\n");
     cluster.create_topic(&[1, 2]);
-    let config = AlterableConfig::default()
-        .with_name("advertised.listeners".into())
-        .with_value(Some("PLAINTEXT://published.example:1234".into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(ConfigResourceType::Broker as i8)
-        .with_resource_name("1".into())
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let address = Some("PLAINTEXT://published.example:1234");
+    let request = config_change(ConfigResourceType::Broker, "1", "advertised.listeners", address);
     until("the address is changed", || {
         let answer: IncrementalAlterConfigsResponse = cluster.ask(1, ApiKey::IncrementalAlterConfigs, 1, &request)?;
         (answer.responses[0].error_code == 0).then_some(())

@@ -24,19 +24,18 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, BrokerId, CreateTopicsRequest,
     CreateTopicsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, ProduceResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
-    describe_quorum_request,
+    FetchRequest, FetchResponse, IncrementalAlterConfigsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
+    ProduceResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, describe_quorum_request,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_metadata::image::ConfigResourceType;
@@ -45,6 +44,7 @@ use milena_protocol::records::{BatchBuilder, records};
 use milena_test_nodes::{Nodes, Voters, until};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
+use crate::client::requests::{config_change, produce_to};
 use crate::client::{self, Client, topic_name};
 use crate::support;
 
@@ -133,20 +133,24 @@ impl Cluster {
     }
 
     fn create_topic(&self, replicas: &[i32]) {
-        let assignment = kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment::default()
-            .with_broker_ids(replicas.iter().map(|id| BrokerId(*id)).collect());
         let config = CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str("min.insync.replicas"))
             .with_value(Some(StrBytes::from_static_str("2")));
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(TOPIC))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments(vec![assignment])
-            .with_configs(vec![config]);
+        self.until_created(None, placed_topic(TOPIC, 1, replicas).with_configs(vec![config]));
+    }
+
+    fn create_partitions(&self, name: &str, count: i32, replicas: &[i32]) {
+        self.until_created(None, placed_topic(name, count, replicas));
+    }
+
+    /// Asks one node, or any, until it creates the topic. It refuses while a replica's broker is not registered.
+    fn until_created(&self, asked: Option<i32>, topic: CreatableTopic) {
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        until("all brokers take part", || {
-            let created: CreateTopicsResponse = self.ask_any(ApiKey::CreateTopics, 7, &request)?;
+        until("the topic is created", || {
+            let created: CreateTopicsResponse = match asked {
+                Some(id) => self.ask(id, ApiKey::CreateTopics, 7, &request)?,
+                None => self.ask_any(ApiKey::CreateTopics, 7, &request)?,
+            };
             (created.topics[0].error_code == 0).then_some(())
         });
     }
@@ -166,15 +170,7 @@ impl Cluster {
     /// Sets or removes a config of the topic, or of all brokers.
     fn alter_config(&self, resource: ConfigResourceType, key: &'static str, value: Option<&'static str>) {
         let name = if resource == ConfigResourceType::Topic { TOPIC } else { "" };
-        let config = AlterableConfig::default()
-            .with_name(StrBytes::from_static_str(key))
-            .with_config_operation(i8::from(value.is_none()))
-            .with_value(value.map(StrBytes::from_static_str));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(resource as i8)
-            .with_resource_name(StrBytes::from_static_str(name))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let request = config_change(resource, name, key, value);
         until("the config is altered", || {
             let answer: IncrementalAlterConfigsResponse = self.ask_any(ApiKey::IncrementalAlterConfigs, 1, &request)?;
             (answer.responses[0].error_code == 0).then_some(())
@@ -240,12 +236,20 @@ impl Cluster {
     }
 }
 
+/// A topic whose partitions all have these replicas.
+fn placed_topic(name: &str, partitions: i32, replicas: &[i32]) -> CreatableTopic {
+    let assignment = |index| {
+        let replicas = replicas.iter().map(|id| BrokerId(*id)).collect();
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(replicas)
+    };
+    let topic =
+        CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(-1).with_replication_factor(-1);
+    topic.with_assignments((0..partitions).map(assignment).collect())
+}
+
 fn produce_request(mut batch: BatchBuilder, acks: i16, value: &str) -> ProduceRequest {
     batch.append(1_700_000_000_000, None, Some(value.as_bytes()), []);
-    let records = Some(batch.build().unwrap().freeze());
-    let partition = PartitionProduceData::default().with_index(0).with_records(records);
-    let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(vec![partition]);
-    ProduceRequest::default().with_acks(acks).with_timeout_ms(5_000).with_topic_data(vec![topic])
+    produce_to(TOPIC, 0, acks, batch.build().unwrap().freeze()).with_timeout_ms(5_000)
 }
 
 fn about_the_topic() -> MetadataRequest {

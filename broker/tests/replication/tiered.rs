@@ -215,16 +215,7 @@ fn all_remote_partitions_of_a_fetch_make_progress_within_its_limit() {
     const PARTITIONS: i32 = 8;
     const VALUE_BYTES: usize = 1_000;
     let cluster = Cluster::with_store("");
-    let place = kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment::default();
-    let places =
-        (0..PARTITIONS).map(|index| place.clone().with_partition_index(index).with_broker_ids(vec![BrokerId(1)]));
-    let topic =
-        CreatableTopic::default().with_name(topic_name(TOPIC)).with_num_partitions(-1).with_replication_factor(-1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic.with_assignments(places.collect())]);
-    until("the topic is created", || {
-        let created: CreateTopicsResponse = cluster.ask_any(ApiKey::CreateTopics, 7, &request)?;
-        (created.topics[0].error_code == 0).then_some(())
-    });
+    cluster.create_partitions(TOPIC, PARTITIONS, &[1]);
     cluster.alter_config(ConfigResourceType::Topic, "remote.storage.enable", Some("true"));
     for index in 0..PARTITIONS {
         let mut request = produce_request(BatchBuilder::new(), 1, &"x".repeat(VALUE_BYTES));

@@ -1,9 +1,6 @@
 //! The real Apache Kafka, from its jars.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
 
 use super::{Cluster, Config, Program, Release, SOURCES, TIER_DIR, Tools, node::Node};
 use crate::Outcome;
@@ -25,7 +22,6 @@ pub(crate) fn write_log4j_file(node: &Node) -> Outcome {
 /// An Apache Kafka broker.
 pub(crate) struct ApacheKafka {
     node: Node,
-    scratch: PathBuf,
     program: Program,
     formatted: bool,
 }
@@ -39,7 +35,7 @@ impl ApacheKafka {
         if config.iter().any(|(key, _)| *key == TIER_DIR) {
             class_path = format!("{class_path}:{}", tools.dir.join(LOCAL_TIERED_STORAGE).display());
         }
-        Ok(Self { scratch: node.scratch_dir(), node, program: Program::Kafka(class_path), formatted: false })
+        Ok(Self { node, program: Program::Kafka(class_path), formatted: false })
     }
 }
 
@@ -65,10 +61,6 @@ impl Cluster for ApacheKafka {
 
     fn node_mut(&mut self) -> &mut Node {
         &mut self.node
-    }
-
-    fn scratch_dir(&self) -> &Path {
-        &self.scratch
     }
 
     fn program(&self) -> Program {

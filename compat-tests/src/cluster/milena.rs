@@ -1,21 +1,17 @@
 //! Milena: the binary of this workspace as a process.
 
-use std::path::{Path, PathBuf};
-
 use super::{CLUSTER_ID, Cluster, Config, Program, Tools, node::Node};
 use crate::Outcome;
 
 /// A Milena broker.
 pub(crate) struct Milena {
     node: Node,
-    scratch: PathBuf,
     program: Program,
 }
 
 impl Milena {
     pub(crate) fn create(tools: &Tools, config: Config) -> Outcome<Self> {
-        let node = Node::create(config)?;
-        Ok(Self { scratch: node.scratch_dir(), node, program: Program::milena(tools) })
+        Ok(Self { node: Node::create(config)?, program: Program::milena(tools) })
     }
 }
 
@@ -31,10 +27,6 @@ impl Cluster for Milena {
 
     fn node_mut(&mut self) -> &mut Node {
         &mut self.node
-    }
-
-    fn scratch_dir(&self) -> &Path {
-        &self.scratch
     }
 
     fn program(&self) -> Program {

@@ -106,8 +106,6 @@ pub(crate) trait Cluster: Send {
     fn node(&self) -> &Node;
     /// The same, to be stopped.
     fn node_mut(&mut self) -> &mut Node;
-    /// A directory for whatever a scenario wants to write.
-    fn scratch_dir(&self) -> &Path;
     /// The program that runs as its nodes.
     fn program(&self) -> Program;
 
@@ -149,6 +147,11 @@ pub(crate) trait Cluster: Send {
     /// The log directory (the one of `log.dirs`).
     fn data_dir(&self) -> PathBuf {
         self.node().data_dir()
+    }
+
+    /// A directory for whatever a scenario wants to write.
+    fn scratch_dir(&self) -> &Path {
+        self.node().scratch_dir()
     }
 
     /// What the process has printed so far, over all its starts.

@@ -58,6 +58,7 @@ pub(crate) const USUAL_SETTINGS: &str = "process.roles=broker,controller\n\
 /// One broker's directory, addresses and process.
 pub(crate) struct Node {
     dir: TempDir,
+    scratch: PathBuf,
     /// `host:port` for clients.
     address: String,
     /// `host:port` for controllers.
@@ -95,9 +96,9 @@ impl Node {
     /// As `create`, on these addresses and with nothing but these settings beside them.
     pub(crate) fn create_at(address: String, controller: String, settings: &str) -> Outcome<Self> {
         let dir = tempfile::Builder::new().prefix("milena-compat-").tempdir()?;
-        let data = dir.path().join("data");
+        let (data, scratch) = (dir.path().join("data"), dir.path().join("scratch"));
         fs::create_dir(&data)?;
-        fs::create_dir(dir.path().join("scratch"))?;
+        fs::create_dir(&scratch)?;
         let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
         let text = format!(
             "listeners={listeners}\nadvertised.listeners={listeners}\nlog.dirs={}\n{}",
@@ -105,7 +106,7 @@ impl Node {
             settings.replace("(dir)", &dir.path().to_string_lossy()).replace("(stores)", super::STORES)
         );
         fs::write(dir.path().join("server.properties"), text)?;
-        Ok(Self { dir, address, controller, listeners: BTreeMap::new(), child: None })
+        Ok(Self { dir, scratch, address, controller, listeners: BTreeMap::new(), child: None })
     }
 
     /// Adds lines to `server.properties`; the last line about a key counts.
@@ -134,8 +135,8 @@ impl Node {
         self.dir.path().join("data")
     }
 
-    pub(crate) fn scratch_dir(&self) -> PathBuf {
-        self.dir.path().join("scratch")
+    pub(crate) fn scratch_dir(&self) -> &Path {
+        &self.scratch
     }
 
     pub(crate) fn path(&self) -> &Path {

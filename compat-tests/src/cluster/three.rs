@@ -1,7 +1,6 @@
 //! Three nodes of Milena that form one cluster, each of them broker and controller.
 
 use std::{
-    path::{Path, PathBuf},
     sync::atomic::{AtomicUsize, Ordering},
     thread,
     time::{Duration, Instant},
@@ -47,7 +46,6 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub(crate) struct ThreeMilenas {
     nodes: Vec<Node>,
     placement: Placement,
-    scratch: PathBuf,
     program: Program,
     /// How many clients were told where to begin.
     clients: AtomicUsize,
@@ -68,8 +66,7 @@ impl ThreeMilenas {
                 node.add_settings(&format!("{TIER_DIR}={}\n", nodes[0].path().join("tier").display()))?;
             }
         }
-        let (scratch, program) = (nodes[0].scratch_dir(), Program::milena(tools));
-        let cluster = Self { nodes, placement, scratch, program, clients: AtomicUsize::new(0) };
+        let cluster = Self { nodes, placement, program: Program::milena(tools), clients: AtomicUsize::new(0) };
         cluster.format()?;
         Ok(cluster)
     }
@@ -141,10 +138,6 @@ impl Cluster for ThreeMilenas {
 
     fn node_mut(&mut self) -> &mut Node {
         &mut self.nodes[0]
-    }
-
-    fn scratch_dir(&self) -> &Path {
-        &self.scratch
     }
 
     fn program(&self) -> Program {

@@ -29,7 +29,7 @@ use crate::{
     cluster::{Program, Tools},
     crash_groups,
     logged_errors::LoggedErrors,
-    print_line,
+    print_line, print_result,
     testbed::{
         FREQUENT_SNAPSHOTS, PAST, changes,
         clients::Clients,
@@ -114,10 +114,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         let ended = round.env("TMPDIR", scratch.path()).status()?;
         progress.note(ended.success())?;
     }
-    let (passed, failed) = (progress.passed - passed_before, progress.failed - failed_before);
-    let verdict = if failed == 0 { "ok" } else { "FAILED" };
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    Ok(failed == 0)
+    Ok(print_result((progress.passed - passed_before) as usize, (progress.failed - failed_before) as usize))
 }
 
 /// Runs one round and says how it went.

@@ -89,15 +89,7 @@ const ROUNDS_TO_REST: u32 = 5;
 
 /// Runs all rounds; true if every promise was kept. Each round counts as a test.
 pub(crate) fn run(plan: &Plan, tools: &Tools) -> bool {
-    print_line(&format!("\nrunning {} tests\ncrash of groups and transactions: seed {}", plan.rounds, plan.seed));
-    let mut passed = 0;
-    let outcome = rounds(plan, tools, &mut passed);
-    if let Err(error) = &outcome {
-        print_line(&format!("test crash-groups round {} ... FAILED\n    seed {}: {error}", passed + 1, plan.seed));
-    }
-    let (verdict, failed) = if outcome.is_ok() { ("ok", 0) } else { ("FAILED", 1) };
-    print_line(&format!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored"));
-    outcome.is_ok()
+    plan.report("crash-groups", "crash of groups and transactions", |passed| rounds(plan, tools, passed))
 }
 
 fn rounds(plan: &Plan, tools: &Tools, passed: &mut u32) -> Outcome {

@@ -1,10 +1,6 @@
 //! Milena on log directories that a test chooses, for tests that need its process id or watch it die.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-    sync::Mutex,
-};
+use std::{path::PathBuf, process::Command, sync::Mutex};
 
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest,
@@ -32,7 +28,6 @@ const TOPIC_RESOURCE: i8 = 2;
 /// One broker under test.
 pub(crate) struct Broker {
     node: Node,
-    scratch: PathBuf,
     tools: Tools,
     log_dirs: Vec<PathBuf>,
     /// A program and its arguments that the next starts run under.
@@ -52,7 +47,7 @@ impl Broker {
         config.extend(settings.iter().map(|(key, value)| (keep(key), keep(value))));
         let node = Node::create(config.leak())?;
         let log_dirs = if log_dirs.is_empty() { vec![node.data_dir()] } else { log_dirs.to_vec() };
-        Ok(Self { scratch: node.scratch_dir(), node, tools: tools.clone(), log_dirs, start_under: Vec::new() })
+        Ok(Self { node, tools: tools.clone(), log_dirs, start_under: Vec::new() })
     }
 
     pub(crate) fn pid(&self) -> Outcome<u32> {
@@ -169,10 +164,6 @@ impl Cluster for Broker {
 
     fn node_mut(&mut self) -> &mut Node {
         &mut self.node
-    }
-
-    fn scratch_dir(&self) -> &Path {
-        &self.scratch
     }
 
     fn program(&self) -> Program {

@@ -20,7 +20,7 @@ use rustix::{
 };
 use tempfile::TempDir;
 
-use crate::Outcome;
+use crate::{Outcome, run_command};
 
 /// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`; Perl is part of every Debian, and this crate has no place
 /// for a call that the compiler cannot check.
@@ -45,7 +45,7 @@ impl LoopDisk {
         let mut disk = Self { dir, mounted: false };
         File::create(disk.image())?.set_len(mebibytes << 20)?;
         fs::create_dir(disk.mount_point())?;
-        run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(disk.image()))?;
+        run_command(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(disk.image()))?;
         disk.mount()?;
         Ok(disk)
     }
@@ -59,7 +59,7 @@ impl LoopDisk {
 
     /// Everything that is not on the disk is gone, and nothing works any more.
     pub(crate) fn cut_power(&self) -> Outcome {
-        run(Command::new("perl").args(["-e", SHUTDOWN]).arg(self.mount_point()))
+        run_command(Command::new("perl").args(["-e", SHUTDOWN]).arg(self.mount_point()))
     }
 
     /// The machine is on again. No process may have a file open there.
@@ -124,13 +124,13 @@ impl LoopDisk {
     }
 
     fn mount(&mut self) -> Outcome {
-        run(Command::new("mount").args(["-o", "loop,commit=60"]).arg(self.image()).arg(self.mount_point()))?;
+        run_command(Command::new("mount").args(["-o", "loop,commit=60"]).arg(self.image()).arg(self.mount_point()))?;
         self.mounted = true;
         Ok(())
     }
 
     fn unmount(&mut self) -> Outcome {
-        run(Command::new("umount").arg(self.mount_point()))?;
+        run_command(Command::new("umount").arg(self.mount_point()))?;
         self.mounted = false;
         Ok(())
     }
@@ -140,7 +140,7 @@ impl Drop for LoopDisk {
     fn drop(&mut self) {
         if self.mounted && self.unmount().is_err() {
             // Somebody still has a file open: the mount goes now, the loop device with that file.
-            let _ = run(Command::new("umount").arg("--lazy").arg(self.mount_point()));
+            let _ = run_command(Command::new("umount").arg("--lazy").arg(self.mount_point()));
         }
     }
 }
@@ -153,14 +153,6 @@ impl Drop for StandingStill {
         // Closes its standard input first.
         let _ = self.0.wait();
     }
-}
-
-fn run(command: &mut Command) -> Outcome {
-    let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
 }
 
 /// Whether this machine lets us mount a file and cut its power.

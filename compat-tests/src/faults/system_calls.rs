@@ -87,11 +87,15 @@ impl TwoDirs {
         (0..PARTITIONS).map(|partition| self.broker.active_log(TOPIC, partition)).collect()
     }
 
+    /// Makes `what` happen to the broker's calls on `paths`, until the result is dropped.
+    fn inject(&self, what: &str, paths: &[PathBuf]) -> Outcome<Injection> {
+        Injection::attach(self.broker.pid()?, what, paths, self.broker.scratch_dir())
+    }
+
     /// Under load, `what` happens to `paths` until the log dir is offline; the other one goes on. A restart heals it.
     fn loses_its_first_dir(&mut self, what: &str, paths: &[PathBuf]) -> Outcome {
         let bootstrap = self.broker.bootstrap();
-        let scratch = self.broker.scratch_dir().to_path_buf();
-        let injection = Injection::attach(self.broker.pid()?, what, paths, &scratch)?;
+        let injection = self.inject(what, paths)?;
         let running = self.load.start(&bootstrap)?;
         injection.until_failed(1)?;
         self.until_offline(0)?;
@@ -151,8 +155,7 @@ impl TwoDirs {
     fn survives(&mut self, what: &str, paths: &[PathBuf]) -> Outcome {
         let bootstrap = self.broker.bootstrap();
         {
-            let scratch = self.broker.scratch_dir().to_path_buf();
-            let injection = Injection::attach(self.broker.pid()?, what, paths, &scratch)?;
+            let injection = self.inject(what, paths)?;
             let running = self.load.start(&bootstrap)?;
             // Every producer ends: its partition takes nothing more.
             let ends = self.load.finish(running, Finish::Wait)?;
@@ -249,8 +252,7 @@ fn no_room_for_a_checkpoint(bench: &mut Bench<'_>) -> Outcome {
         two.broker.log_dirs().iter().map(|dir| dir.join("replication-offset-checkpoint.tmp")).collect();
     let running = two.load.start(&two.broker.bootstrap())?;
     {
-        let scratch = two.broker.scratch_dir().to_path_buf();
-        let injection = Injection::attach(two.broker.pid()?, "pwrite64,openat:error=ENOSPC", &temporary, &scratch)?;
+        let injection = two.inject("pwrite64,openat:error=ENOSPC", &temporary)?;
         // Both dirs' checkpoints are written one after the other, and then not for a while.
         injection.until_failed(2)?;
     }
@@ -279,10 +281,9 @@ fn wrong_read(bench: &mut Bench<'_>, what: &[&str]) -> Outcome {
     two.load.check(&two.broker.bootstrap(), From::TheStart)?;
     let bootstrap = two.broker.bootstrap();
     {
-        let scratch = two.broker.scratch_dir().to_path_buf();
         // Of one log dir: without any a broker ends.
         let logs = two.logs_of(0)?;
-        let injection = Injection::attach_all(two.broker.pid()?, what, &logs, &scratch)?;
+        let injection = Injection::attach_all(two.broker.pid()?, what, &logs, two.broker.scratch_dir())?;
         for partition in 0..PARTITIONS {
             // An error is what is expected; records, if any, must be the right ones.
             if let Ok(read) = load::read_to_end(&bootstrap, TOPIC, partition, 0) {
@@ -303,7 +304,6 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     let mut two = TwoDirs::start(bench, &[], &[])?;
     let metadata = two.broker.log_dirs()[0].with_file_name("metadata").join("milena-metadata");
     let frames: Vec<PathBuf> = std::fs::read_dir(metadata)?.map(|entry| Ok(entry?.path())).collect::<Outcome<_>>()?;
-    let scratch = two.broker.scratch_dir().to_path_buf();
     let mut created = vec![TOPIC.to_owned()];
     let running = two.load.start(&two.broker.bootstrap())?;
     for number in 0..bench.random.random_range(1..4) {
@@ -313,7 +313,7 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     }
 
     // Every sync fails: strace counts the calls of each thread, and any thread may do this one.
-    let injection = Injection::attach(two.broker.pid()?, "fdatasync:error=EIO", &frames, &scratch)?;
+    let injection = two.inject("fdatasync:error=EIO", &frames)?;
     let unsynced = two.broker.create_topic("unsynced", 1, &[]);
     require(unsynced.is_err(), || "a topic was acknowledged without a sync".to_owned())?;
     injection.until_failed(1)?;
@@ -343,8 +343,7 @@ fn killed_inside(bench: &mut Bench<'_>) -> Outcome {
         let running = two.load.start(&bootstrap)?;
         let call = CALLS[bench.random.random_range(0..CALLS.len())];
         let nth = bench.random.random_range(1..20);
-        let scratch = two.broker.scratch_dir().to_path_buf();
-        let injection = Injection::attach(two.broker.pid()?, &format!("{call}:signal=KILL:when={nth}"), &[], &scratch)?;
+        let injection = two.inject(&format!("{call}:signal=KILL:when={nth}"), &[])?;
         thread::sleep(UNDER_LOAD);
         drop(injection);
         // Not every call comes that often in the time.

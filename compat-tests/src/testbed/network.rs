@@ -9,7 +9,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::{Outcome, cluster::free_port};
+use crate::{Outcome, cluster::free_port, run_command};
 
 /// Nodes are numbered from 1, as their `node.id`s are.
 pub(crate) type NodeId = usize;
@@ -146,7 +146,7 @@ impl Holder {
 
     fn ip(&self, arguments: &str) -> Outcome {
         let mut command = Command::new("nsenter");
-        run(command.arg(format!("--net={}", self.namespace())).arg("ip").args(arguments.split(' ')))
+        run_command(command.arg(format!("--net={}", self.namespace())).arg("ip").args(arguments.split(' ')))
     }
 }
 
@@ -159,13 +159,5 @@ impl Drop for Holder {
 }
 
 fn ip(arguments: &str) -> Outcome {
-    run(Command::new("ip").args(arguments.split(' ')))
-}
-
-fn run(command: &mut Command) -> Outcome {
-    let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+    run_command(Command::new("ip").args(arguments.split(' ')))
 }

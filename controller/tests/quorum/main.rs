@@ -31,6 +31,8 @@ use milena_test_nodes::free_port;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use crate::empty_disk;
+
 const ENOUGH: Duration = Duration::from_mins(1);
 /// A broker that lives when any of the controllers stops.
 const ELSEWHERE: i32 = 9;
@@ -89,13 +91,6 @@ async fn try_to_start_on(disk: &SimDisk, id: i32, config: ControllerConfig) -> R
     let env =
         Env { clock: Arc::new(ManualClock::new(1_000_000)), disk_threads: Arc::new(InlineThreads), seed: id as u64 };
     timeout(ENOUGH, Controller::start(config, Arc::new(disk.clone()), env)).await.expect("it starts or says why not")
-}
-
-fn empty_disk() -> SimDisk {
-    let disk = SimDisk::new(0);
-    disk.create_dir_all(Path::new("/data")).unwrap();
-    disk.sync_dir(Path::new("/")).unwrap();
-    disk
 }
 
 /// The id of a node's disk; each replacement has another.

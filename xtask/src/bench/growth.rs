@@ -9,7 +9,7 @@ use super::{
     report::{Contender, Metric},
     runs::Runs,
     wire,
-    workload::Job,
+    workload::{self, Job},
 };
 use crate::shell::{Outcome, say};
 
@@ -35,14 +35,7 @@ pub(crate) const ALL: [(&str, &str, Measure); 15] = [
 ];
 
 /// Each batch is just large enough to get an entry in the offset index.
-const SMALL_BATCHES: Job = Job::Produce {
-    message_bytes: 1024,
-    messages: 0,
-    quick_messages: 0,
-    rate: None,
-    acks: "1",
-    settings: &[("batch.num.messages", "4")],
-};
+const SMALL_BATCHES: Job = workload::fill(1024, &[("batch.num.messages", "4")]);
 
 /// One program under one of these workloads.
 pub(crate) struct Growth<'a> {

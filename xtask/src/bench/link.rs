@@ -66,14 +66,7 @@ fn behind_a_proxy(listeners: &str) -> Outcome<String> {
 
 /// Fills a topic on node 1 while its follower, node 2, is stopped. Returns the MB/s at which the follower then copies it.
 fn catch_up(growth: &Growth<'_>, nodes: &mut [Broker], topic: &str, partitions: i32, megabytes: u64) -> Outcome<f64> {
-    const BULK: Job = Job::Produce {
-        message_bytes: 1000,
-        messages: 0,
-        quick_messages: 0,
-        rate: None,
-        acks: "1",
-        settings: workload::BULK,
-    };
+    const BULK: Job = workload::fill(1000, workload::BULK);
     wire::create_topic_on(nodes[0].cluster(), topic, partitions, &[1, 2])?;
     nodes[1].pause()?;
     growth.runs.client.run(&nodes[0], topic, partitions, &BULK, megabytes * 1000)?;

@@ -8,7 +8,13 @@ use std::{
     time::Instant,
 };
 
-use super::{brokers::Broker, client, growth::Growth, measure, pinned, wire, workload::Job};
+use super::{
+    brokers::Broker,
+    client,
+    growth::Growth,
+    measure, pinned, wire,
+    workload::{self, Job},
+};
 use crate::shell::{Outcome, workspace};
 
 const TOPIC: &str = "w36";
@@ -17,14 +23,7 @@ const RECORDS: (u64, u64) = (900_000, 150_000);
 const QUICK_RECORDS: (u64, u64) = (2_000, 20_000);
 
 /// A consumer takes one batch at a time.
-const JOBS: Job = Job::Produce {
-    message_bytes: 100,
-    messages: 0,
-    quick_messages: 0,
-    rate: None,
-    acks: "1",
-    settings: &[("batch.num.messages", "100")],
-};
+const JOBS: Job = workload::fill(100, &[("batch.num.messages", "100")]);
 
 pub(super) fn run(growth: &mut Growth<'_>) -> Outcome {
     let (warm_up, round) = if growth.runs.quick { QUICK_RECORDS } else { RECORDS };

@@ -27,14 +27,7 @@ const MEGABYTES: u64 = 400;
 const SEGMENT_MEGABYTES: u64 = 50;
 const PROPERTIES: &str =
     "remote.log.manager.task.interval.ms=3600000\nlog.retention.check.interval.ms=200\nlog.initial.task.delay.ms=0\n";
-const BULK: Job = Job::Produce {
-    message_bytes: 1000,
-    messages: 0,
-    quick_messages: 0,
-    rate: None,
-    acks: "1",
-    settings: workload::BULK,
-};
+const BULK: Job = workload::fill(1000, workload::BULK);
 
 /// The S3 server, and the keys that name it.
 struct Store(Child, String);

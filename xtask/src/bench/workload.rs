@@ -70,6 +70,14 @@ pub(crate) enum Figure {
 pub(super) const BULK: &[(&str, &str)] = &[("batch.size", "1000000"), ("linger.ms", "5")];
 const ONE_MESSAGE_A_REQUEST: &[(&str, &str)] = &[("linger.ms", "0"), ("batch.num.messages", "1")];
 const NO_LINGER: &[(&str, &str)] = &[("linger.ms", "0")];
+const LIGHT_LOAD: Job = Job::Produce {
+    message_bytes: 100,
+    messages: 11_000,
+    quick_messages: 1_200,
+    rate: Some(1000),
+    acks: "1",
+    settings: NO_LINGER,
+};
 
 /// All workloads with a client, in the order of a round.
 pub(crate) const ALL: &[Workload] = &[
@@ -78,14 +86,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 1 KB messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 1000,
-            messages: 3_000_000,
-            quick_messages: 80_000,
-            rate: None,
-            acks: "1",
-            settings: BULK,
-        },
+        job: bulk(1000, (3_000_000, 80_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -93,14 +94,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "the same over 16 partitions, acks=all",
         partitions: 16,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 1000,
-            messages: 2_000_000,
-            quick_messages: 80_000,
-            rate: None,
-            acks: "-1",
-            settings: BULK,
-        },
+        job: bulk(1000, (2_000_000, 80_000), "-1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -146,14 +140,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "1,000 messages of 100 B a second, acks=1, no linger",
         partitions: 1,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 100,
-            messages: 11_000,
-            quick_messages: 1_200,
-            rate: Some(1000),
-            acks: "1",
-            settings: NO_LINGER,
-        },
+        job: LIGHT_LOAD,
         figure: Figure::Latency,
     },
     transactions("W14", "transactions of 100 messages, one after the other", None),
@@ -169,14 +156,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "W8 on a topic with flush.messages=1",
         partitions: 1,
         topic: &[("flush.messages", "1")],
-        job: Job::Produce {
-            message_bytes: 100,
-            messages: 11_000,
-            quick_messages: 1_200,
-            rate: Some(1000),
-            acks: "1",
-            settings: NO_LINGER,
-        },
+        job: LIGHT_LOAD,
         figure: Figure::Latency,
     },
     Workload {
@@ -192,14 +172,7 @@ pub(crate) const ALL: &[Workload] = &[
         title: "produce, 100 B messages, batches of 1 MB, acks=1, 1 partition",
         partitions: 1,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 100,
-            messages: 10_000_000,
-            quick_messages: 100_000,
-            rate: None,
-            acks: "1",
-            settings: BULK,
-        },
+        job: bulk(100, (10_000_000, 100_000), "1"),
         figure: Figure::PerGigabyte,
     },
     Workload {
@@ -218,14 +191,7 @@ pub(crate) const REPLICATED: Workload = Workload {
     title: "W1 on three nodes: 3 partitions, 3 replicas, acks=all",
     partitions: 3,
     topic: &[("min.insync.replicas", "2")],
-    job: Job::Produce {
-        message_bytes: 1000,
-        messages: 600_000,
-        quick_messages: 20_000,
-        rate: None,
-        acks: "-1",
-        settings: BULK,
-    },
+    job: bulk(1000, (600_000, 20_000), "-1"),
     figure: Figure::PerGigabyte,
 };
 
@@ -236,14 +202,7 @@ pub(crate) const ENCRYPTED: &[&Workload] = &[
         title: "W1 and W6 with TLS",
         partitions: 1,
         topic: &[],
-        job: Job::Produce {
-            message_bytes: 1000,
-            messages: 1_000_000,
-            quick_messages: 20_000,
-            rate: None,
-            acks: "1",
-            settings: BULK,
-        },
+        job: bulk(1000, (1_000_000, 20_000), "1"),
         figure: Figure::PerGigabyte,
     },
     &Workload {
@@ -255,6 +214,16 @@ pub(crate) const ENCRYPTED: &[&Workload] = &[
         figure: Figure::PerGigabyte,
     },
 ];
+
+/// Produces large batches as fast as possible.
+const fn bulk(message_bytes: u64, (messages, quick_messages): (u64, u64), acks: &'static str) -> Job {
+    Job::Produce { message_bytes, messages, quick_messages, rate: None, acks, settings: BULK }
+}
+
+/// Fills a topic as fast as possible, with `acks=1`. The caller of the client gives the number of messages.
+pub(super) const fn fill(message_bytes: u64, settings: &'static [(&'static str, &'static str)]) -> Job {
+    Job::Produce { message_bytes, messages: 0, quick_messages: 0, rate: None, acks: "1", settings }
+}
 
 const fn transactions(id: &'static str, title: &'static str, interval_ms: Option<u64>) -> Workload {
     let job = Job::Coordinate { load: Load::Transactions { interval_ms }, seconds: 10 };

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a failure is the test's answer")]
 
 pub(crate) mod compaction;
+pub(crate) mod crashing;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
