@@ -20,11 +20,11 @@ use std::time::Duration;
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
-use milena_net::store::{self, Store};
 use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::log_dir::MetaProperties;
+use milena_store::Store;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -90,7 +90,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     if config.is_one_of_several() {
         security::warn_of_own_certificates(&config);
     }
-    let store = config.remote.as_ref().map(|remote| store::open(&remote.location)).transpose()?;
+    let store = config.remote.as_ref().map(|remote| milena_store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
     let shares = descriptors::shares();
     let descriptors = Descriptors::new(shares.files, INDEX_CACHE_BYTES);

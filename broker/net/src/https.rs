@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
 use ureq::{Agent, Error};
 
 /// Without `configs` the agent refuses `https` addresses.
-pub(crate) fn agent(config: Config, configs: Option<Configs>) -> Agent {
+pub fn agent(config: Config, configs: Option<Configs>) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(Tls(configs));
     Agent::with_parts(config, connector, DefaultResolver::default())
 }

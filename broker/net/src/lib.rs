@@ -3,13 +3,13 @@
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
 //! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
 //! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
-//! [`memory`] bounds the bytes under way by the rules of `budget`, [`store`] reaches the store of tiered storage. Nothing here decides what a frame means.
+//! [`memory`] bounds the bytes under way by the rules of `budget`. Nothing here decides what a frame means.
 
 pub mod activity;
 mod budget;
 mod connector;
 pub mod frames;
-mod https;
+pub mod https;
 pub mod identity_provider;
 pub mod listener;
 pub mod memory;
@@ -20,7 +20,6 @@ pub mod send;
 mod send_buffer;
 mod setup;
 pub mod socket;
-pub mod store;
 mod ticket;
 mod tls;
 mod token;

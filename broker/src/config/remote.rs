@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use milena_jvm::JvmOptions;
-use milena_net::store::{Location, S3Config};
+use milena_store::{Location, S3Config};
 
 use super::{ConfigError, values::Values};
 

@@ -1,8 +1,8 @@
 //! Whether the store works, for the doctor and the metrics.
 
 use milena_client::activity::StoreState;
-use milena_net::store::{Failure, StoreError};
 use milena_protocol::Timestamp;
+use milena_store::{Failure, StoreError};
 
 /// A refused write, a refused removal and a loss count for this long, whatever other requests show. By default, they are
 /// repeated more often.

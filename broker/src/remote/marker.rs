@@ -10,9 +10,9 @@
 use bytes::Bytes;
 use milena_client::activity::StoreState;
 use milena_metadata::image::MetadataImage;
-use milena_net::store::{Failure, StoreError};
 use milena_protocol::kafka_uuid;
 use milena_storage::planted::{self, Bug};
+use milena_store::{Failure, StoreError};
 use uuid::Uuid;
 
 use super::{Remote, Request};

@@ -23,7 +23,7 @@ pub enum StartError {
     Tls(#[from] crate::config::ConfigError),
     /// The client of the remote store cannot be made.
     #[error("the store of tiered storage cannot be used: {0}")]
-    Store(#[from] milena_net::store::StoreError),
+    Store(#[from] milena_store::StoreError),
     /// This topic is tiered, and the broker has no store.
     #[error(
         "You have to delete all topics with the property remote.storage.enable=true before disabling tiered storage cluster-wide. {0} is such a topic: give this broker remote.log.storage.system.enable=true and the store of the others"

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use milena_metadata::decide::TierChange;
 use milena_metadata::record::{Tier, TierRecord};
-use milena_net::store::{Failure, StoreError};
 use milena_storage::Reason;
+use milena_store::{Failure, StoreError};
 use milena_tier::Object;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use milena_metadata::decide::{ChangeTier, TierChange};
 use milena_metadata::record::{Tier, TierRecord};
-use milena_net::store::Failure;
 use milena_protocol::Offset;
 use milena_storage::Reason;
 use milena_storage::planted::{self, Bug};
+use milena_store::Failure;
 use milena_tier::{Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
 use tokio::time::{Instant, sleep};
 

@@ -49,7 +49,7 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     tracing::info!("seed {seed}: {world:?}");
     let (patience, world) = (world.patience(), Arc::new(world));
     milena_net::socket::replace(Box::new(Simulated(Arc::clone(&world))));
-    milena_net::store::replace(Arc::new(store::Simulated));
+    milena_store::replace(Arc::new(store::Simulated));
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), patience * TROUBLE);
     let clients = Host::start(CLIENTS, outside(Arc::clone(&cluster)));
 

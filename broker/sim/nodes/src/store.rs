@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_net::store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store};
+use milena_store::{Answer, Failure, Filter, REQUEST_TIMEOUT, Store};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
+use milena_net::https;
 use milena_tls::Configs;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -12,8 +13,6 @@ use object_store::client::{
 };
 use ureq::http::Request;
 use ureq::{Agent, Proxy};
-
-use crate::https;
 
 /// How long one request to the store may take.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
