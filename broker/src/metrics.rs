@@ -10,9 +10,9 @@ pub(crate) mod traffic;
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use milena_client::activity::Sample;
 use milena_metadata::image::MetadataDelta;
 use milena_metrics::Meter;
+use milena_metrics::activity::Sample;
 use milena_net::Memory;
 use milena_protocol::Timestamp;
 use milena_storage::env::Clock;

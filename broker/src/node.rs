@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::ResponseError;
-use milena_client::activity::Certificate;
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call, Operation};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
+use milena_metrics::activity::Certificate;
 use milena_protocol::{Offset, Timestamp};
 use milena_storage::LogConfig;
 use milena_storage::env::Clock;

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use milena_client::activity::StoreState;
 use milena_metadata::record::Tier;
 use milena_metrics::Meter;
+use milena_metrics::activity::StoreState;
 use milena_protocol::{Offset, kafka_uuid};
 use milena_storage::Reason;
 use milena_storage::disk::Disk;

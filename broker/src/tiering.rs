@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::activity::{StoreState, TieredPartition, Tiering};
 use milena_metadata::decide::TierChange;
 use milena_metadata::record::{Tier, TierRecord};
+use milena_metrics::activity::{StoreState, TieredPartition, Tiering};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};

@@ -2,10 +2,11 @@
 //!
 //! [`table`] declares each metric once, with the MBean that Kafka has for it. A [`Scrape`] writes values under the
 //! names of a [`Dialect`]. [`Meter`] and [`Histogram`] count with relaxed atomic additions, and derive rates at each
-//! tick.
+//! tick. [`activity`] has the values that the console and the doctor ask a broker for.
 //!
 //! This crate uses no files, sockets or clocks, and does not depend on the broker.
 
+pub mod activity;
 mod families;
 mod histogram;
 mod meter;

@@ -4,15 +4,15 @@
 //!
 //! | request | permission | body | answer |
 //! |---|---|---|---|
-//! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_client::activity`) |
+//! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_metrics::activity`) |
 //! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
 
 use std::convert::Infallible;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
-use milena_client::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
 use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
+use milena_metrics::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
 use uuid::Uuid;
 
 use super::context::Context;

@@ -12,10 +12,10 @@ use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use milena_client::activity::{Denied, RefusalKind};
 use milena_metadata::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operations_of};
 use milena_metadata::image::MetadataImage;
+use milena_metrics::activity::{Denied, RefusalKind};
 
 use super::context::Context;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use milena_client::activity::{Denied, Peer, Refusal, RefusalKind};
 use milena_metrics::Meter;
+use milena_metrics::activity::{Denied, Peer, Refusal, RefusalKind};
 use milena_protocol::Timestamp;
 use milena_protocol::principal::Principal;
 use parking_lot::Mutex;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use milena_client::activity::Sample;
 use milena_metrics::Meter;
+use milena_metrics::activity::Sample;
 use milena_storage::disk::Space;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;

@@ -1,6 +1,6 @@
 //! Whether the store works, for the doctor and the metrics.
 
-use milena_client::activity::StoreState;
+use milena_metrics::activity::StoreState;
 use milena_protocol::Timestamp;
 use milena_store::{Failure, StoreError};
 

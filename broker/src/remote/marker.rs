@@ -8,8 +8,8 @@
 //! The id is in the name, so brokers that mark a shared store at the same moment overwrite nothing. The content does not matter.
 
 use bytes::Bytes;
-use milena_client::activity::StoreState;
 use milena_metadata::image::MetadataImage;
+use milena_metrics::activity::StoreState;
 use milena_protocol::kafka_uuid;
 use milena_storage::planted::{self, Bug};
 use milena_store::{Failure, StoreError};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use milena_client::activity::RefusalKind;
+use milena_metrics::activity::RefusalKind;
 use milena_protocol::api;
 
 use crate::handlers::Outcome;

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::activity::RefusalKind;
+use milena_metrics::activity::RefusalKind;
 use milena_net::listener::{addresses_of, is_out_of_descriptors};
 use milena_net::{Accepted, Activity, Ended, Memory};
 use milena_protocol::principal::Principal;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use milena_client::activity::RefusalKind;
+use milena_metrics::activity::RefusalKind;
 use milena_net::{Ended, FrameError};
 use parking_lot::Mutex;
 use tokio::time::Instant;

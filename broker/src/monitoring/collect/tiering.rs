@@ -1,6 +1,6 @@
 //! Collects the metrics of tiered storage.
 
-use milena_client::activity::{StoreState, TieredPartition};
+use milena_metrics::activity::{StoreState, TieredPartition};
 use milena_metrics::table::{self, Metric};
 
 use super::Out;

@@ -1,0 +1,248 @@
+//! DescribeActivity: rates, connections and recent refusals of one broker, which Kafka's protocol does not have.
+//!
+//! Only Milena serves this request, and ApiVersions does not list it. It needs DESCRIBE on the cluster. The request has header
+//! version 1 and no body. The answer has header version 0, an error code of two bytes, and an [`Activity`] as JSON.
+//! A reader ignores fields that it does not know, and takes the default for those that are missing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The API key of DescribeActivity.
+pub const KEY: i16 = 0x4D41;
+
+/// What one broker does. Times are milliseconds since 1970, rates are per second.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Activity {
+    /// The broker's release.
+    pub version: String,
+    /// The broker's clock.
+    pub now_ms: i64,
+    /// When the broker started.
+    pub started_ms: i64,
+    /// One sample every five seconds, for the last quarter of an hour. The oldest comes first.
+    pub history: Vec<Sample>,
+    /// The topics with traffic on this broker that the client may describe.
+    pub topics: Vec<TopicRates>,
+    /// How many connections are open.
+    pub connection_count: usize,
+    /// At most 1,000 of them, the busiest first.
+    pub connections: Vec<Connection>,
+    /// The last 256 different refusals, the newest first.
+    pub refusals: Vec<Refusal>,
+    /// The certificate of each listener with TLS.
+    pub certificates: Vec<Certificate>,
+    /// Tiered storage; `None` if the broker has no store.
+    pub tiering: Option<Tiering>,
+    /// The log dirs in which records lie aside.
+    pub aside: Vec<Aside>,
+    /// The log dirs whose disk does not answer.
+    pub hanging: Vec<String>,
+    /// Why this broker cannot connect to a leader that it follows, by the leader's id.
+    pub unreachable_leaders: BTreeMap<i32, String>,
+    /// The listeners on which a user has bitnami's default password. Empty unless the client has ALTER on the cluster.
+    pub default_passwords: Vec<String>,
+}
+
+/// What lies aside in a log dir.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Aside {
+    /// The log dir's path.
+    pub log_dir: String,
+    /// The number of directories and files.
+    pub count: usize,
+    /// Their size.
+    pub bytes: u64,
+}
+
+/// A broker's traffic in five seconds. Replication does not count.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sample {
+    /// The end of these seconds.
+    pub time_ms: i64,
+    /// Records from producers.
+    pub messages_in: f64,
+    /// Bytes from producers.
+    pub bytes_in: f64,
+    /// Bytes to consumers.
+    pub bytes_out: f64,
+    /// Requests of clients.
+    pub requests: f64,
+    /// Median time from a Produce request to its answer; `None` without one.
+    pub produce_p50_ms: Option<f64>,
+    /// The 99th percentile of that time.
+    pub produce_p99_ms: Option<f64>,
+}
+
+/// A topic's traffic on one broker in the last sample.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicRates {
+    /// The topic's name.
+    pub topic: String,
+    /// Records from producers.
+    pub messages_in: f64,
+    /// Bytes from producers.
+    pub bytes_in: f64,
+    /// Bytes to consumers.
+    pub bytes_out: f64,
+}
+
+/// Identifies a client. Its id and software are the client's own text.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Peer {
+    /// Its IP address.
+    pub host: String,
+    /// The name of the listener that it reached.
+    pub listener: String,
+    /// Such as `User:ANONYMOUS`; empty before the authentication.
+    pub principal: String,
+    /// `client.id`; empty before the first request.
+    pub client_id: String,
+    /// Name and version of its library (KIP-511), with a blank between them; empty if it has named none.
+    pub software: String,
+}
+
+/// An open connection.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Connection {
+    /// The client.
+    pub peer: Peer,
+    /// The client's port.
+    pub port: u16,
+    /// When it was opened.
+    pub opened_ms: i64,
+    /// Requests in the last sample.
+    pub requests: f64,
+    /// Bytes of these requests.
+    pub bytes_in: f64,
+    /// Bytes of their answers.
+    pub bytes_out: f64,
+}
+
+/// What a broker has refused.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RefusalKind {
+    /// The TLS handshake or the SASL exchange failed.
+    Authentication,
+    /// The authorizer denied an operation.
+    Authorization,
+    /// A connection limit was reached.
+    Limit,
+    /// The broker closed the connection because of what it received.
+    Protocol,
+    /// A request was answered with an error that a retry does not cure.
+    #[default]
+    #[serde(other)]
+    Request,
+}
+
+/// A refusal, and how often the same client has met it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Refusal {
+    /// When it last happened.
+    pub time_ms: i64,
+    /// How often it has happened.
+    pub count: u64,
+    /// The client.
+    pub peer: Peer,
+    /// What was refused.
+    pub kind: RefusalKind,
+    /// The reason. It may contain the client's text.
+    pub reason: String,
+    /// For a denial, what an ACL would have to allow.
+    pub denied: Option<Denied>,
+}
+
+/// An operation that the authorizer has denied.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Denied {
+    /// Such as `READ`.
+    pub operation: String,
+    /// Such as `Topic`, `Group`, `Cluster` or `TransactionalId`.
+    pub resource_type: String,
+    /// The resource's name; empty if the asking client may not describe that resource.
+    pub name: String,
+}
+
+/// The certificate that a listener shows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The listener's name.
+    pub listener: String,
+    /// When the first certificate of its chain expires.
+    pub expires_ms: i64,
+}
+
+/// A broker's remote store, and the tiered partitions that it leads.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tiering {
+    /// `s3://bucket/prefix`, or the directory.
+    pub store: String,
+    /// The outcome of the last request to the store.
+    pub state: StoreState,
+    /// Why that request failed. It contains no secret.
+    pub error: String,
+    /// When this state began.
+    pub since_ms: i64,
+    /// Whether the removal of objects waits for the operator's consent.
+    pub is_removal_paused: bool,
+    /// The tiered partitions that the broker leads and the client may describe.
+    pub partitions: Vec<TieredPartition>,
+}
+
+/// Whether a store works.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StoreState {
+    /// It answers.
+    Ok,
+    /// It refuses the key, or the key lacks a permission.
+    Denied,
+    /// The bucket or the directory does not exist.
+    NoBucket,
+    /// It cannot be reached, or does not answer in time.
+    NoAnswer,
+    /// It answers with another error.
+    Failed,
+    /// No request has ended yet.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// Where the records of a tiered partition are.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TieredPartition {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The first offset of the whole log.
+    pub log_start_offset: i64,
+    /// The first offset on the leader's disk.
+    pub local_start_offset: i64,
+    /// The end of the records in the store, exclusive.
+    pub tiered_end_offset: i64,
+    /// Bytes on the leader's disk.
+    pub local_bytes: u64,
+    /// Bytes in the store.
+    pub remote_bytes: u64,
+    /// Segments in the store.
+    pub remote_segments: u64,
+    /// Bytes of closed segments that are not in the store yet.
+    pub lag_bytes: u64,
+    /// The number of these segments.
+    pub lag_segments: u64,
+}
