@@ -27,9 +27,10 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use milena_config::Sources;
 use milena_rebalance::commands::{Decommission, Guard, Rebalance, Replicate};
 
-use crate::{config::Sources, monitoring::Defaults};
+use crate::monitoring::Defaults;
 
 /// A drop-in replacement for an Apache Kafka broker.
 #[derive(Debug, Parser)]

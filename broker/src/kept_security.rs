@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use milena_config::sasl::AT_NEXT_START;
+use milena_config::{ServerConfig, has_effect_only_in_file, is_about_tls, properties};
 use milena_controller::METADATA_DIRECTORY;
 use milena_metadata::MetadataImage;
 use milena_storage::disk::{Disk, Open};
 use rustix::fs::{Mode, fchmod, fstat};
-
-use crate::config::sasl::AT_NEXT_START;
-use crate::config::{ServerConfig, has_effect_only_in_file, is_about_tls, properties};
 
 const FILE: &str = "security.properties";
 const LOGGER: &str = "kafka.server.DynamicBrokerConfig";

@@ -9,7 +9,6 @@ mod bootstrap_records;
 pub mod brokers;
 pub mod cli;
 mod client_metrics;
-pub mod config;
 pub mod coordinators;
 mod current_acls;
 mod dense_requests;
@@ -51,10 +50,11 @@ use milena_storage::planted;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
+pub use milena_config as config;
 pub use startup::moving::release;
 pub use startup::{StartError, StoppedNode};
 
-use config::{ProcessRoles, ServerConfig};
+use milena_config::{ProcessRoles, ServerConfig};
 use node::Node;
 
 /// A running node: a broker, a controller, or both.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::readvertised;
 use milena_controller::Changes;
 use milena_metadata::ConfigResourceType;
 use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
-use crate::config::readvertised;
 use crate::guard::Home;
 use crate::kept_security;
 use crate::logging::lifecycle;

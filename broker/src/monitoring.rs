@@ -14,11 +14,11 @@ mod serving;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use milena_config::ServerConfig;
 use milena_console::Console;
 use milena_http::Server;
 use tokio::runtime::Handle;
 
-use crate::config::ServerConfig;
 use crate::node::Node;
 use console::ConsolePort;
 pub(crate) use keys::Defaults;

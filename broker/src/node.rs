@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::ResponseError;
+use milena_config::{BrokerSettings, LiveConfig, ServerConfig};
 use milena_controller::{Controller, SubmitError};
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call, Operation};
 use milena_metadata::image::MetadataImage;
@@ -22,7 +23,6 @@ use uuid::Uuid;
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
-use crate::config::{BrokerSettings, LiveConfig, ServerConfig};
 use crate::coordinators::Coordinators;
 use crate::dense_requests::DenseRequests;
 use crate::departed::Departed;
@@ -145,7 +145,7 @@ impl Node {
 
     /// What acts on a topic's logs.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
-        crate::config::log_config(image.configs.topic(topic), &self.settings().log)
+        milena_config::log_config(image.configs.topic(topic), &self.settings().log)
     }
 
     /// A topic's `min.insync.replicas`.

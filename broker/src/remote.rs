@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use milena_config::{LiveConfig, RemoteConfig};
 use milena_metadata::record::Tier;
 use milena_metrics::Meter;
 use milena_metrics::activity::StoreState;
@@ -33,7 +34,6 @@ use milena_tier::{CHUNK_BYTES, Catalog, Damaged, Kind, Manifest, Object, ObjectI
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::config::{LiveConfig, RemoteConfig};
 use cache::Cache;
 pub use chunk::CachedChunk;
 use chunk::ChunkFiles;

@@ -17,6 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use milena_config::jvm::ONLY_IPV4;
+use milena_config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, stored_listeners};
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
@@ -39,8 +41,6 @@ pub use stopped::StoppedNode;
 use crate::authorizer_log::AuthorizerLog;
 use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
-use crate::config::jvm::ONLY_IPV4;
-use crate::config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, stored_listeners};
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
 use crate::departed::Departed;
 use crate::fetch::convert::Conversions;

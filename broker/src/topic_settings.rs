@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use milena_config::LiveConfig;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::topic_config;
 use milena_storage::LogConfig;
 
-use crate::config::{self, LiveConfig};
 use crate::replaced_metadata::Paused;
 use crate::replica::TopicSettings;
 
@@ -16,7 +16,7 @@ pub(crate) struct LiveTopicSettings(pub(crate) Arc<LiveConfig>, pub(crate) Pause
 
 impl TopicSettings for LiveTopicSettings {
     fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
-        let mut config = config::log_config(image.configs.topic(topic), &self.0.settings().log);
+        let mut config = milena_config::log_config(image.configs.topic(topic), &self.0.settings().log);
         self.1.apply(image, topic, &mut config);
         Arc::new(config)
     }

@@ -6,9 +6,8 @@ use clap::{
     CommandFactory as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use milena_config::{distance, of_option};
 use milena_tools::TOOLS;
-
-use crate::config::{distance, of_option};
 
 use super::{Cli, property};
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, process::ExitCode, sync::mpsc};
 
+use milena_config::{Loaded, Sources, explain, load};
 use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::{
     Layer, Registry,
@@ -9,7 +10,6 @@ use tracing_subscriber::{
 };
 
 use super::{fail, say};
-use crate::config::{Loaded, Sources, explain, load};
 use crate::monitoring::{Defaults, Ports};
 use crate::startup;
 

@@ -19,9 +19,9 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use milena_config::{Sources, given, properties};
 
 use super::{Place, check, fail, property, say, serve};
-use crate::config::{Sources, given, properties};
 use setup::Setup;
 
 #[derive(Debug, Args)]

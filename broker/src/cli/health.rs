@@ -16,10 +16,11 @@ use std::{
     time::Duration,
 };
 
+use milena_config::environment;
 use tokio::{io::AsyncWriteExt as _, net::UnixListener};
 
 use super::{fail, say};
-use crate::{config::environment, monitoring::health::is_unfenced, node::Node};
+use crate::{monitoring::health::is_unfenced, node::Node};
 
 const SOCKET: &str = "MILENA_HEALTH_SOCKET";
 const HEALTHY: &str = "healthy";

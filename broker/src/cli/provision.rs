@@ -11,9 +11,10 @@ use kafka_protocol::{
     },
 };
 use milena_client::{text, topic_name};
+use milena_config::environment;
 use milena_metadata::scram::{ITERATIONS, ScramMechanism};
 
-use crate::{config::environment, node::Node};
+use crate::node::Node;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to look whether enough brokers have started.

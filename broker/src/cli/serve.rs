@@ -3,13 +3,12 @@
 use std::{convert::Infallible, future::pending, process::ExitCode, time::Duration};
 
 use futures_util::future::OptionFuture;
+use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
 use tokio::time::timeout;
 
 use crate::{
-    Broker,
-    config::{Advertised, Loaded, ServerConfig, Sources, load},
-    descriptors,
+    Broker, descriptors,
     logging::{self, Levels, lifecycle},
     monitoring::{Defaults, Monitoring, Ports},
 };

@@ -12,10 +12,10 @@ use std::{
 };
 
 use clap::{Args, Parser as _};
+use milena_config::given;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Cli, daemon, fail, normalized, property, say};
-use crate::config::given;
 
 /// Longer than a broker takes to end requests, sync its logs and close them.
 const PATIENCE: Duration = Duration::from_mins(5);

@@ -19,11 +19,10 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use milena_config::{ServerConfig, Sources, load};
 use milena_protocol::kafka_uuid;
 use milena_tools::feature_versions::{FEATURES, LATEST, MetadataVersion};
 use uuid::Uuid;
-
-use crate::config::{ServerConfig, Sources, load};
 
 use super::{fail, say};
 use beginning::Beginning;

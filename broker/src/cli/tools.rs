@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, ffi::OsString, fs, io, os::unix::fs::symlink, path::Path, process::ExitCode};
 
+use milena_config::{properties, providers};
 use milena_tools::{PropertyRules, TOOLS, tool_named};
 
 use super::{fail, run_class, say};
-use crate::config::{properties, providers};
 
 /// Scripts that are commands of their own, with these commands.
 pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [

@@ -3,10 +3,10 @@
 use std::{ffi::OsString, fs, io::ErrorKind, path::Path, process::ExitCode};
 
 use clap::Args;
+use milena_config::properties;
 use milena_zookeeper::{DEFAULT_PORT, LocalRosters};
 
 use super::{fail, say};
-use crate::config::properties;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

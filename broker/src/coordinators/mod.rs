@@ -29,6 +29,7 @@ mod share_states;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_config::LiveConfig;
 use milena_controller::Controller;
 use milena_coordinator::group::GroupShard;
 use milena_coordinator::group::request::Initialization;
@@ -42,7 +43,6 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::brokers::Brokers;
-use crate::config::LiveConfig;
 use crate::replica::Replicas;
 use effects::Effects;
 use elsewhere::Elsewhere;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
+use milena_config::{BrokerSettings, LiveConfig};
 use milena_controller::Changes;
 use milena_coordinator::share_state::ShareStateShard;
 use milena_coordinator::{Millis, Moment, ProducerIdAndEpoch, Shard};
@@ -25,7 +26,6 @@ use uuid::Uuid;
 use super::answer::Answer;
 use super::led::Led;
 use super::memory::Memory;
-use crate::config::{BrokerSettings, LiveConfig};
 use crate::replica::Replicas;
 use crate::replica::partition::{AckWait, AppendFailure, Refusal};
 

@@ -7,13 +7,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use milena_config::{InvalidAlteration, validate_broker_replace};
 
 use super::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
 use super::context::Context;
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
-use crate::config::{InvalidAlteration, validate_broker_replace};
 
 type Key = (i8, String);
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use kafka_protocol::ResponseError;
+use milena_config::BrokerScope;
 
 use super::context::{Context, EndpointType};
 use super::errors::denial_message;
 use super::permission::{OnCluster, OnGroup, OnTopic};
-use crate::config::BrokerScope;
 
 /// `ConfigResource.Type.TOPIC`
 pub(super) const TOPIC: i8 = 2;

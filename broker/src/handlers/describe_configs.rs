@@ -22,7 +22,7 @@ use super::context::Context;
 use super::errors::INVALID_REQUEST;
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::wire::text;
-use crate::config::{self, ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
+use milena_config::{ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
 use milena_metadata::decide::validate_topic_name;
 
 const CLIENT_METRICS: i8 = 16;
@@ -81,7 +81,7 @@ pub(super) fn handle(
 fn documentation(resource_type: i8, name: &str) -> Option<String> {
     match resource_type {
         TOPIC => topic_config::definition(name).map(|definition| definition.documentation.to_owned()),
-        BROKER => config::documentation(name),
+        BROKER => milena_config::documentation(name),
         CLIENT_METRICS => client_metrics_config::definition(name).map(|definition| definition.documentation.to_owned()),
         GROUP => group_config::documentation(name),
         _ => None,

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
+use milena_config::{Advertised, readvertised};
 use milena_controller::{QuorumReplica, QuorumStatus};
 use milena_metadata::image::{BrokerRegistration, MetadataImage};
 use milena_protocol::LeaderEpoch;
@@ -11,7 +12,6 @@ use uuid::Uuid;
 
 use super::context::Context;
 use super::wire::text;
-use crate::config::{Advertised, readvertised};
 use crate::node::Node;
 
 /// A broker as clients of one listener see it.

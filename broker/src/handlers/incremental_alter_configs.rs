@@ -9,6 +9,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use milena_config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
 
 use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
 use super::context::{Context, EndpointType};
@@ -16,7 +17,6 @@ use super::errors::INVALID_REQUEST;
 use super::permission::{OnCluster, OnGroup, OnTopic};
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
-use crate::config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
 
 type Key = (i8, String);
 type Refusal = (ResponseError, String);

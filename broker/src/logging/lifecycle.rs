@@ -6,9 +6,8 @@
 
 use std::{net::SocketAddr, time::SystemTime};
 
+use milena_config::ProcessRoles;
 use tracing::{error, info, warn};
-
-use crate::config::ProcessRoles;
 
 /// The version whose behaviour is served.
 pub const KAFKA_VERSION: &str = "4.3.1";

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_config::{AlterOperation, Alteration, ConfigEntry, InvalidAlteration};
 use milena_metadata::topic_config::ConfigSource;
 use tracing::level_filters::LevelFilter;
 
 use super::{LEVELS, Levels, parse_level};
-use crate::config::{AlterOperation, Alteration, ConfigEntry, InvalidAlteration};
 
 const ROOT: &str = "root";
 const VALID_LEVELS: &str = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN";

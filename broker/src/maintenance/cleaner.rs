@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use milena_config::BrokerSettings;
 use milena_storage::compaction::{Cleanable, Cleaner, CleaningError, CleaningStats, Dirtiness, KeyMapLimits};
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::planted::{self, Bug};
@@ -22,7 +23,6 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::retain;
-use crate::config::BrokerSettings;
 use crate::env;
 use crate::node::Node;
 use crate::replica::partition::Partition;

@@ -5,12 +5,12 @@ use std::io;
 use std::sync::Arc;
 
 use milena_client::{Address, Settings};
+use milena_config::{Listener, ServerConfig, of_listener};
 use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection};
 use milena_protocol::principal::Principal;
 use milena_tls::Tls;
 
 use super::keys::{self, Defaults, flag, invalid, value};
-use crate::config::{Listener, ServerConfig, of_listener};
 use crate::node::Node;
 
 const LISTENER: &str = "console.listener";

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use milena_config::ServerConfig;
 use milena_http::Address;
 use milena_tls::{Role, Settings, Tls};
-
-use crate::config::ServerConfig;
 
 /// The default for ports that are not configured.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -5,12 +5,12 @@
 
 use std::fs;
 
+use milena_config::{STRIMZIS_REPORTER, ServerConfig, environment};
 use milena_http::Address;
 use milena_metrics::{Allowlist, Dialect, Rules};
 
 use super::console::ConsolePort;
 use super::keys::{Defaults, choice, flag, invalid, tls, value};
-use crate::config::{STRIMZIS_REPORTER, ServerConfig, environment};
 
 const METRICS_LISTENER: &str = "metrics.listener";
 const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";

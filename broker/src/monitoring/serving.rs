@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use milena_config::ServerConfig;
 use milena_http::{Bound, Chunks, Limits, Request, Response, Server};
 use milena_metrics::{Dialect, Scrape};
 use tokio::sync::Mutex;
@@ -13,7 +14,6 @@ use tokio::sync::Mutex;
 use super::collect::Facts;
 use super::ports::{Detail, MetricsPort, Origin};
 use super::{Watched, health, keys};
-use crate::config::ServerConfig;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const CHUNK_BYTES: usize = 64 * 1024;

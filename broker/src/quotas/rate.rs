@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::config::BrokerSettings;
+use milena_config::BrokerSettings;
 
 /// The windows in which rates are measured.
 #[derive(Debug, Clone, Copy)]

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::ready;
+use milena_config::ServerConfig;
 use milena_storage::SimDisk;
 
 use super::*;
-use crate::config::ServerConfig;
 
 /// It answers the first `refusals` writes and removals with 503, and has no object.
 #[derive(Debug)]

@@ -8,9 +8,9 @@ mod jwks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_config::{Listener, ServerConfig, sasl};
 use milena_sasl::{ConfigError, Server};
 
-use crate::config::{Listener, ServerConfig, sasl};
 pub(crate) use default_password::DEFAULT_PASSWORD;
 
 /// The listeners that use SASL.

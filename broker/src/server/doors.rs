@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::BrokerSettings;
 use milena_metrics::activity::RefusalKind;
 use milena_net::listener::{addresses_of, is_out_of_descriptors};
 use milena_net::{Accepted, Activity, Ended, Memory};
@@ -20,7 +21,6 @@ use tokio::time::Instant;
 use super::log::Limited;
 use super::quotas::{AddressFull, ConnectionQuotas, Limits, ListenerLimits};
 use super::{Entrance, connection, handshake};
-use crate::config::BrokerSettings;
 use crate::handlers::connection_state::ConnectionState;
 use crate::handlers::context::ConnectionInfo;
 use crate::metrics::clients::Connected;

@@ -1,11 +1,11 @@
 //! The TLS handshake of a connection that was let in, and the principal that its certificate gives it.
 
+use milena_config::TlsListener;
 use milena_net::{Accepted, TlsFailure};
 use tokio::sync::watch;
 
 use super::connection::End;
 use super::log;
-use crate::config::TlsListener;
 use crate::handlers::context::ConnectionInfo;
 use crate::node::Node;
 

@@ -2,9 +2,9 @@
 //!
 //! `docs/decisions/0008-memory-of-requests.md` tells why `queued.max.request.bytes` is on where Kafka leaves it off.
 
+use milena_config::ServerConfig;
 use milena_net::Room;
 
-use crate::config::ServerConfig;
 use crate::process_memory::memory_of_this_process;
 
 const QUEUED_MAX: &str = "queued.max.request.bytes";

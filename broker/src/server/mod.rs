@@ -16,12 +16,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use milena_config::TlsListener;
 use milena_net::Memory;
 use milena_net::listener::{HandedOver, Incoming, Listener, ListenerError, SocketOptions};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::config::TlsListener;
 use crate::handlers::context::EndpointType;
 use crate::node::Node;
 use doors::Doors;

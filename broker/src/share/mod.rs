@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kafka_protocol::ResponseError;
+use milena_config::LiveConfig;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metrics::Meter;
 use milena_protocol::LeaderEpoch;
@@ -27,7 +28,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use crate::config::LiveConfig;
 use crate::coordinators::ShareStates;
 use crate::replica::Replicas;
 use crate::replica::partition::{Partition, PartitionError};

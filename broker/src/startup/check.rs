@@ -4,12 +4,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_config::ServerConfig;
 use milena_controller::ControllerConfig;
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
 use super::{StartError, log_dirs, moving, security, warn_of_missing_brokers};
-use crate::config::ServerConfig;
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.

@@ -20,7 +20,7 @@ pub enum StartError {
     Sasl(#[from] milena_sasl::ConfigError),
     /// A keystore or a truststore cannot be used.
     #[error(transparent)]
-    Tls(#[from] crate::config::ConfigError),
+    Tls(#[from] milena_config::ConfigError),
     /// The client of the remote store cannot be made.
     #[error("the store of tiered storage cannot be used: {0}")]
     Store(#[from] milena_store::StoreError),
@@ -71,7 +71,7 @@ pub enum StartError {
         reason: milena_controller::moving::Error,
     },
     /// Dynamic configs have closed a listener of the file.
-    #[error("{0}. {remedy}", remedy = crate::config::stored_listeners::REMEDY)]
+    #[error("{0}. {remedy}", remedy = milena_config::stored_listeners::REMEDY)]
     OtherListeners(String),
     /// A move is unfinished.
     #[error("{0}")]

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_config::ServerConfig;
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_storage::disk::Disk;
@@ -18,7 +19,6 @@ use uuid::Uuid;
 
 use super::meeting::Meeting;
 use super::{StartError, moving};
-use crate::config::ServerConfig;
 use crate::replica::directories::FoundDir;
 
 /// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty

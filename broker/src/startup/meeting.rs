@@ -11,6 +11,7 @@ mod presence;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use milena_controller::METADATA_DIRECTORY;
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
@@ -21,7 +22,6 @@ use uuid::Uuid;
 use super::StartError;
 use super::log_dirs::random_uuid;
 use super::registration::advertised;
-use crate::config::{Company, SecurityProtocol, ServerConfig, ZooKeeperConfig};
 use crate::server::BoundListener;
 pub(super) use address::{lines_for_kafka, name_for_kafka};
 pub(super) use note::FILE as NOTE_FILE;

@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use milena_config::ServerConfig;
 use milena_controller::moving::{Choice, Error};
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_metadata::MetadataImage;
@@ -36,7 +37,6 @@ pub(super) use survey::await_adoption_by_others;
 pub(crate) use survey::{Rehearsal, rehearse_adoption};
 
 use super::log_dirs::LOST;
-use crate::config::ServerConfig;
 
 const ADOPTING: &str = "milena-adopting";
 const RELEASING: &str = "milena-releasing";

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use milena_config::{
+    Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, parse_initial_controllers,
+};
 use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning};
 use milena_moving::kraft;
 use milena_storage::disk::Disk;
@@ -9,9 +12,6 @@ use milena_storage::log_dir::MetaProperties;
 
 use super::StartError;
 use super::registration::host_name;
-use crate::config::{
-    Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, parse_initial_controllers,
-};
 
 /// Where `controller.quorum.voters` says that this controller listens.
 pub(super) fn configured(config: &ServerConfig) -> Endpoints {

@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
+use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, set_metadata_aside};
 use milena_metadata::image::LOG_REPORTS;
 use milena_storage::disk::Disk;
@@ -16,7 +17,6 @@ use uuid::Uuid;
 
 use super::StartError;
 use super::log_dirs::random_uuid;
-use crate::config::{Advertised, ServerConfig};
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
 use crate::node::Node;
@@ -177,7 +177,7 @@ pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
 }
 
 /// The host and the port of a listener as other nodes are told them.
-pub(super) fn advertised(listener: &crate::config::Listener, bound: &BoundListener) -> (String, u16) {
+pub(super) fn advertised(listener: &milena_config::Listener, bound: &BoundListener) -> (String, u16) {
     let (host, port) = match &listener.advertised {
         Advertised::AsReached => (host_name(), 0),
         Advertised::Endpoint(endpoint) => (endpoint.host.clone(), endpoint.port),

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, login};
+use milena_config::{Advertised, Listener, SecurityProtocol, ServerConfig};
 use milena_controller::{Access, ControllerConfig, ListenAddress};
 use milena_metadata::MetadataImage;
 use milena_net::{ConnectionSetup, Connector, SaslClient};
@@ -13,8 +15,6 @@ use tokio::sync::mpsc;
 
 use super::registration::host_name;
 use super::{StartError, bound_hosts};
-use crate::config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, login};
-use crate::config::{Advertised, Listener, SecurityProtocol, ServerConfig};
 use crate::kept_security;
 use crate::sasl::Sasl;
 use crate::server::BoundListener;

@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_config::ServerConfig;
 use milena_controller::{ControllerConfig, Recovery, set_metadata_aside};
 use milena_metadata::MetadataImage;
 use milena_storage::disk::Disk;
@@ -12,7 +13,6 @@ use milena_storage::env::Env;
 use milena_storage::{Descriptors, LogDir};
 
 use super::{StartError, describe_quorum, log_dirs, metadata_log_dir, moving, security};
-use crate::config::ServerConfig;
 use crate::replaced_metadata;
 use crate::replica::directories::Directories;
 

@@ -2,14 +2,11 @@
 //!
 //! Absent: the `producer.properties` and `consumer.properties` that the image writes, and TLS or SASL towards ZooKeeper.
 
+use milena_config::{broker_keys::broker_key, environment, given};
 use milena_metadata::scram::ScramMechanism;
 
 use super::{listeners, setup::Setup};
-use crate::{
-    cli::provision::User,
-    config::{broker_keys::broker_key, environment, given},
-    sasl::DEFAULT_PASSWORD,
-};
+use crate::{cli::provision::User, sasl::DEFAULT_PASSWORD};
 
 /// Where users mount certificates and JAAS files.
 const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];

@@ -3,10 +3,10 @@
 //! bitnami's image reads `KAFKA_CFG_X`, a few `KAFKA_X`, and no variable at all beside its file. The others read only `KAFKA_X`.
 //! Milena reads both. So it refuses a variable that had no effect before and would now let clients in or remove records.
 
+use milena_config::{environment, properties};
 use milena_controller::METADATA_DIRECTORY;
 
 use super::{log_dirs, setup::Setup};
-use crate::config::{environment, properties};
 
 const CFG: &str = "KAFKA_CFG_";
 

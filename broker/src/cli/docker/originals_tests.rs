@@ -7,10 +7,11 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
+use milena_config::{given, of_listener};
+
 use regex::Regex;
 
 use super::{bitnami::named_jaas_file, translate};
-use crate::config::{given, of_listener};
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/images");
 

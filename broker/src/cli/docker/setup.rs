@@ -7,10 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    cli::serve::Extras,
-    config::{Sources, environment, given},
-};
+use milena_config::{Sources, environment, given};
+
+use crate::cli::serve::Extras;
 
 /// Where the images take a properties file from. The first one that has content counts.
 const FILES: [&str; 4] =

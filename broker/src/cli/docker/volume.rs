@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use milena_config::properties;
 use milena_controller::METADATA_DIRECTORY;
 use rustix::{fs::Access, io::Errno};
 
 use super::setup::Setup;
-use crate::config::properties;
 
 /// Names that show that Kafka may start on a directory.
 const OF_KAFKA: [&str; 3] = ["__cluster_metadata-0", "bootstrap.checkpoint", "milena-released"];

@@ -1,8 +1,7 @@
 //! How the quorum of a node begins: `--standalone`, `--initial-controllers` or `--no-initial-controllers`.
 
+use milena_config::{InitialController, ServerConfig, parse_initial_controllers};
 use uuid::Uuid;
-
-use crate::config::{InitialController, ServerConfig, parse_initial_controllers};
 
 use super::FormatArguments;
 

@@ -10,7 +10,7 @@ use std::{
     path::Path,
 };
 
-use crate::config::{INITIAL_CONTROLLERS, properties};
+use milena_config::{INITIAL_CONTROLLERS, properties};
 
 const FILE: &str = "meta.properties";
 

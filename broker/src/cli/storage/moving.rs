@@ -3,16 +3,14 @@
 use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
+use milena_config::{Loaded, Sources, load};
 use milena_controller::moving::Error;
 use milena_storage::OsDisk;
 
 use super::say;
-use crate::{
-    config::{Loaded, Sources, load},
-    startup::{
-        self,
-        moving::{self, GONE_NODES, Rehearsal},
-    },
+use crate::startup::{
+    self,
+    moving::{self, GONE_NODES, Rehearsal},
 };
 
 #[derive(Debug, Args)]

@@ -4,6 +4,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{CreateTopicsRequest, GroupId, JoinGroupRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use milena_config::ServerConfig;
 use milena_coordinator::Client;
 use milena_coordinator::group::GroupShard;
 use milena_coordinator::group::request::GroupRequest;
@@ -13,7 +14,6 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::Broker;
-use crate::config::ServerConfig;
 use crate::coordinators::Memory;
 
 const PATIENCE: Duration = Duration::from_mins(2);

@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
     use crate::Broker;
-    use crate::config::ServerConfig;
+    use milena_config::ServerConfig;
 
     async fn start(disk: &SimDisk) -> (Broker, [Arc<Partition>; 2]) {
         let config = ServerConfig::from_properties([("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")]);

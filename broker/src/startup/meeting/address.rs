@@ -8,14 +8,14 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use milena_config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
+use milena_config::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
 use milena_net::listener::{Listener as Socket, ListenerError, SocketOptions, addresses_of};
 use milena_net::route::source_address;
 use milena_zookeeper::Address;
 
 use super::LOG;
 use super::note::Note;
-use crate::config::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
-use crate::config::{Advertised, Bind, Endpoint, Listener, SecurityProtocol, ServerConfig};
 use crate::startup::registration::host_name;
 use crate::startup::{StartError, hosts};
 

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::ZooKeeperConfig;
 use milena_controller::{Controller, ControllerConfig, QuorumBeginning, VoterAddress};
 use milena_zookeeper::{Deadlines, Error, MeetingPoint, Member, Roster};
 use parking_lot::Mutex;
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::note::{Note, NoteFile};
 use super::{LOG, open};
-use crate::config::ZooKeeperConfig;
 use crate::startup::StartError;
 
 /// How often the roster is read, and how often an ensemble that is away is tried.

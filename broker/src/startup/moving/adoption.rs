@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
@@ -16,7 +17,6 @@ use tokio::runtime::Handle;
 
 use super::dirs::{Dirs, warning_of_root};
 use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, check_node, gone_nodes, read_mark, survey};
-use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::startup::log_dirs::random_uuid;
 use crate::startup::meeting::{self, Meeting};
 use crate::startup::{bind, security};

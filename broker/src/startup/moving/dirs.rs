@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use milena_config::ServerConfig;
 use milena_controller::ControllerConfig;
 use milena_controller::moving::Error;
 use milena_moving::Refusal;
@@ -14,7 +15,6 @@ use milena_storage::{Descriptors, LogDir, LogDirError};
 use rustix::fs::{Access, access};
 use uuid::Uuid;
 
-use crate::config::ServerConfig;
 use crate::guard::{self, RELEASED};
 use crate::startup::log_dirs::{check_copies, check_identity, random_uuid};
 use crate::startup::{describe_quorum, metadata_log_dir};

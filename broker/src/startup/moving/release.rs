@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
 use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, Recovery, SET_ASIDE_DIRECTORY};
 use milena_metadata::MetadataImage;
@@ -15,7 +16,6 @@ use milena_storage::env::Env;
 
 use super::dirs::Dirs;
 use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes, read_mark};
-use crate::config::{INITIAL_CONTROLLERS, ServerConfig};
 use crate::guard::RELEASED;
 use crate::startup::check::ReadOnly;
 use crate::startup::log_dirs::LOST;

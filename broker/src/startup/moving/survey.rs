@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_config::ServerConfig;
 use milena_controller::moving::{Error, Facts, MetadataCopy};
 use milena_controller::{Endpoint, Endpoints, METADATA_DIRECTORY, NodeId};
 use milena_metadata::decide::bootstrap_records;
@@ -19,7 +20,6 @@ use uuid::Uuid;
 
 use super::dirs::{Dirs, warning_of_root};
 use super::{FROM_ZOOKEEPER, LOG, Source, check_node, gone_nodes, has_consent, refuse, source};
-use crate::config::ServerConfig;
 use crate::startup::check::ReadOnly;
 
 /// ZooKeeper ends a session a few seconds after its timeout.

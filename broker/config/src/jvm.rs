@@ -5,7 +5,7 @@ use milena_jvm::JvmOptions;
 use super::ConfigError;
 
 /// With this option Java listens on IPv4 only, and a firewall may have no rules for IPv6.
-pub(crate) const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
+pub const ONLY_IPV4: &str = "java.net.preferIPv4Stack";
 
 const SECURITY_MANAGER: &str = "java.security.manager";
 

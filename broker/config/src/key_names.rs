@@ -21,13 +21,13 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
 }
 
 /// The key that an option of the command line is probably about: `--log-dirs` and `--num.partitions`.
-pub(crate) fn of_option(option: &str) -> Option<String> {
+pub fn of_option(option: &str) -> Option<String> {
     let name = option.trim_start_matches('-').to_ascii_lowercase().replace(['_', '-'], ".");
     if key_classes::is_known(&name) { Some(name) } else { nearest(&name).map(str::to_owned) }
 }
 
 /// How many letters must be inserted, removed or replaced to make one name of the other.
-pub(crate) fn distance(one: &str, other: &str) -> usize {
+pub fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (index, letter) in one.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], index + 1);

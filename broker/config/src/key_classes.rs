@@ -178,7 +178,7 @@ pub(super) const OF_MONITORING: [&str; 11] = [
 ];
 
 /// How the classes of Strimzi's Metrics Reporter begin.
-pub(crate) const STRIMZIS_REPORTER: &str = "io.strimzi.kafka.metrics.";
+pub const STRIMZIS_REPORTER: &str = "io.strimzi.kafka.metrics.";
 
 /// Keys that are honoured though a prefix above covers them.
 const HONOURED: [&str; 6] = [

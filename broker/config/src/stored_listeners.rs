@@ -13,11 +13,11 @@ const LISTENERS: &str = "listeners";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// The advice that follows a refusal.
-pub(crate) const REMEDY: &str = "Copy the dynamic value into the file, and adapt advertised.listeners. To change the listeners \
+pub const REMEDY: &str = "Copy the dynamic value into the file, and adapt advertised.listeners. To change the listeners \
                                  afterwards, first delete the dynamic config with kafka-configs.sh";
 
 /// Names a listener of the file that Kafka would not open, or not in that way.
-pub(crate) fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
+pub fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     let stored = image.configs.broker(config.node_id);
     for key in [LISTENERS, PROTOCOL_MAP] {
         let describes = if key == LISTENERS { is_address } else { is_protocol };
@@ -33,7 +33,7 @@ pub(crate) fn opened(config: &ServerConfig, image: &MetadataImage) -> Option<Str
 }
 
 /// Names a listener that only the dynamic configs have. Its clients are cut off.
-pub(crate) fn closed(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
+pub fn closed(config: &ServerConfig, image: &MetadataImage) -> Option<String> {
     let stored = split_list(image.configs.broker(config.node_id).get(LISTENERS)?);
     let is_open = |name: &str| config.listeners.iter().chain(&config.controller_listeners).any(|it| it.name == name);
     let entry = stored.iter().find(|entry| parse_listener(entry).is_some_and(|(name, _)| !is_open(&name)))?;

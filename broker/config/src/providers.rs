@@ -28,7 +28,7 @@ type Keys = BTreeMap<String, String>;
 
 /// The providers that a configuration lists, by name.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Providers(BTreeMap<String, Provider>);
+pub struct Providers(BTreeMap<String, Provider>);
 
 #[derive(Debug, Clone)]
 struct Provider {
@@ -50,7 +50,7 @@ enum Place<'a> {
 }
 
 /// Replaces the references in all values, and removes the providers' own keys.
-pub(crate) fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
+pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     let names = split_list(set.get(KEY).map_or("", String::as_str));
     if names.is_empty() {
         return Ok(Providers::default());

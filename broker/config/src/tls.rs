@@ -196,7 +196,7 @@ impl TlsListener {
 }
 
 /// Whether it is an `ssl.*` key, with or without a listener prefix.
-pub(crate) fn is_about_tls(key: &str) -> bool {
+pub fn is_about_tls(key: &str) -> bool {
     base_name(key).starts_with("ssl.")
 }
 

@@ -51,12 +51,12 @@ const NO_KEYS_OF_BITNAMI: [&str; 15] = [
 ];
 
 /// Whether only bitnami's image knows a variable.
-pub(crate) fn is_of_bitnami(name: &str) -> bool {
+pub fn is_of_bitnami(name: &str) -> bool {
     NO_KEYS_OF_BITNAMI.iter().chain(&["KAFKA_CFG_"]).any(|start| name.starts_with(start))
 }
 
 /// The key of a variable; `None` if it is not one.
-pub(crate) fn key(name: &str, value: &str) -> Option<String> {
+pub fn key(name: &str, value: &str) -> Option<String> {
     let rest = name.strip_prefix("KAFKA_CFG_").or(name.strip_prefix("KAFKA_")).filter(|rest| !rest.is_empty())?;
     let of_a_kubernetes_service =
         rest.starts_with("SERVICE_") || rest.starts_with("PORT") && value.starts_with("tcp://") || {
@@ -77,7 +77,7 @@ pub(crate) fn key(name: &str, value: &str) -> Option<String> {
 }
 
 /// The variable that sets a key.
-pub(crate) fn variable(key: &str) -> String {
+pub fn variable(key: &str) -> String {
     format!("KAFKA_{}", key.replace('_', "__").replace('.', "_").to_uppercase())
 }
 
@@ -89,7 +89,7 @@ pub(super) fn keys(environment: &[(String, String)]) -> impl Iterator<Item = (&s
 }
 
 /// The value of a variable, unless it is empty.
-pub(crate) fn value<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
+pub fn value<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
     environment.iter().find(|(it, value)| it == name && !value.is_empty()).map(|(_, value)| value.as_str())
 }
 

@@ -8,12 +8,12 @@ use milena_sasl::{ConfigError, JaasFile, Login, Server};
 use super::{ServerConfig, of_listener};
 
 /// The key that names the mechanism between brokers.
-pub(crate) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+pub const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 /// The key that names the mechanism towards controllers.
-pub(crate) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
+pub const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 /// The dynamic configs that take effect at the broker's next start. As in Kafka, other SASL configs are only stored.
-pub(crate) const AT_NEXT_START: [&str; 4] = [
+pub const AT_NEXT_START: [&str; 4] = [
     "sasl.enabled.mechanisms",
     INTER_BROKER_MECHANISM,
     "sasl.kerberos.principal.to.local.rules",
@@ -21,13 +21,13 @@ pub(crate) const AT_NEXT_START: [&str; 4] = [
 ];
 
 /// The settings with which a listener authenticates its peers.
-pub(crate) fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
+pub fn server(config: &ServerConfig, listener: &str) -> Result<Server, ConfigError> {
     let server = || Server::configure(listener, &keys(config, listener), jaas_file(config)?.as_ref(), &config.jvm);
     server().map_err(|error| about(listener, &error))
 }
 
 /// How this node authenticates at the `listener` of other nodes.
-pub(crate) fn login(config: &ServerConfig, listener: &str, mechanism_key: &str) -> Result<Login, ConfigError> {
+pub fn login(config: &ServerConfig, listener: &str, mechanism_key: &str) -> Result<Login, ConfigError> {
     let keys = keys(config, listener);
     let value = |key| keys.get(key).map_or("GSSAPI", |value| value.trim());
     let mechanism = value(mechanism_key);
@@ -62,7 +62,7 @@ pub(super) fn at_next_start(set: &BTreeMap<String, String>) -> BTreeMap<String, 
 }
 
 /// Adds the listener's name to an error.
-pub(crate) fn about(listener: &str, error: &dyn std::fmt::Display) -> ConfigError {
+pub fn about(listener: &str, error: &dyn std::fmt::Display) -> ConfigError {
     ConfigError(format!("listener {listener}: {error}"))
 }
 

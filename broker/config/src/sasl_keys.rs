@@ -32,6 +32,6 @@ pub(super) fn reason(key: &str) -> Option<&'static str> {
 }
 
 /// Whether a SASL key has an effect in the node's file, but none as a dynamic config.
-pub(crate) fn has_effect_only_in_file(name: &str) -> bool {
+pub fn has_effect_only_in_file(name: &str) -> bool {
     !super::sasl::AT_NEXT_START.contains(&name) && sasl_key(name).is_some_and(|key| reason(key).is_none())
 }

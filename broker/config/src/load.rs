@@ -80,12 +80,12 @@ fn layers(sources: &Sources) -> Result<Layers, ConfigError> {
 }
 
 /// The keys and values that the sources give, unchecked.
-pub(crate) fn given(sources: &Sources) -> Result<BTreeMap<String, String>, ConfigError> {
+pub fn given(sources: &Sources) -> Result<BTreeMap<String, String>, ConfigError> {
     Ok(layers(sources)?.set)
 }
 
 /// `key=value` and its origin for each key of `config`, or of the sources if they were refused. Secrets are hidden.
-pub(crate) fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String, String)> {
+pub fn explain(sources: &Sources, config: Option<&ServerConfig>) -> Vec<(String, String)> {
     let Ok(Layers { set, origins, shipped, .. }) = layers(sources) else { return Vec::new() };
     let explained = config.map_or(&set, |config| &config.static_config).iter().map(|(key, value)| {
         let place = origins.place(key);

@@ -19,12 +19,12 @@ pub(super) fn is_taken(config: &ServerConfig, value: &str) -> bool {
 }
 
 /// The listeners that a broker advertises by a dynamic config.
-pub(crate) fn all<'a>(config: &ServerConfig, image: &'a MetadataImage, broker_id: i32) -> Option<&'a str> {
+pub fn all<'a>(config: &ServerConfig, image: &'a MetadataImage, broker_id: i32) -> Option<&'a str> {
     image.configs.broker(broker_id).get(KEY).filter(|_| is_dynamic(config)).map(|value| &**value)
 }
 
 /// The address of one listener among [`all`].
-pub(crate) fn endpoint(all: &str, listener: &str) -> Option<Endpoint> {
+pub fn endpoint(all: &str, listener: &str) -> Option<Endpoint> {
     all.split(',').filter_map(parse_listener).find(|(name, _)| name == listener).map(|(_, endpoint)| endpoint)
 }
 

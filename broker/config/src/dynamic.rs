@@ -82,7 +82,7 @@ impl ServerConfig {
     /// Applies the node's saved dynamic configs for TLS and SASL. It runs at startup, before the node has metadata.
     ///
     /// Only the keystore can fall back to the file's value. For any other key, the file's value may let in more clients.
-    pub(crate) fn begin_with(&mut self, own: &BTreeMap<String, String>) -> Result<(), String> {
+    pub fn begin_with(&mut self, own: &BTreeMap<String, String>) -> Result<(), String> {
         let set = |is_wanted: fn(&str) -> bool| {
             let wanted = own.iter().filter(|(key, _)| is_wanted(key));
             let own: ConfigMap = wanted.map(|(key, value)| (Arc::from(&**key), Arc::from(&**value))).collect();
@@ -99,7 +99,7 @@ impl ServerConfig {
     }
 
     /// Why [`ServerConfig::begin_with`] would not use all of these dynamic configs.
-    pub(crate) fn check_dynamic_tls(&self, own: &ConfigMap) -> Result<(), String> {
+    pub fn check_dynamic_tls(&self, own: &ConfigMap) -> Result<(), String> {
         let set = overlay(&self.static_config, &ConfigMap::default(), &readable(own));
         let resolved = self.providers.resolve_dynamic(&set, &self.static_config).map_err(|error| error.to_string())?;
         self.tls.check_usable(&resolved).map_err(|error| error.to_string())

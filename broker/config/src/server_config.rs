@@ -100,12 +100,12 @@ pub struct ServerConfig {
     /// `config.providers`, to which dynamic configs may refer.
     pub(super) providers: Providers,
     /// The dynamic SASL configs that were loaded at this start. They override the file.
-    pub(crate) dynamic_sasl: BTreeMap<String, String>,
+    pub dynamic_sasl: BTreeMap<String, String>,
 }
 
 impl ServerConfig {
     /// Sets `node.id` and `broker.id` to a generated id.
-    pub(crate) fn take_node_id(&mut self, id: i32) {
+    pub fn take_node_id(&mut self, id: i32) {
         self.node_id = id;
         Arc::make_mut(&mut self.static_config)
             .extend(["node.id", "broker.id"].map(|key| (key.to_owned(), id.to_string())));
