@@ -119,11 +119,32 @@ impl<'a> Draft<'a> {
             }
         }
         if self.group.soft.resolution.is_none() {
-            let resolution = Resolution::begin(&self.group, &resolved, is_new_pattern, client, self.at);
+            let (subscribed, version) = (self.group.subscribed_regexes(), self.group.soft.newest_topics_version);
+            let resolution = Resolution::begin(subscribed, &resolved, is_new_pattern, version, client, self.at);
             self.has_soft_changes |= resolution.is_some();
             self.group.soft.resolution = resolution.map(Arc::new);
         }
         Ok(change)
+    }
+
+    /// Takes one step in resolving the group's patterns. The last step writes what they match, and raises the epoch if that is new.
+    pub(super) fn resolve_regexes(&mut self) {
+        let Some(resolution) = self.group.soft.resolution.as_mut().map(Arc::make_mut) else { return };
+        resolution.step(self.at.image);
+        let Some(resolved) = resolution.result() else { return };
+
+        let mut is_news = false;
+        for (regex, value) in resolved {
+            if self.group.subscribed_regexes().contains_key(&regex) {
+                let known = self.group.resolved_regexes().get(&regex).map_or(&[][..], |known| &known.topics);
+                is_news |= known != value.topics;
+                let group = Arc::clone(&self.name);
+                self.push(GroupRecord::ConsumerGroupRegularExpression { group, regex, value: Some(value) });
+            }
+        }
+        self.group.soft.resolution = None;
+        self.group.soft.wants_refresh = true;
+        self.refresh_metadata(is_news);
     }
 
     /// Writes that nobody subscribes to a regular expression any more.
@@ -191,15 +212,11 @@ impl<'a> Draft<'a> {
     /// Gives everything of a static member to the one that comes in its place.
     pub(super) fn replace(&mut self, old: &Arc<str>, new: &Arc<str>) {
         let Some(member) = self.group.member(old).cloned() else { return };
-        let target = self.group.target_assignment(old).map(|target| target::to_record(target)).unwrap_or_default();
+        let target = self.group.target_assignment(old).cloned().unwrap_or_default();
         self.remove(old);
         let member = Member { epoch: 0, previous_epoch: 0, ..Member::clone(&member) };
         self.push(member.metadata_record(&self.name, new));
-        self.push(GroupRecord::ConsumerGroupTargetAssignmentMember {
-            group: Arc::clone(&self.name),
-            member: Arc::clone(new),
-            value: Some(target),
-        });
+        self.push(target::record(&self.name, new, &target));
         self.push(member.assignment_record(&self.name, new));
     }
 

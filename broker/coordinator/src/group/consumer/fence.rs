@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::draft::Draft;
 use super::member::MemberState;
 use super::migration;
-use super::regex;
 use super::state::{ConsumerGroup, Timers};
 use crate::group::config::{GroupConfig, GroupKind};
 use crate::group::record::GroupRecord;
@@ -93,7 +92,7 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ConsumerGroup>, at: 
         let if_refused = Some(GroupRequest::FenceOne { group: Arc::clone(name), member: Arc::clone(&late[0]) });
         Outcome { if_refused, ..fence(draft, &late, None) }
     } else if is_due(group.soft.resolution.as_ref().map(|resolution| resolution.due)) {
-        regex::go_on(&mut draft);
+        draft.resolve_regexes();
         // Each pattern's topics are true by themselves: a group may have more patterns than fit into a batch. A new coordinator that finds only
         // some notices by their hash that the group's topics are news.
         Outcome { is_divisible: true, ..draft.finish(None) }

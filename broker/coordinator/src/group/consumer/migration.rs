@@ -69,9 +69,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
         for (topic_id, partition) in member.assigned.keys() {
             assignment.or_default(topic_id).insert(*partition);
         }
-        let value = Some(target::to_record(&assignment));
-        let (group, member) = (Arc::clone(name), Arc::clone(id));
-        draft.push(GroupRecord::ConsumerGroupTargetAssignmentMember { group, member, value });
+        draft.push(target::record(name, id, &assignment));
     }
     let value = TargetAssignmentMetadataValue { assignment_epoch: group.generation, assignment_timestamp: 0 };
     draft.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { group: Arc::clone(name), value: Some(value) });

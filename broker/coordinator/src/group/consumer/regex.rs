@@ -11,13 +11,12 @@ use milena_metadata::authorizer::Requester;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
 
-use super::draft::Draft;
 use super::re2::Pattern;
-use super::state::ConsumerGroup;
 use crate::group::At;
 use crate::group::error::GroupError;
-use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord, RegularExpressionValue};
+use crate::group::record::{ConsumerGroupMemberMetadataValue, RegularExpressionValue};
 use crate::shard::{Client, Millis};
+use crate::small_map::SmallMap;
 use crate::weight::{Weigh, Weighed};
 
 /// The least time between two refreshes.
@@ -75,13 +74,13 @@ impl Resolution {
     /// Begins if the last refresh is not recent, and a member brings a new pattern, or patterns are unresolved, or there are new topics since,
     /// or it is long ago. `resolved` is from before the present heartbeat, as in Kafka.
     pub(super) fn begin(
-        group: &ConsumerGroup,
+        subscribed: &SmallMap<Arc<str>, usize>,
         resolved: &ResolvedRegexes,
         is_new_pattern: bool,
+        newest_topics_version: i64,
         client: &Client,
         at: At<'_>,
     ) -> Option<Self> {
-        let subscribed = group.subscribed_regexes();
         let last = resolved.values().next();
         let is_older_than = |interval_ms: i64| {
             last.is_none_or(|last| at.wall.saturating_sub(last.timestamp).saturating_abs() > interval_ms)
@@ -92,7 +91,7 @@ impl Resolution {
         // What is resolved is subscribed to, so the numbers tell whether anything is missing.
         let is_needed = is_new_pattern
             || subscribed.len() != resolved.len()
-            || last.map_or(0, |last| last.version) < group.soft.newest_topics_version
+            || last.map_or(0, |last| last.version) < newest_topics_version
             || is_older_than(at.settings.group_consumer_regex_refresh_interval_ms.into());
         is_needed.then(|| Self {
             due: at.now,
@@ -108,7 +107,7 @@ impl Resolution {
     }
 
     /// Compares the first pending pattern with some topics.
-    fn step(&mut self, image: &MetadataImage) {
+    pub(super) fn step(&mut self, image: &MetadataImage) {
         let Some(regex) = self.pending.front() else { return };
         // What does not compile was refused when it came; a later version may have let it pass.
         let pattern = self.pattern.take().or_else(|| Pattern::compile(regex).ok());
@@ -130,30 +129,13 @@ impl Resolution {
             self.next_topic = "".into();
         }
     }
-}
 
-/// Goes on with resolving a group's patterns; the last step writes what they match, and asks for a new assignment if that is news.
-pub(super) fn go_on(draft: &mut Draft<'_>) {
-    let Some(resolution) = draft.group.soft.resolution.as_mut().map(Arc::make_mut) else { return };
-    resolution.step(draft.at.image);
-    if !resolution.pending.is_empty() {
-        return;
-    }
-    let Resolution { version, timestamp, resolved, .. } = resolution.clone();
-    draft.group.soft.resolution = None;
-    let mut is_news = false;
-    for (regex, topics) in resolved {
-        if !draft.group.subscribed_regexes().contains_key(&regex) {
-            continue;
-        }
-        let topics: Vec<Arc<str>> = topics.into_iter().collect();
-        is_news |= draft.group.resolved_regexes().get(&regex).map_or(&[][..], |known| &known.topics) != topics;
-        draft.push(GroupRecord::ConsumerGroupRegularExpression {
-            group: Arc::clone(&draft.name),
-            regex,
-            value: Some(RegularExpressionValue { topics, version, timestamp }),
+    /// What each pattern matches; `None` while a pattern is pending.
+    pub(super) fn result(&self) -> Option<Vec<(Arc<str>, RegularExpressionValue)>> {
+        let Self { version, timestamp, .. } = *self;
+        let resolved = self.resolved.iter().map(|(regex, topics)| {
+            (Arc::clone(regex), RegularExpressionValue { topics: topics.iter().cloned().collect(), version, timestamp })
         });
+        self.pending.is_empty().then(|| resolved.collect())
     }
-    draft.group.soft.wants_refresh = true;
-    draft.refresh_metadata(is_news);
 }

@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::assignor::MemberAssignment;
 use super::member::{LEAVE_EPOCH, Member};
 use super::regex::{Resolution, ResolvedRegexes};
-use super::target;
 use crate::group::readers::ANY_NEW_TOPIC;
 use crate::group::record::{ConsumerGroupMetadataValue, GroupRecord, RegularExpressionValue};
 use crate::shard::Millis;
@@ -182,7 +181,8 @@ impl ConsumerGroup {
                 self.assignment_timestamp = value.map_or_else(Timestamp::default, |value| value.assignment_timestamp);
             }
             GroupRecord::ConsumerGroupTargetAssignmentMember { member: id, value: Some(topics), .. } => {
-                self.target_assignment.insert(Arc::clone(id), Arc::new(target::from_record(topics)));
+                let target = topics.iter().map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()));
+                self.target_assignment.insert(Arc::clone(id), Arc::new(target.collect()));
             }
             GroupRecord::ConsumerGroupTargetAssignmentMember { member: id, value: None, .. } => {
                 self.target_assignment.remove(id);

@@ -47,12 +47,7 @@ pub(super) fn compute(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Res
     let assignment = assignor(group, at.settings).assign(&GroupSpec { members, topics: subscriptions.topics })?;
     let is_new =
         |(id, part): &(Arc<str>, MemberAssignment)| group.target_assignment(id).is_none_or(|old| **old != *part);
-    let record = |(member, part): (Arc<str>, MemberAssignment)| GroupRecord::ConsumerGroupTargetAssignmentMember {
-        group: Arc::clone(name),
-        member,
-        value: Some(to_record(&part)),
-    };
-    Ok(assignment.into_iter().filter(is_new).map(record).collect())
+    Ok(assignment.into_iter().filter(is_new).map(|(member, part)| record(name, &member, &part)).collect())
 }
 
 /// Topic names and a regular expression.
@@ -85,17 +80,13 @@ impl<'a> Subscriptions<'a> {
     }
 }
 
-/// A member's part as its record has it.
-pub(super) fn to_record(assignment: &MemberAssignment) -> Vec<TopicPartitions> {
+/// The record of a member's part.
+pub(super) fn record(group: &Arc<str>, member: &Arc<str>, assignment: &MemberAssignment) -> GroupRecord {
     let topic = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| TopicPartitions {
         topic_id: *topic_id,
         partitions: partitions.iter().copied().collect(),
         assignment_epochs: Vec::new(),
     };
-    assignment.iter().map(topic).collect()
-}
-
-/// The part that a record has.
-pub(super) fn from_record(topics: &[TopicPartitions]) -> MemberAssignment {
-    topics.iter().map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect())).collect()
+    let value = Some(assignment.iter().map(topic).collect());
+    GroupRecord::ConsumerGroupTargetAssignmentMember { group: Arc::clone(group), member: Arc::clone(member), value }
 }
