@@ -143,7 +143,7 @@ impl<S: Shard<Record: Clone> + Recount> Driver<S> {
         self.log.iter().filter_map(record).collect()
     }
 
-    fn at(&self) -> Moment<'_, S::Settings> {
+    pub(crate) fn at(&self) -> Moment<'_, S::Settings> {
         Moment {
             now: self.now,
             wall: WALL_AT_ZERO + self.now,

@@ -13,7 +13,7 @@ use super::settings::Bounded;
 
 /// The kinds of groups whose coordinator assigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupKind {
+pub(super) enum GroupKind {
     Consumer,
     Share,
     Streams,

@@ -11,6 +11,7 @@ mod config;
 pub mod consumer;
 mod consumer_protocol;
 mod deadlines;
+mod draft;
 mod error;
 pub mod membership;
 mod metadata_hash;
@@ -28,6 +29,7 @@ pub(crate) mod test_support;
 #[cfg(test)]
 mod tests;
 mod text;
+mod timers;
 
 use std::sync::Arc;
 
@@ -43,6 +45,7 @@ use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, S
 use classic::ClassicGroup;
 use consumer::ConsumerGroup;
 use deadlines::Deadlines;
+use draft::{Draft, Draftable as _};
 use error::GroupError;
 use offsets::Offsets;
 use readers::{Readers, subscriptions};
@@ -105,7 +108,7 @@ impl Group {
         match self {
             Group::Classic(group) => group.deadline(),
             Group::Consumer(group) => group.deadline(),
-            Group::Share(group) => group.next_fencing(),
+            Group::Share(group) => group.timers.deadline(),
             Group::Streams(group) => group.deadline(),
         }
     }
@@ -206,6 +209,17 @@ impl GroupShard {
                     .with_group_type(wire(group_type))
             });
         Outcome::reply(GroupReply::ListGroups(listed.collect()))
+    }
+
+    /// Fences a late member alone. A consumer group keeps its protocol: as a classic one it would be a single record, which may never fit.
+    fn fence_one(&self, at: At<'_>, name: &Arc<str>, member: Arc<str>) -> Outcome<Self> {
+        let members = &[member];
+        match self.groups.get(name) {
+            Some(Group::Consumer(group)) => consumer::remove_members(Draft::new(name, &**group, at), members, None),
+            Some(Group::Share(group)) => share::fence(Draft::new(name, &**group, at), members, None),
+            Some(Group::Streams(group)) => streams::fence(Draft::new(name, &**group, at), members, None),
+            Some(Group::Classic(_)) | None => Outcome::default(),
+        }
     }
 
     /// A decision that would make a group take too much of the memory that is left is not carried out: who asked comes again later.
@@ -325,7 +339,7 @@ impl Shard for GroupShard {
             GroupRequest::DescribeStreamsGroup { group } => streams::describe(self, &group).immediate(),
             GroupRequest::ShareState { group, request } => share::decide(self, at, &group, request),
             GroupRequest::AssignmentRefused { group } => classic::refuse_assignment(self, at, &group),
-            GroupRequest::FenceOne { group, member } => consumer::fence_one(self, at, &group, &member),
+            GroupRequest::FenceOne { group, member } => self.fence_one(at, &group, member),
             GroupRequest::ListGroups { states, types, .. } => self.list_groups(&states, &types).immediate(),
         }
     }
@@ -380,9 +394,9 @@ impl Shard for GroupShard {
             GroupSoft::Remove(name) => self.remove(&name),
             GroupSoft::Touch { group, member, session_ends } => match self.groups.get_mut(&group) {
                 Some(Group::Classic(group)) => Arc::make_mut(group).touch(&member, session_ends),
-                Some(Group::Consumer(group)) => Arc::make_mut(group).touch(&member, session_ends),
-                Some(Group::Share(group)) => Arc::make_mut(group).touch(&member, session_ends),
-                Some(Group::Streams(group)) => Arc::make_mut(group).touch(&member, session_ends),
+                Some(Group::Consumer(group)) => Arc::make_mut(group).timers().touch(&member, session_ends),
+                Some(Group::Share(group)) => Arc::make_mut(group).timers().touch(&member, session_ends),
+                Some(Group::Streams(group)) => Arc::make_mut(group).timers().touch(&member, session_ends),
                 None => {}
             },
             GroupSoft::Schedule(name, deadline) => self.deadlines.set(&name, deadline),
@@ -405,16 +419,18 @@ impl Shard for GroupShard {
     }
 
     fn loaded(&self, at: At<'_>) -> Outcome<Self> {
-        let groups = self.groups.iter().map(|(name, group)| match group {
-            Group::Classic(group) => classic::loaded(name, group, at),
-            Group::Consumer(group) => consumer::loaded(name, group, at),
-            Group::Share(group) => share::loaded(name, group, at),
-            Group::Streams(group) => streams::loaded(name, group, at),
-        });
         let mut outcome = Outcome { is_divisible: true, ..Outcome::default() };
-        for (records, soft) in groups {
-            outcome.records.extend(records);
-            outcome.soft.extend(soft);
+        for (name, group) in self.groups.iter() {
+            match group {
+                Group::Classic(group) => {
+                    let (records, soft) = classic::loaded(name, group, at);
+                    outcome.records.extend(records);
+                    outcome.soft.extend(soft);
+                }
+                Group::Consumer(group) => consumer::loaded(name, group, at).finish_into(&mut outcome),
+                Group::Share(group) => share::loaded(name, group, at).finish_into(&mut outcome),
+                Group::Streams(group) => streams::loaded(name, group, at).finish_into(&mut outcome),
+            }
         }
         outcome.soft.push(GroupSoft::Offsets(offsets::loaded(at)));
         outcome
@@ -430,13 +446,17 @@ impl Shard for GroupShard {
         let Some((_, name)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= at.now) else {
             return offsets::expire(self, at);
         };
-        match self.groups.get(name) {
-            Some(Group::Classic(group)) => classic::expire(name, group, at),
-            Some(Group::Consumer(group)) => consumer::expire(name, group, at),
-            Some(Group::Share(group)) => share::expire(name, group, at),
-            Some(Group::Streams(group)) => streams::expire(name, group, at),
-            None => Outcome { soft: vec![GroupSoft::Schedule(Arc::clone(name), None)], ..Outcome::default() },
-        }
+        let group = self.groups.get(name);
+        let due = group.and_then(|group| match group {
+            Group::Classic(group) => Some(classic::expire(name, group, at)),
+            Group::Consumer(group) => consumer::expire(name, group, at),
+            Group::Share(group) => share::expire(name, group, at),
+            Group::Streams(group) => streams::expire(name, group, at),
+        });
+        due.unwrap_or_else(|| {
+            let later = GroupSoft::Schedule(Arc::clone(name), group.and_then(Group::deadline));
+            Outcome { soft: vec![later], ..Outcome::default() }
+        })
     }
 
     fn postpone(&self, at: At<'_>) -> Outcome<Self> {

@@ -104,7 +104,7 @@ pub enum GroupRequest {
     AssignmentRefused {
         group: Arc<str>,
     },
-    /// The log refused what would end several members of a consumer group at once: one of them goes.
+    /// The log refused what would fence several members at once: one of them goes.
     FenceOne {
         group: Arc<str>,
         member: Arc<str>,

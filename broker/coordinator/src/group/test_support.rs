@@ -21,7 +21,7 @@ use super::settings::Timing;
 use super::text::wire;
 use super::{Group, GroupShard};
 use crate::record::golden::written;
-use crate::shard::Ticket;
+use crate::shard::{Shard as _, Ticket};
 use crate::test_support::{Driver, LogEntry, Recount, client};
 
 /// A shard of groups with its partition and its clock.
@@ -295,4 +295,21 @@ pub(crate) fn at_once() -> Timing {
     let mut timing = Timing::default();
     timing.assignment_interval_ms.value = 0;
     timing
+}
+
+/// One member more than a decision fences.
+pub(crate) const LATE_MEMBERS: usize = 101;
+
+/// Lets the sessions of a share or streams group with [`LATE_MEMBERS`] end together. Each member takes four records.
+pub(crate) fn check_fencing_of_many(joined: impl Fn() -> Groups) {
+    let (mut together, mut singly) = (joined(), joined());
+    together.now = together.shard.deadline().unwrap();
+    assert_eq!(together.shard.expire(together.at()).records.len(), 4 * 100);
+
+    singly.batch_bytes_max = 150;
+    for groups in [&mut together, &mut singly] {
+        groups.advance(60_000);
+        assert!(groups.shard.groups["group"].is_empty());
+    }
+    assert_eq!(together.records(), singly.records());
 }

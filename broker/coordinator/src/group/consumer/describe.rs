@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
@@ -14,24 +13,19 @@ use uuid::Uuid;
 use super::member::Member;
 use super::state::ConsumerGroup;
 use super::target;
+use crate::group::draft::Draftable as _;
 use crate::group::request::GroupReply;
 use crate::group::text::wire;
-use crate::group::{At, Group, GroupShard};
+use crate::group::{At, GroupShard};
 use crate::shard::Outcome;
 
 /// ConsumerGroupDescribe, also for groups that are no consumer groups or not there.
 pub(in crate::group) fn describe(shard: &GroupShard, at: At<'_>, name: &Arc<str>) -> Outcome<GroupShard> {
-    let unknown = |message: String| {
-        DescribedGroup::default()
-            .with_error_code(ResponseError::GroupIdNotFound.code())
-            .with_error_message(Some(wire(&message)))
-    };
-    let not_a_consumer_group = || unknown(format!("Group {name} is not a consumer group."));
-    let described = match shard.groups.get(name) {
-        Some(Group::Consumer(group)) => describe_group(group, at),
-        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => not_a_consumer_group(),
-        None if shard.offsets.contains(name) => not_a_consumer_group(),
-        None => unknown(format!("Group {name} not found.")),
+    let described = match ConsumerGroup::find(shard, name) {
+        Ok(group) => describe_group(group, at),
+        Err(error) => DescribedGroup::default()
+            .with_error_code(error.code().code())
+            .with_error_message(Some(wire(&error.to_string()))),
     };
     Outcome::reply(GroupReply::DescribeConsumerGroup(described.with_group_id(GroupId(wire(name)))))
 }

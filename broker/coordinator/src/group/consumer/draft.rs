@@ -1,36 +1,23 @@
-//! A group while something is decided about it.
+//! What a draft of a consumer group can write.
 //!
 //! The steps of a heartbeat, which joining by the classic protocol shares: subscribe, see whether the topics changed, compute a new
 //! target assignment, reconcile the member. Each reads what the ones before it wrote. Source: `GroupMetadataManager.consumerGroupHeartbeat`.
 
 use std::sync::Arc;
 
-use super::member::{Member, MemberState, OwnedPartitions};
+use super::member::{Member, OwnedPartitions};
 use super::reconcile::{Report, next_step};
 use super::regex::Resolution;
-use super::state::{ConsumerGroup, Timers};
+use super::state::ConsumerGroup;
 use super::{regex, target};
-use crate::group::config::{GroupConfig, GroupKind};
 use crate::group::error::GroupError;
 use crate::group::record::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue,
 };
-use crate::group::request::GroupReply;
-use crate::group::{At, Group, GroupShard, GroupSoft, metadata_hash};
-use crate::shard::{Client, Outcome, Ticket};
+use crate::group::{draft, metadata_hash};
+use crate::shard::Client;
 
-/// A copy of a group that each new record changes at once, as it will change the group itself.
-#[derive(Debug)]
-pub(super) struct Draft<'a> {
-    pub(super) at: At<'a>,
-    pub(super) name: Arc<str>,
-    pub(super) group: ConsumerGroup,
-    records: Vec<GroupRecord>,
-    /// Answers to those who waited in the classic group that this one takes the place of.
-    pub(super) replies: Vec<(Ticket, GroupReply)>,
-    /// Something changed that needs no record.
-    has_soft_changes: bool,
-}
+pub(super) type Draft<'a> = draft::Draft<'a, ConsumerGroup>;
 
 /// What of a member's subscription is new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,33 +42,11 @@ impl SubscriptionChange {
     }
 }
 
-impl<'a> Draft<'a> {
-    /// Begins with a group as it is, or with a new one.
-    pub(super) fn new(name: &Arc<str>, group: Option<&ConsumerGroup>, at: At<'a>) -> Self {
-        let group = group.cloned().unwrap_or_default();
-        Self { at, name: Arc::clone(name), group, records: Vec::new(), replies: Vec::new(), has_soft_changes: false }
-    }
-
+impl Draft<'_> {
     /// Writes a record.
     pub(super) fn push(&mut self, record: GroupRecord) {
         self.group.apply(&record);
         self.records.push(record);
-    }
-
-    /// Whether the group is as it was, timers aside.
-    pub(super) fn is_clean(&self) -> bool {
-        self.records.is_empty() && !self.has_soft_changes
-    }
-
-    /// The draft takes the place of the group.
-    pub(super) fn finish(self, reply: Option<GroupReply>) -> Outcome<GroupShard> {
-        let soft = vec![GroupSoft::Put(self.name, Group::Consumer(Arc::new(self.group)))];
-        Outcome { reply, records: self.records, soft, replies: self.replies, ..Outcome::default() }
-    }
-
-    /// What a member has to do by when.
-    pub(super) fn timers(&mut self, member: &Arc<str>) -> &mut Timers {
-        self.group.soft.timers.or_default(member)
     }
 
     /// A member with its new subscription, or a new member. May begin to resolve the group's regular expressions.
@@ -176,7 +141,7 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let now = self.at.wall;
-        if !GroupConfig::of(GroupKind::Consumer, &self.name, self.at).may_assign(self.group.assignment_timestamp, now) {
+        if !self.config.may_assign(self.group.assignment_timestamp, now) {
             return Ok(());
         }
         let epoch = self.group.epoch;
@@ -201,10 +166,7 @@ impl<'a> Draft<'a> {
         }
         self.push(next.assignment_record(&self.name, id));
         if !next.is_classic() {
-            let is_revoking = next.state == MemberState::UnrevokedPartitions;
-            let timeout_ms = i64::from(next.metadata.rebalance_timeout_ms);
-            let revocation_ends = is_revoking.then_some(self.at.now + timeout_ms);
-            self.timers(id).revocation = revocation_ends;
+            self.set_revocation_timeout(id, next.revocation_timeout_ms());
         }
         Ok(())
     }
@@ -230,7 +192,7 @@ impl<'a> Draft<'a> {
             ..Member::clone(member)
         };
         self.push(member.assignment_record(&self.name, id));
-        self.timers(id).revocation = None;
+        self.set_revocation_timeout(id, None);
     }
 
     /// Writes that a member is gone.

@@ -18,13 +18,14 @@ use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member, Ow
 use super::migration;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
-use crate::group::config::{GroupConfig, GroupKind};
+use crate::group::config::GroupKind;
 use crate::group::error::GroupError;
-use crate::group::record::{ConsumerGroupMemberMetadataValue, GroupRecord};
+use crate::group::modern::grouped;
+use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
 use crate::group::text::{is_blank, kept, random_uuid, wire};
-use crate::group::{At, Group, GroupShard, GroupSoft};
+use crate::group::{At, Group, GroupShard};
 use crate::shard::{Client, Outcome, Ticket};
 
 /// ConsumerGroupHeartbeat: joining, leaving, reconciling; also on a classic group, which may be converted.
@@ -103,7 +104,6 @@ fn beat(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = open(shard, at, request)?;
-    let config = GroupConfig::of(GroupKind::Consumer, &draft.name, at);
     let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { kept(&request.member_id) };
     let (members, max_size) = (draft.group.members(), at.settings.group_consumer_max_size);
     if members.len() as i64 >= i64::from(max_size) && !members.contains_key(&id) {
@@ -133,37 +133,22 @@ fn beat(
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(after.epoch)
-        .with_heartbeat_interval_ms(config.heartbeat_interval_ms)
+        .with_heartbeat_interval_ms(draft.config.heartbeat_interval_ms)
         .with_assignment(wants_assignment.then(|| to_response(&after.assigned)));
-    let reply = GroupReply::ConsumerGroupHeartbeat(response);
-
-    let session_ends = at.now + i64::from(config.session_timeout_ms);
-    if draft.is_clean() {
-        let touch = GroupSoft::Touch { group: draft.name, member: id, session_ends };
-        return Ok(Outcome { soft: vec![touch], ..Outcome::reply(reply) });
-    }
-    draft.timers(&id).session = Some(session_ends);
-    Ok(draft.finish(Some(reply)))
+    Ok(draft.finish_heartbeat(id, GroupReply::ConsumerGroupHeartbeat(response)))
 }
 
 /// The group that a member speaks of; whoever joins may find a new one.
 fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
     let name = kept(&request.group_id);
-    let is_joining = request.member_epoch == JOIN_EPOCH;
+    if request.member_epoch != JOIN_EPOCH {
+        return Draft::of_member(shard, &name, at);
+    }
     match shard.groups.get(&name) {
-        Some(Group::Consumer(group)) => Ok(Draft::new(&name, Some(group), at)),
-        None if is_joining => Ok(Draft::new(&name, None, at)),
-        None if shard.offsets.contains(&name) => Err(GroupError::OtherKind(GroupKind::Consumer, name)),
-        None => Err(GroupError::KindNotFound(GroupKind::Consumer, name)),
-        Some(Group::Classic(group)) if is_joining && group.is_empty() => {
-            let mut draft = Draft::new(&name, None, at);
-            draft.push(GroupRecord::GroupMetadata { group: name, value: None });
-            Ok(draft)
-        }
-        Some(Group::Classic(group)) if is_joining => migration::upgrade(group, at),
-        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
-            Err(GroupError::OtherKind(GroupKind::Consumer, name))
-        }
+        None => Ok(Draft::new(&name, &ConsumerGroup::default(), at)),
+        Some(Group::Classic(group)) if group.is_empty() => Ok(Draft::replacing_classic(&name, at)),
+        Some(Group::Classic(group)) => migration::upgrade(group, at),
+        Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => Draft::existing(shard, &name, at),
     }
 }
 
@@ -297,16 +282,8 @@ fn new_metadata(
 }
 
 fn to_response(partitions: &OwnedPartitions) -> Assignment {
-    let mut topics: Vec<TopicPartitions> = Vec::new();
-    for (topic_id, partition) in partitions.keys() {
-        match topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
-            Some(topic) => topic.partitions.push(*partition),
-            None => {
-                topics.push(TopicPartitions::default().with_topic_id(*topic_id).with_partitions(vec![*partition]));
-            }
-        }
-    }
-    Assignment::default().with_topic_partitions(topics)
+    let topic = |(topic_id, partitions)| TopicPartitions::default().with_topic_id(topic_id).with_partitions(partitions);
+    Assignment::default().with_topic_partitions(grouped(partitions.keys().copied()).map(topic).collect())
 }
 
 /// A member leaves, for good or for a while.
@@ -315,22 +292,14 @@ fn leave(
     at: At<'_>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let name = kept(&request.group_id);
-    let group = match shard.groups.get(&name) {
-        Some(Group::Consumer(group)) => group,
-        Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
-            return Err(GroupError::OtherKind(GroupKind::Consumer, name));
-        }
-        None if shard.offsets.contains(&name) => return Err(GroupError::OtherKind(GroupKind::Consumer, name)),
-        None => return Err(GroupError::GroupNotFound(name)),
-    };
+    let mut draft = Draft::existing(shard, &kept(&request.group_id), at)?;
     let id = kept(&request.member_id);
     match &request.instance_id {
         Some(instance) => {
-            check_static_member(group, &id, &kept(instance))?;
+            check_static_member(&draft.group, &id, &kept(instance))?;
         }
-        None if group.member(&id).is_none() => {
-            return Err(GroupError::UnknownMember { group: name, member: id });
+        None if draft.group.member(&id).is_none() => {
+            return Err(GroupError::UnknownMember { group: draft.name, member: id });
         }
         None => {}
     }
@@ -338,7 +307,6 @@ fn leave(
         .with_member_id(Some(wire(&id)))
         .with_member_epoch(request.member_epoch);
     let reply = Some(GroupReply::ConsumerGroupHeartbeat(response));
-    let mut draft = Draft::new(&name, Some(group), at);
     if request.member_epoch == LEAVE_FOR_A_WHILE_EPOCH {
         draft.leave_for_a_while(&id);
         return Ok(draft.finish(reply));

@@ -111,6 +111,11 @@ impl Member {
         self.state == MemberState::Stable && self.epoch == assignment_epoch
     }
 
+    /// The time that it has to give partitions back, if it must.
+    pub(super) fn revocation_timeout_ms(&self) -> Option<i32> {
+        (self.state == MemberState::UnrevokedPartitions).then_some(self.metadata.rebalance_timeout_ms)
+    }
+
     /// The record of its subscription.
     pub(super) fn metadata_record(&self, group: &Arc<str>, member: &Arc<str>) -> GroupRecord {
         GroupRecord::ConsumerGroupMemberMetadata {

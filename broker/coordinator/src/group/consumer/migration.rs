@@ -26,7 +26,7 @@ use uuid::Uuid;
 use super::assignor::MemberAssignment;
 use super::draft::Draft;
 use super::member::{Member, MemberState, OwnedPartitions};
-use super::state::{ConsumerGroup, Timers};
+use super::state::ConsumerGroup;
 use super::target;
 use crate::group::classic::{ClassicGroup, ClassicMember};
 use crate::group::consumer_protocol::{CONSUMER, assignment, assignment_bytes, subscription};
@@ -47,9 +47,8 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
     let name = &group.group_id;
     let refused = |reason| GroupError::CannotUpgrade { group: Arc::clone(name), reason };
     check_upgrade(group, at.settings).map_err(refused)?;
-    let mut draft = Draft::new(name, None, at);
+    let mut draft = Draft::replacing_classic(name, at);
     draft.replies = group.dismissals();
-    draft.push(GroupRecord::GroupMetadata { group: Arc::clone(name), value: None });
 
     let members = group.members().map(|member| Ok((Arc::clone(&member.member_id), upgrade_member(group, member, at)?)));
     let members = members.collect::<Result<BTreeMap<_, _>, _>>().map_err(refused)?;
@@ -77,8 +76,7 @@ pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>,
         draft.push(member.assignment_record(name, id));
     }
     for member in group.members() {
-        let session = Some(at.now + Millis::from(member.session_timeout_ms));
-        *draft.timers(&member.member_id) = Timers { session, ..Timers::default() };
+        draft.timers(&member.member_id).session = Some(at.now + Millis::from(member.session_timeout_ms));
     }
     Ok(draft)
 }

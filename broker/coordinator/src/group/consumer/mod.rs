@@ -23,7 +23,7 @@ mod tests;
 
 pub(super) use apply::apply;
 pub(super) use describe::describe;
-pub(super) use fence::{expire, fence_one, loaded};
+pub(super) use fence::{expire, loaded, remove_members};
 pub(super) use heartbeat::{heartbeat, refused};
 pub(super) use on_image::on_image;
 pub use state::ConsumerGroup;

@@ -11,8 +11,12 @@ use uuid::Uuid;
 use super::assignor::MemberAssignment;
 use super::member::{LEAVE_EPOCH, Member};
 use super::regex::{Resolution, ResolvedRegexes};
+use crate::group::Group;
+use crate::group::config::GroupKind;
+use crate::group::draft::Draftable;
 use crate::group::readers::ANY_NEW_TOPIC;
 use crate::group::record::{ConsumerGroupMetadataValue, GroupRecord, RegularExpressionValue};
+use crate::group::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
 use crate::weight::{Weigh, Weighed};
@@ -71,7 +75,7 @@ impl Subscriptions {
 #[derive(Clone, Debug)]
 pub(super) struct Soft {
     /// What members have to do by when.
-    pub(super) timers: SmallMap<Arc<str>, Timers>,
+    pub(super) timers: GroupTimers,
     /// The metadata of the subscribed topics may have changed: the next heartbeat looks.
     pub(super) wants_refresh: bool,
     /// The group subscribes to other topics than when [`ConsumerGroup::metadata_hash`] was made.
@@ -85,7 +89,7 @@ pub(super) struct Soft {
 impl Default for Soft {
     fn default() -> Self {
         Self {
-            timers: SmallMap::default(),
+            timers: GroupTimers::default(),
             wants_refresh: true,
             has_other_topics: true,
             newest_topics_version: 0,
@@ -94,23 +98,19 @@ impl Default for Soft {
     }
 }
 
-/// By when a member must have done what is expected of it; it is fenced otherwise.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Timers {
-    /// Let hear of itself.
-    pub(super) session: Option<Millis>,
-    /// Given back partitions.
-    pub(super) revocation: Option<Millis>,
-    /// Joined again, if it speaks the classic protocol.
-    pub(super) join: Option<Millis>,
-    /// Fetched its assignment after joining, if it speaks the classic protocol.
-    pub(super) sync: Option<Millis>,
-}
+impl Draftable for ConsumerGroup {
+    const KIND: GroupKind = GroupKind::Consumer;
 
-impl Timers {
-    /// The first to end.
-    pub(super) fn first(&self) -> Option<Millis> {
-        [self.session, self.revocation, self.join, self.sync].into_iter().flatten().min()
+    fn of(group: &Group) -> Option<&Self> {
+        if let Group::Consumer(group) = group { Some(group) } else { None }
+    }
+
+    fn wrap(self) -> Group {
+        Group::Consumer(Arc::new(self))
+    }
+
+    fn timers(&mut self) -> &mut GroupTimers {
+        &mut self.soft.timers
     }
 }
 
@@ -250,15 +250,8 @@ impl ConsumerGroup {
 
     /// When something has to be done for the group.
     pub(in crate::group) fn deadline(&self) -> Option<Millis> {
-        let timers = self.soft.timers.values().filter_map(Timers::first);
-        timers.chain(self.soft.resolution.as_ref().map(|resolution| resolution.due)).min()
-    }
-
-    /// A member was heard of.
-    pub(in crate::group) fn touch(&mut self, member: &str, session_ends: Millis) {
-        if let Some(timers) = self.soft.timers.get_mut(member) {
-            timers.session = Some(session_ends);
-        }
+        let resolution = self.soft.resolution.as_ref().map(|resolution| resolution.due);
+        self.soft.timers.deadline().into_iter().chain(resolution).min()
     }
 
     /// What a new coordinator must know too, for comparisons.

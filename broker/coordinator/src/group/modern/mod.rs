@@ -1,4 +1,4 @@
-//! What share groups and streams groups have in common: epochs, members, sessions and a target assignment.
+//! What share groups and streams groups have in common: the keys of their records, and what these say.
 //!
 //! Such a group is the last value of each of its keys, and nothing is derived while it is replayed. So a replay accepts every
 //! log that compaction can leave: any order, and any record missing. Source: `ModernGroup`, `StreamsGroup`.
@@ -8,16 +8,12 @@ mod draft;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use super::config::GroupKind;
-use super::error::GroupError;
+use super::GroupShard;
+use super::draft::Draftable;
 use super::record::GroupRecord;
 use super::record::modern::{Entry, Schema, TargetEpoch, Value};
-use super::{Group, GroupShard};
-use crate::shard::Millis;
-use crate::small_map::SmallMap;
+use super::timers::GroupTimers;
 use crate::weight::{Weigh, Weighed};
-
-pub(super) use draft::Draft;
 
 /// The epoch by which a member joins, or joins again.
 pub(super) const JOIN_EPOCH: i32 = 0;
@@ -26,21 +22,13 @@ pub(super) const LEAVE_EPOCH: i32 = -1;
 /// The epoch by which a static member leaves for a while: its partitions wait for it.
 pub(super) const LEAVE_FOR_A_WHILE_EPOCH: i32 = -2;
 
-/// A kind of groups, and its place in the shard.
+/// Share groups or streams groups.
 pub trait Kind: Schema {
-    /// Its name in messages and configuration keys.
-    const NAME: GroupKind;
     /// What only this kind keeps without a record.
     type Soft: Clone + Debug + Default;
 
     /// The record of an entry.
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord;
-
-    /// The group as the shard keeps it.
-    fn wrap(group: ModernGroup<Self>) -> Group;
-
-    /// The group, if it is of this kind.
-    fn of(group: &Group) -> Option<&ModernGroup<Self>>;
 }
 
 /// A share group or a streams group. A copy costs a few reference counts.
@@ -56,22 +44,8 @@ pub struct ModernGroup<K: Kind> {
     // A new coordinator makes the rest anew.
     /// The offset of the metadata that a heartbeat last compared the group with. Every record clears it.
     pub(super) checked: Option<i64>,
-    timers: SmallMap<Arc<str>, Timers>,
+    pub(super) timers: GroupTimers,
     pub(super) soft: K::Soft,
-}
-
-/// When a member is fenced.
-#[derive(Clone, Copy, Debug, Default)]
-struct Timers {
-    session: Millis,
-    /// Set while the member must give something back.
-    revocation: Option<Millis>,
-}
-
-impl Timers {
-    fn first(&self) -> Millis {
-        self.revocation.map_or(self.session, |revocation| revocation.min(self.session))
-    }
 }
 
 impl<K: Kind> Default for ModernGroup<K> {
@@ -84,7 +58,7 @@ impl<K: Kind> Default for ModernGroup<K> {
             targets: Weighed::default(),
             current: Weighed::default(),
             checked: None,
-            timers: SmallMap::default(),
+            timers: GroupTimers::default(),
             soft: K::Soft::default(),
         }
     }
@@ -97,15 +71,6 @@ impl<K: Kind> Weigh for ModernGroup<K> {
 }
 
 impl<K: Kind> ModernGroup<K> {
-    /// The group of this name, if it is of this kind.
-    pub(super) fn find<'a>(shard: &'a GroupShard, name: &Arc<str>) -> Result<&'a Self, GroupError> {
-        let group = shard.groups.get(name);
-        if group.is_none() && !shard.offsets.contains(name) {
-            return Err(GroupError::GroupNotFound(Arc::clone(name)));
-        }
-        group.and_then(K::of).ok_or_else(|| GroupError::OtherKind(K::NAME, Arc::clone(name)))
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -113,18 +78,6 @@ impl<K: Kind> ModernGroup<K> {
     /// A member's epoch and assignment; the default before its first ones.
     pub(super) fn current_of(&self, member: &str) -> Value<K::Current> {
         self.current.get(member).cloned().unwrap_or_default()
-    }
-
-    /// When the next member is fenced.
-    pub(super) fn next_fencing(&self) -> Option<Millis> {
-        self.timers.values().map(Timers::first).min()
-    }
-
-    /// Extends a member's session.
-    pub(super) fn touch(&mut self, member: &str, session_ends: Millis) {
-        if let Some(timers) = self.timers.get_mut(member) {
-            timers.session = session_ends;
-        }
     }
 
     /// What deletes the group, which has no members.
@@ -141,7 +94,10 @@ impl<K: Kind> ModernGroup<K> {
     /// What a new coordinator must know too, for comparisons.
     #[cfg(test)]
     pub(super) fn facts(&self) -> String {
-        format!("{:?}", Self { checked: None, timers: SmallMap::default(), soft: K::Soft::default(), ..self.clone() })
+        format!(
+            "{:?}",
+            Self { checked: None, timers: GroupTimers::default(), soft: K::Soft::default(), ..self.clone() }
+        )
     }
 
     fn weight_without_members(&self) -> usize {
@@ -175,15 +131,18 @@ impl<K: Kind> ModernGroup<K> {
 }
 
 /// Takes over a record. The first value of a group makes it, even in the place of another kind.
-pub(super) fn apply<K: Kind>(shard: &mut GroupShard, name: &Arc<str>, entry: Entry<K>) {
-    let mut group = match (shard.groups.get(name).and_then(K::of), &entry) {
+pub(super) fn apply<K: Kind>(shard: &mut GroupShard, name: &Arc<str>, entry: Entry<K>)
+where
+    ModernGroup<K>: Draftable,
+{
+    let mut group = match (shard.groups.get(name).and_then(ModernGroup::<K>::of), &entry) {
         (Some(_), Entry::Epoch(None)) => return shard.remove(name),
         (Some(group), _) => group.clone(),
         (None, _) if entry.is_tombstone() => return,
         (None, _) => ModernGroup::default(),
     };
     group.apply(entry);
-    shard.put(name, K::wrap(group));
+    shard.put(name, group.wrap());
 }
 
 /// Collects the values of each key. Equal keys must be adjacent.

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{GroupId, TopicName};
 use milena_metadata::image::MetadataImage;
 
 use super::ShareGroup;
+use crate::group::draft::Draftable as _;
 use crate::group::record::share::{Current, Metadata};
 use crate::group::request::GroupReply;
 use crate::group::text::wire;

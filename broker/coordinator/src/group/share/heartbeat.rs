@@ -11,12 +11,12 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use uuid::Uuid;
 
 use super::assignor::{self, MemberSpec, PartitionSet};
-use super::{ShareGroup, states};
+use super::{Draft, ShareGroup, states};
 use crate::group::config::GroupKind;
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{Draft, JOIN_EPOCH, LEAVE_EPOCH, grouped};
+use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, grouped};
 use crate::group::record::modern::Entry;
-use crate::group::record::share::{Current, Epoch, Metadata, Partitions, Share, Target};
+use crate::group::record::share::{Current, Epoch, Metadata, Partitions, Target};
 use crate::group::request::GroupReply;
 use crate::group::text::{is_blank, kept, wire};
 use crate::group::{At, GroupShard, metadata_hash};
@@ -41,13 +41,9 @@ pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     GroupReply::ShareGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
 }
 
-/// Time has passed: fences one late member.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Outcome<GroupShard> {
-    let mut draft = Draft::new(name, group, at);
-    if let Some(member) = draft.late_member() {
-        fence(&mut draft, &member);
-    }
-    draft.finish(None)
+/// Time has passed: fences the late members, if there are any.
+pub(in crate::group) fn expire(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+    group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None))
 }
 
 fn check_request(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
@@ -67,8 +63,7 @@ fn beat(
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let (name, id) = (kept(&request.group_id), kept(&request.member_id));
     let is_joining = request.member_epoch == JOIN_EPOCH;
-    let mut draft: Draft<'_, Share> =
-        if is_joining { Draft::or_new(shard, &name, at) } else { Draft::of_member(shard, &name, at) }?;
+    let mut draft = if is_joining { Draft::or_new(shard, &name, at) } else { Draft::of_member(shard, &name, at) }?;
     if !draft.group.members.contains_key(&id) {
         draft.check_size(at.settings.group_share_max_size)?;
     }
@@ -117,12 +112,7 @@ fn check_epoch(member: &Current, received: i32) -> Result<(), GroupError> {
 }
 
 /// Takes over what the member says of itself. Returns whether it names other topics than before.
-fn subscribe(
-    draft: &mut Draft<'_, Share>,
-    id: &Arc<str>,
-    client: &Client,
-    request: &ShareGroupHeartbeatRequest,
-) -> bool {
+fn subscribe(draft: &mut Draft<'_>, id: &Arc<str>, client: &Client, request: &ShareGroupHeartbeatRequest) -> bool {
     let before = draft.group.members.get(id).cloned().unwrap_or_default();
     let subscribed_topic_names = match &request.subscribed_topic_names {
         Some(names) => names.iter().map(|name| kept(name)).collect::<BTreeSet<_>>().into_iter().collect(),
@@ -152,7 +142,7 @@ pub(super) fn each(topics: &[Partitions]) -> impl Iterator<Item = (Uuid, i32)> {
 }
 
 /// Whether a subscribed partition was initialized after the target assignment of the present epoch.
-fn has_unassigned(draft: &Draft<'_, Share>, topics: &BTreeSet<Arc<str>>) -> bool {
+fn has_unassigned(draft: &Draft<'_>, topics: &BTreeSet<Arc<str>>) -> bool {
     let group = &draft.group;
     if group.target_epoch.assignment_epoch < group.epoch.epoch {
         return false;
@@ -162,12 +152,12 @@ fn has_unassigned(draft: &Draft<'_, Share>, topics: &BTreeSet<Arc<str>>) -> bool
     group.initialized().any(|partition| topics.contains(&partition.0) && !assigned.contains(&partition))
 }
 
-pub(super) fn raise_epoch(draft: &mut Draft<'_, Share>, metadata_hash: i64) {
+pub(super) fn raise_epoch(draft: &mut Draft<'_>, metadata_hash: i64) {
     let epoch = draft.group.epoch.epoch.saturating_add(1);
     draft.push(Entry::Epoch(Some(Epoch { epoch, metadata_hash }.into())));
 }
 
-fn update_target_assignment(draft: &mut Draft<'_, Share>) {
+fn update_target_assignment(draft: &mut Draft<'_>) {
     let group = &draft.group;
     if group.target_epoch.assignment_epoch >= group.epoch.epoch || !draft.may_assign() {
         return;
@@ -185,7 +175,7 @@ fn update_target_assignment(draft: &mut Draft<'_, Share>) {
 }
 
 /// Gives a member its part of the target assignment, without the topics that it no longer subscribes to.
-fn reconcile(draft: &mut Draft<'_, Share>, id: &Arc<str>, before: &Current) {
+fn reconcile(draft: &mut Draft<'_>, id: &Arc<str>, before: &Current) {
     let group = &draft.group;
     let topics = topic_ids(group.members.get(id).into_iter().flat_map(|it| &it.subscribed_topic_names), draft.at);
     let target = group.targets.get(id).into_iter().flat_map(|target| &target.topics);
@@ -212,18 +202,25 @@ fn leave(
     at: At<'_>,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let mut draft = Draft::existing(shard, &kept(&request.group_id), at)?;
+    let draft = Draft::existing(shard, &kept(&request.group_id), at)?;
     let id = kept(&request.member_id);
     draft.check_member(&id)?;
 
-    fence(&mut draft, &id);
     let response =
         ShareGroupHeartbeatResponse::default().with_member_id(Some(wire(&id))).with_member_epoch(LEAVE_EPOCH);
-    Ok(draft.finish(Some(GroupReply::ShareGroupHeartbeat(response))))
+    Ok(fence(draft, &[id], Some(GroupReply::ShareGroupHeartbeat(response))))
 }
 
-fn fence(draft: &mut Draft<'_, Share>, id: &Arc<str>) {
-    draft.remove(id);
-    let metadata_hash = metadata_hash::of_group(subscribed_topics(&draft.group).iter(), draft.at.image);
-    raise_epoch(draft, metadata_hash);
+/// Removes members. Each raises the group epoch, as in Kafka.
+pub(in crate::group) fn fence(
+    mut draft: Draft<'_>,
+    members: &[Arc<str>],
+    reply: Option<GroupReply>,
+) -> Outcome<GroupShard> {
+    for id in members {
+        draft.remove(id);
+        let metadata_hash = metadata_hash::of_group(subscribed_topics(&draft.group).iter(), draft.at.image);
+        raise_epoch(&mut draft, metadata_hash);
+    }
+    draft.finish(reply)
 }

@@ -16,35 +16,46 @@ use uuid::Uuid;
 
 use super::Group;
 use super::config::GroupKind;
+use super::draft::{self, Draftable};
 use super::modern::{Kind, ModernGroup};
 use super::record::GroupRecord;
 use super::record::modern::Entry;
 use super::record::share::Share;
+use super::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
 
 pub(super) use describe::describe;
-pub(super) use heartbeat::{expire, heartbeat, refused};
+pub(super) use heartbeat::{expire, fence, heartbeat, refused};
 pub(super) use states::{decide, delete_state, loaded, on_image};
 
 /// A share group.
 pub(super) type ShareGroup = ModernGroup<Share>;
 
+type Draft<'a> = draft::Draft<'a, ShareGroup>;
+
 impl Kind for Share {
-    const NAME: GroupKind = GroupKind::Share;
     /// The topics whose state is being initialized or deleted, and when the group stops waiting for that.
     type Soft = SmallMap<Uuid, Millis>;
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Share { group, entry }
     }
+}
 
-    fn wrap(group: ShareGroup) -> Group {
-        Group::Share(Arc::new(group))
+impl Draftable for ShareGroup {
+    const KIND: GroupKind = GroupKind::Share;
+
+    fn of(group: &Group) -> Option<&Self> {
+        if let Group::Share(group) = group { Some(group) } else { None }
     }
 
-    fn of(group: &Group) -> Option<&ShareGroup> {
-        if let Group::Share(group) = group { Some(group) } else { None }
+    fn wrap(self) -> Group {
+        Group::Share(Arc::new(self))
+    }
+
+    fn timers(&mut self) -> &mut GroupTimers {
+        &mut self.timers
     }
 }
 

@@ -13,16 +13,16 @@ use std::sync::Arc;
 use milena_metadata::image::MetadataDelta;
 use uuid::Uuid;
 
-use super::ShareGroup;
 use super::assignor::{PartitionSet, of_topic};
 use super::heartbeat::{each, raise_epoch};
+use super::{Draft, ShareGroup};
+use crate::group::draft::Draftable as _;
 use crate::group::error::GroupError;
-use crate::group::modern::{Draft, Kind as _, grouped};
-use crate::group::record::GroupRecord;
+use crate::group::modern::grouped;
 use crate::group::record::modern::Entry;
-use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, Share, StatePartitions};
+use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, StatePartitions};
 use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
-use crate::group::{At, GroupShard, GroupSoft};
+use crate::group::{At, GroupShard};
 use crate::shard::Outcome;
 use crate::weight::{Weigh as _, fits};
 
@@ -76,7 +76,7 @@ impl States {
     }
 
     /// Writes the record if it differs.
-    fn write(self, draft: &mut Draft<'_, Share>) {
+    fn write(self, draft: &mut Draft<'_>) {
         if self == Self::of(&draft.group) {
             return;
         }
@@ -100,7 +100,7 @@ impl States {
 }
 
 /// Begins to initialize the partitions of `topics` that have no state.
-pub(super) fn initialize_missing(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Arc<str>>) -> Option<Initialization> {
+pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<str>>) -> Option<Initialization> {
     let (at, states) = (draft.at, States::of(&draft.group));
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
@@ -181,34 +181,31 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
         return outcome;
     }
 
-    for (name, group) in shard.groups.iter().filter_map(|(name, group)| Some((name, Share::of(group)?))) {
+    for (name, group) in shard.groups.iter().filter_map(|(name, group)| Some((name, ShareGroup::of(group)?))) {
         let mut states = States::of(group);
         if !states.topics().is_disjoint(&deleted) {
             let mut draft = Draft::new(name, group, at);
             states.forget(&deleted);
             states.write(&mut draft);
             stop_waiting(&mut draft, &deleted);
-            let Outcome { records, soft, .. } = draft.finish(None);
-            outcome.records.extend(records);
-            outcome.soft.extend(soft);
+            draft.finish_into(&mut outcome);
         }
     }
     outcome
 }
 
 /// After a replay. The requests of the previous coordinator may still be on their way.
-pub(in crate::group) fn loaded(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
+pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ShareGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     wait_for(&mut draft, &States { initialized: PartitionSet::new(), ..States::of(group) }.topics());
-    let Outcome { records, soft, .. } = draft.finish(None);
-    (records, soft)
+    draft
 }
 
-fn empty(draft: Draft<'_, Share>) -> Result<Draft<'_, Share>, GroupError> {
+fn empty(draft: Draft<'_>) -> Result<Draft<'_>, GroupError> {
     if draft.group.is_empty() { Ok(draft) } else { Err(GroupError::NotEmpty) }
 }
 
-fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
+fn begin_initialization(draft: &mut Draft<'_>, start_offsets: BTreeMap<(Uuid, i32), i64>) -> Initialization {
     let topics: BTreeSet<Uuid> = start_offsets.keys().map(|(topic, _)| *topic).collect();
     let mut states = States::of(&draft.group);
     let added: Vec<_> = start_offsets.keys().filter(|partition| states.is_added(partition)).collect();
@@ -227,7 +224,7 @@ fn begin_initialization(draft: &mut Draft<'_, Share>, start_offsets: BTreeMap<(U
 }
 
 /// A partition whose deletion has begun meanwhile stays uninitialized. One that failed stays in the record: it may have state.
-fn end_initialization(draft: &mut Draft<'_, Share>, done: &[(Uuid, i32)], failed: &[(Uuid, i32)]) {
+fn end_initialization(draft: &mut Draft<'_>, done: &[(Uuid, i32)], failed: &[(Uuid, i32)]) {
     let mut states = States::of(&draft.group);
     let ended = done.iter().chain(failed).filter(|partition| states.initializing.contains(*partition));
     let topics: BTreeSet<Uuid> = ended.map(|(topic, _)| *topic).collect();
@@ -242,7 +239,7 @@ fn end_initialization(draft: &mut Draft<'_, Share>, done: &[(Uuid, i32)], failed
 }
 
 /// Returns all partitions of those `topics` that still exist.
-fn begin_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, i32)> {
+fn begin_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, i32)> {
     let image = draft.at.image;
     let existing = || topics.iter().filter_map(|id| image.topics.by_id(*id));
     let deleting: BTreeSet<Uuid> = existing().map(|topic| topic.id).collect();
@@ -255,7 +252,7 @@ fn begin_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) -> Vec<
     existing().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index))).collect()
 }
 
-fn end_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+fn end_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
     let mut states = States::of(&draft.group);
     let deleted = &states.deleting & topics;
     states.forget(&deleted);
@@ -263,14 +260,14 @@ fn end_deletion(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
     stop_waiting(draft, &deleted);
 }
 
-fn wait_for(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+fn wait_for(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
     let until = draft.at.now + i64::from(draft.at.settings.group_share_initialize_retry_interval_ms);
     for topic in topics {
         draft.soft().insert(*topic, until);
     }
 }
 
-fn stop_waiting(draft: &mut Draft<'_, Share>, topics: &BTreeSet<Uuid>) {
+fn stop_waiting(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
     for topic in topics {
         draft.soft().remove(topic);
     }

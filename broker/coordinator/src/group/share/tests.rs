@@ -8,7 +8,7 @@ use super::assignor::{MemberSpec, PartitionSet, assign};
 use super::*;
 use crate::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
 use crate::group::settings::GroupSettings;
-use crate::group::test_support::{Groups, Member, at_once, topic_id};
+use crate::group::test_support::{Groups, LATE_MEMBERS, Member, at_once, check_fencing_of_many, topic_id};
 use crate::group::text::wire;
 use crate::test_support::{LogEntry, client};
 
@@ -84,7 +84,7 @@ fn groups(topics: &[(&str, i32)]) -> Groups {
 }
 
 fn group(groups: &Groups) -> Option<&ShareGroup> {
-    groups.shard.groups.get("group").and_then(Share::of)
+    groups.shard.groups.get("group").and_then(ShareGroup::of)
 }
 
 fn partitions(topic: &str, count: i32) -> PartitionSet {
@@ -468,4 +468,16 @@ proptest! {
         prop_assert_eq!(consumers.iter().flat_map(|it| it.assigned.clone()).collect::<PartitionSet>(), all);
         prop_assert!(consumers.iter().all(|it| it.epoch == group(&groups).unwrap().epoch.epoch));
     }
+}
+
+#[test]
+fn late_members_are_fenced_a_hundred_at_a_time_with_the_records_of_single_ones() {
+    check_fencing_of_many(|| {
+        let mut groups = groups(&[("a", 2)]);
+        groups.settings.share = GroupSettings::default().share;
+        for id in 0..LATE_MEMBERS {
+            assert_eq!(Consumer::new(&format!("{id:03}"), &["a"]).beat(&mut groups).error_code, 0);
+        }
+        groups
+    });
 }

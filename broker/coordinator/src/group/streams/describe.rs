@@ -11,6 +11,7 @@ use super::StreamsGroup;
 use super::reconcile::task_ids;
 use super::topology::{self, ConfiguredSubtopology, ConfiguredTopology};
 use crate::group::GroupShard;
+use crate::group::draft::Draftable as _;
 use crate::group::record::streams::{HeldTasks, Metadata};
 use crate::group::request::GroupReply;
 use crate::group::text::in_hash_order;

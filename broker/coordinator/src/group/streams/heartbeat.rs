@@ -13,15 +13,15 @@ use milena_protocol::messages::streams_group::{
 use super::assignor::{self, MemberSpec, SubtopologySpec};
 use super::reconcile::{check_epoch, has_gained, next_step, reports_other_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
-use super::{Soft, StreamsGroup, describe, request};
+use super::{Draft, Soft, StreamsGroup, describe, request};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas};
+use crate::group::draft::Draftable as _;
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{Draft, JOIN_EPOCH, Kind as _, LEAVE_EPOCH};
-use crate::group::record::GroupRecord;
+use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::record::modern::{Entry, Value};
-use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, Streams, UNREVOKED_TASKS};
+use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
 use crate::group::request::GroupReply;
-use crate::group::{At, Group, GroupShard, GroupSoft, metadata_hash};
+use crate::group::{At, Group, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
 use crate::weight::{Weigh as _, fits};
 
@@ -50,17 +50,16 @@ pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     GroupReply::StreamsGroupHeartbeat(response, Vec::new())
 }
 
-/// Time has passed: fences one late member, or ends the initial delay.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<GroupShard> {
-    let mut draft = Draft::new(name, group, at);
-    if let Some(member) = draft.late_member() {
-        fence(&mut draft, &member);
-        return draft.finish(None);
-    }
+/// Time has passed: fences the late members, or ends the initial delay. `None` if nothing is due.
+pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+    let fenced = group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
+    fenced.or_else(|| group.soft.delayed_until.filter(|until| *until <= at.now).map(|_| end_delay(name, group, at)))
+}
 
-    if draft.soft().delayed_until.take_if(|until| *until <= at.now).is_some()
-        && let Some(configured) = group.soft.configured.as_ref().filter(|_| !group.is_empty())
-    {
+fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<GroupShard> {
+    let mut draft = Draft::new(name, group, at);
+    draft.soft().delayed_until = None;
+    if let Some(configured) = group.soft.configured.as_ref().filter(|_| !group.is_empty()) {
         let mut assigned = Draft::new(name, &draft.group, at);
         update_target_assignment(&mut assigned, configured);
         // Without room, the next heartbeat tries again and gets the error.
@@ -72,18 +71,13 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>
 }
 
 /// After a replay, sessions and the times for revocations begin anew.
-pub(in crate::group) fn loaded(
-    name: &Arc<str>,
-    group: &StreamsGroup,
-    at: At<'_>,
-) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
+pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
         time_revocation(&mut draft, id);
         draft.soft().in_doubt.insert(Arc::clone(id), ());
     }
-    let Outcome { records, soft, .. } = draft.finish(None);
-    (records, soft)
+    draft
 }
 
 /// Kafka's answers have an empty list, never null.
@@ -166,7 +160,7 @@ fn beat(
         response.partitions_by_user_endpoint = Some(describe::endpoints(&draft.group, id, &configured, at.image));
     }
 
-    if shard.groups.get(&draft.name).and_then(Streams::of).is_none() {
+    if shard.groups.get(&draft.name).and_then(StreamsGroup::of).is_none() {
         // Kafka keeps only the records and the timers of a group's first heartbeat, and clients can tell.
         draft.group.soft = Soft { delayed_until: draft.group.soft.delayed_until, ..Soft::default() };
     } else if needed_check {
@@ -183,19 +177,13 @@ fn is_large(configured: &ConfiguredTopology) -> bool {
 }
 
 /// The group that a member joins. It takes the place of an empty classic group, whose offsets stay.
-fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a, Streams>, GroupError> {
+fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>, GroupError> {
     let is_empty_classic = match shard.groups.get(name) {
         Some(Group::Classic(group)) => group.is_empty(),
         Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => false,
         None => shard.offsets.contains(name),
     };
-    let mut draft = if is_empty_classic {
-        let mut draft = Draft::new(name, &StreamsGroup::default(), at);
-        draft.records.push(GroupRecord::GroupMetadata { group: Arc::clone(name), value: None });
-        draft
-    } else {
-        Draft::or_new(shard, name, at)?
-    };
+    let mut draft = if is_empty_classic { Draft::replacing_classic(name, at) } else { Draft::or_new(shard, name, at)? };
     draft.check_size(at.settings.group_streams_max_size)?;
 
     let delay_ms = initial_rebalance_delay_ms(name, at);
@@ -235,10 +223,7 @@ fn new_metadata(
 }
 
 /// The group's topology, which its first member brings. Later members must bring the same one, or an older one.
-fn update_topology(
-    draft: &mut Draft<'_, Streams>,
-    brought: Option<&Topology>,
-) -> Result<Value<IndexedTopology>, GroupError> {
+fn update_topology(draft: &mut Draft<'_>, brought: Option<&Topology>) -> Result<Value<IndexedTopology>, GroupError> {
     let known = draft.group.topics.clone();
     let Some(brought) = brought else { return known.ok_or(GroupError::UnknownStreamsMemberState) };
     if brought.epoch < 0 || has_repeats(brought.subtopologies.iter().map(|part| &part.subtopology_id)) {
@@ -258,7 +243,7 @@ fn update_topology(
 }
 
 /// The topology with the partition counts of the present metadata.
-fn configure(draft: &mut Draft<'_, Streams>, topology: &Topology) -> Result<Arc<ConfiguredTopology>, GroupError> {
+fn configure(draft: &mut Draft<'_>, topology: &Topology) -> Result<Arc<ConfiguredTopology>, GroupError> {
     let known = draft.group.soft.configured.clone();
     let metadata_hash = match &known {
         Some(known) if !draft.needs_check() => known.metadata_hash,
@@ -292,12 +277,7 @@ fn check_tasks<'a>(
 }
 
 /// Raises the group epoch if anything that the assignment depends on has changed.
-fn update_epoch(
-    draft: &mut Draft<'_, Streams>,
-    configured: &ConfiguredTopology,
-    topology_epoch: i32,
-    is_member_changed: bool,
-) {
+fn update_epoch(draft: &mut Draft<'_>, configured: &ConfiguredTopology, topology_epoch: i32, is_member_changed: bool) {
     let standbys =
         KeyValue { key: STANDBY_REPLICAS.into(), value: standby_replicas(&draft.name, draft.at).to_string().into() };
     let epoch = Epoch {
@@ -311,12 +291,12 @@ fn update_epoch(
     }
 }
 
-fn raise_epoch(draft: &mut Draft<'_, Streams>, epoch: Epoch) {
+fn raise_epoch(draft: &mut Draft<'_>, epoch: Epoch) {
     draft.push(Entry::Epoch(Some(Epoch { epoch: epoch.epoch.saturating_add(1), ..epoch }.into())));
 }
 
 /// Computes a new target assignment if the group epoch asks for one. Returns why that must wait.
-fn update_target_assignment(draft: &mut Draft<'_, Streams>, configured: &ConfiguredTopology) -> Option<Status> {
+fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopology) -> Option<Status> {
     let group = &draft.group;
     if group.soft.delayed_until.is_some_and(|until| draft.at.now < until) {
         return Some(
@@ -349,7 +329,7 @@ fn update_target_assignment(draft: &mut Draft<'_, Streams>, configured: &Configu
     None
 }
 
-fn reconcile(draft: &mut Draft<'_, Streams>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+fn reconcile(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let (id, nothing) = (&request.member_id, Assignment::default());
     let target = draft.group.targets.get(id).map_or(&nothing, |target| &**target);
     if let Some(next) = next_step(&draft.group, id, target, request)? {
@@ -360,12 +340,12 @@ fn reconcile(draft: &mut Draft<'_, Streams>, request: &StreamsGroupHeartbeatRequ
 }
 
 /// A member has its rebalance timeout to give tasks back.
-fn time_revocation(draft: &mut Draft<'_, Streams>, id: &Arc<str>) {
+fn time_revocation(draft: &mut Draft<'_>, id: &Arc<str>) {
     let member = draft.group.members.get(id).filter(|_| draft.group.current_of(id).state == UNREVOKED_TASKS);
     draft.set_revocation_timeout(id, member.map(|member| member.rebalance_timeout_ms));
 }
 
-fn note_shutdown(draft: &mut Draft<'_, Streams>, request: &StreamsGroupHeartbeatRequest) {
+fn note_shutdown(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) {
     if request.shutdown_application {
         draft.soft().shutdown_by.get_or_insert_with(|| Arc::clone(&request.member_id));
     }
@@ -380,17 +360,26 @@ fn leave(
     draft.check_member(&request.member_id)?;
 
     note_shutdown(&mut draft, request);
-    fence(&mut draft, &request.member_id);
     let member_id = Arc::clone(&request.member_id);
     let response = StreamsGroupHeartbeatResponse { member_id, member_epoch: LEAVE_EPOCH, ..without_status() };
-    Ok(draft.finish(Some(GroupReply::StreamsGroupHeartbeat(response, Vec::new()))))
+    let reply = GroupReply::StreamsGroupHeartbeat(response, Vec::new());
+    Ok(fence(draft, std::slice::from_ref(&request.member_id), Some(reply)))
 }
 
-fn fence(draft: &mut Draft<'_, Streams>, id: &Arc<str>) {
-    draft.remove(id);
-    draft.soft().in_doubt.remove(id);
-    raise_epoch(draft, Epoch::clone(&draft.group.epoch));
+/// Removes members. Each raises the group epoch, as in Kafka.
+pub(in crate::group) fn fence(
+    mut draft: Draft<'_>,
+    members: &[Arc<str>],
+    reply: Option<GroupReply>,
+) -> Outcome<GroupShard> {
+    for id in members {
+        draft.remove(id);
+        draft.soft().in_doubt.remove(id);
+        let epoch = Epoch::clone(&draft.group.epoch);
+        raise_epoch(&mut draft, epoch);
+    }
     if draft.group.is_empty() {
         draft.soft().shutdown_by = None;
     }
+    draft.finish(reply)
 }

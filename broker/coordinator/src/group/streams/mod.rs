@@ -16,19 +16,23 @@ use std::sync::Arc;
 
 use super::Group;
 use super::config::GroupKind;
+use super::draft::{self, Draftable};
 use super::modern::{Kind, ModernGroup};
 use super::record::GroupRecord;
 use super::record::modern::Entry;
 use super::record::streams::{STABLE, Streams};
+use super::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
 use topology::ConfiguredTopology;
 
 pub(super) use describe::describe;
-pub(super) use heartbeat::{expire, heartbeat, loaded, refused};
+pub(super) use heartbeat::{expire, fence, heartbeat, loaded, refused};
 
 /// A streams group.
 pub(super) type StreamsGroup = ModernGroup<Streams>;
+
+type Draft<'a> = draft::Draft<'a, StreamsGroup>;
 
 /// What a streams group keeps without a record.
 #[derive(Clone, Debug, Default)]
@@ -45,26 +49,33 @@ pub struct Soft {
 }
 
 impl Kind for Streams {
-    const NAME: GroupKind = GroupKind::Streams;
     type Soft = Soft;
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Streams { group, entry }
     }
+}
 
-    fn wrap(group: StreamsGroup) -> Group {
-        Group::Streams(Arc::new(group))
+impl Draftable for StreamsGroup {
+    const KIND: GroupKind = GroupKind::Streams;
+
+    fn of(group: &Group) -> Option<&Self> {
+        if let Group::Streams(group) = group { Some(group) } else { None }
     }
 
-    fn of(group: &Group) -> Option<&StreamsGroup> {
-        if let Group::Streams(group) = group { Some(group) } else { None }
+    fn wrap(self) -> Group {
+        Group::Streams(Arc::new(self))
+    }
+
+    fn timers(&mut self) -> &mut GroupTimers {
+        &mut self.timers
     }
 }
 
 impl StreamsGroup {
     /// When something has to be done for the group.
     pub(super) fn deadline(&self) -> Option<Millis> {
-        self.next_fencing().into_iter().chain(self.soft.delayed_until).min()
+        self.timers.deadline().into_iter().chain(self.soft.delayed_until).min()
     }
 
     pub(super) fn state_name(&self) -> &'static str {

@@ -12,7 +12,7 @@ use super::Asker;
 use crate::group::classic::heartbeat_reply;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::MemberState;
-use crate::group::consumer::state::Timers;
+use crate::group::timers::Timers;
 use crate::group::{At, GroupShard, GroupSoft};
 use crate::shard::Outcome;
 

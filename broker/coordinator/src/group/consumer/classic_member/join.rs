@@ -82,7 +82,7 @@ fn take_in(
     client: &Client,
     request: &JoinGroupRequest,
 ) -> Result<Outcome<GroupShard>, ResponseError> {
-    let mut draft = Draft::new(&kept(&request.group_id), Some(group), at);
+    let mut draft = Draft::new(&kept(&request.group_id), group, at);
     let mut is_last_consumer = false;
     if let Some(instance_id) = &request.group_instance_id {
         if !request.member_id.is_empty() {

@@ -31,7 +31,7 @@ pub(in crate::group) fn leave(
         return Outcome::reply(reply);
     }
     let members: Vec<_> = members.into_iter().collect();
-    fence(Draft::new(&request.group_id.as_str().into(), Some(group), at), &members, Some(reply))
+    fence(Draft::new(&request.group_id.as_str().into(), group, at), &members, Some(reply))
 }
 
 /// Administrators name static members by their instance id alone.

@@ -29,8 +29,8 @@ use kafka_protocol::ResponseError;
 use super::ConsumerGroup;
 use super::heartbeat::check_static_member;
 use super::member::Member;
-use super::state::Timers;
 use crate::group::record::ClassicMemberMetadata;
+use crate::group::timers::Timers;
 use crate::group::{At, Group, GroupSoft};
 use crate::shard::Millis;
 

@@ -8,9 +8,9 @@ use crate::group::classic::{check_sync_request, sync_error};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::MemberState;
 use crate::group::consumer::migration::to_consumer_protocol;
-use crate::group::consumer::state::Timers;
 use crate::group::consumer_protocol::CONSUMER;
 use crate::group::request::GroupReply;
+use crate::group::timers::Timers;
 use crate::group::{At, GroupShard};
 use crate::shard::{Client, Outcome};
 

@@ -15,7 +15,7 @@ use milena_protocol::messages::streams_group::{
 use super::*;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::settings::GroupSettings;
-use crate::group::test_support::{Groups, Member, at_once};
+use crate::group::test_support::{Groups, LATE_MEMBERS, Member, at_once, check_fencing_of_many};
 use crate::group::text::wire;
 use crate::test_support::{LogEntry, client};
 
@@ -101,7 +101,7 @@ fn ready() -> Groups {
 }
 
 fn group(groups: &Groups) -> Option<&StreamsGroup> {
-    groups.shard.groups.get("group").and_then(Streams::of)
+    groups.shard.groups.get("group").and_then(StreamsGroup::of)
 }
 
 fn state(groups: &Groups) -> &'static str {
@@ -441,4 +441,16 @@ fn the_largest_topology_is_assigned() {
     thread.topology.subtopologies = (0..100).map(|id| part(&id.to_string(), &["in"], &[], &[], &[])).collect();
     assert_eq!([(); 2].map(|()| thread.beat(&mut groups).error_code), [0, 0]);
     assert_eq!(indexes(&thread.active).len(), 100_000);
+}
+
+#[test]
+fn late_members_are_fenced_a_hundred_at_a_time_with_the_records_of_single_ones() {
+    check_fencing_of_many(|| {
+        let mut groups = ready();
+        groups.settings.streams = GroupSettings::default().streams;
+        for id in 0..LATE_MEMBERS {
+            assert_eq!(Thread::new(&format!("{id:03}"), "p").beat(&mut groups).error_code, 0);
+        }
+        groups
+    });
 }

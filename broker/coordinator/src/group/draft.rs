@@ -1,0 +1,124 @@
+//! A consumer, share or streams group while something is decided about it.
+//!
+//! Each kind adds the methods that write its records, in `consumer/draft.rs` and `modern/draft.rs`.
+
+use std::sync::Arc;
+
+use super::config::{GroupConfig, GroupKind};
+use super::error::GroupError;
+use super::record::GroupRecord;
+use super::request::GroupReply;
+use super::timers::{GroupTimers, Timers};
+use super::{At, Group, GroupShard, GroupSoft};
+use crate::shard::{Millis, Outcome, Ticket};
+
+/// A group whose coordinator assigns. A copy must cost only a few reference counts: every heartbeat makes one.
+pub(super) trait Draftable: Clone + Default {
+    /// Its name in messages and configuration keys.
+    const KIND: GroupKind;
+
+    /// The group, if it is of this kind.
+    fn of(group: &Group) -> Option<&Self>;
+
+    /// The group as the shard keeps it.
+    fn wrap(self) -> Group;
+
+    fn timers(&mut self) -> &mut GroupTimers;
+
+    /// The group of this name, if it is of this kind.
+    fn find<'a>(shard: &'a GroupShard, name: &Arc<str>) -> Result<&'a Self, GroupError> {
+        let group = shard.groups.get(name);
+        if group.is_none() && !shard.offsets.contains(name) {
+            return Err(GroupError::GroupNotFound(Arc::clone(name)));
+        }
+        group.and_then(Self::of).ok_or_else(|| GroupError::OtherKind(Self::KIND, Arc::clone(name)))
+    }
+}
+
+/// A copy of a group. Each new record changes it at once, as it will change the group itself.
+#[derive(Debug)]
+pub(super) struct Draft<'a, G> {
+    pub(super) at: At<'a>,
+    pub(super) name: Arc<str>,
+    pub(super) group: G,
+    pub(super) config: GroupConfig,
+    pub(super) records: Vec<GroupRecord>,
+    /// Answers to the parked requests of the classic group that this one replaces.
+    pub(super) replies: Vec<(Ticket, GroupReply)>,
+    /// Something has changed that needs no record, timers aside.
+    pub(super) has_soft_changes: bool,
+}
+
+impl<'a, G: Draftable> Draft<'a, G> {
+    pub(super) fn new(name: &Arc<str>, group: &G, at: At<'a>) -> Self {
+        let (name, group, config) = (Arc::clone(name), group.clone(), GroupConfig::of(G::KIND, name, at));
+        Self { at, name, group, config, records: Vec::new(), replies: Vec::new(), has_soft_changes: false }
+    }
+
+    /// A new group in the place of a classic one, whose offsets stay.
+    pub(super) fn replacing_classic(name: &Arc<str>, at: At<'a>) -> Self {
+        let records = vec![GroupRecord::GroupMetadata { group: Arc::clone(name), value: None }];
+        Self { records, ..Self::new(name, &G::default(), at) }
+    }
+
+    /// The group of this name, which must exist.
+    pub(super) fn existing(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+        Ok(Self::new(name, G::find(shard, name)?, at))
+    }
+
+    /// The group of this name, or a new one if the name is free.
+    pub(super) fn or_new(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+        match Self::existing(shard, name, at) {
+            Err(GroupError::GroupNotFound(_)) => Ok(Self::new(name, &G::default(), at)),
+            found => found,
+        }
+    }
+
+    /// The group of a member that neither joins nor leaves.
+    pub(super) fn of_member(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+        Self::existing(shard, name, at).map_err(|error| match error {
+            GroupError::GroupNotFound(name) => GroupError::KindNotFound(G::KIND, name),
+            error => error,
+        })
+    }
+
+    /// A member's timers, to change them.
+    pub(super) fn timers(&mut self, member: &Arc<str>) -> &mut Timers {
+        self.group.timers().or_default(member)
+    }
+
+    pub(super) fn start_session(&mut self, member: &Arc<str>) {
+        self.timers(member).session = Some(self.session_ends());
+    }
+
+    /// Gives a member this time to give something back; `None` ends the wait.
+    pub(super) fn set_revocation_timeout(&mut self, member: &Arc<str>, timeout_ms: Option<i32>) {
+        self.timers(member).revocation = timeout_ms.map(|timeout_ms| self.at.now + Millis::from(timeout_ms));
+    }
+
+    /// The draft takes the place of the group.
+    pub(super) fn finish(self, reply: Option<GroupReply>) -> Outcome<GroupShard> {
+        let soft = vec![GroupSoft::Put(self.name, self.group.wrap())];
+        Outcome { reply, records: self.records, soft, replies: self.replies, ..Outcome::default() }
+    }
+
+    /// Ends a heartbeat. Most change nothing but the member's session.
+    pub(super) fn finish_heartbeat(mut self, member: Arc<str>, reply: GroupReply) -> Outcome<GroupShard> {
+        if self.records.is_empty() && !self.has_soft_changes {
+            let touch = GroupSoft::Touch { session_ends: self.session_ends(), group: self.name, member };
+            return Outcome { soft: vec![touch], ..Outcome::reply(reply) };
+        }
+        self.start_session(&member);
+        self.finish(Some(reply))
+    }
+
+    /// Ends the draft of one of many groups, as part of `outcome`.
+    pub(super) fn finish_into(self, outcome: &mut Outcome<GroupShard>) {
+        outcome.records.extend(self.records);
+        outcome.soft.push(GroupSoft::Put(self.name, self.group.wrap()));
+    }
+
+    fn session_ends(&self) -> Millis {
+        self.at.now + Millis::from(self.config.session_timeout_ms)
+    }
+}
