@@ -4,6 +4,7 @@
 //! without a generation is fine. It is deleted as an empty classic group is. Source: `Group` and its implementations `ClassicGroup`, `ConsumerGroup`,
 //! `ShareGroup` and `StreamsGroup`.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -18,7 +19,7 @@ use super::{Group, GroupSoft};
 use crate::shard::Millis;
 
 /// The first version of OffsetCommit with a member epoch.
-pub(super) const COMMIT_WITH_MEMBER_EPOCH_VERSION: i16 = 9;
+const COMMIT_WITH_MEMBER_EPOCH_VERSION: i16 = 9;
 
 /// Who commits offsets, as its request says.
 #[derive(Clone, Copy, Debug)]
@@ -37,9 +38,24 @@ pub struct Committer<'a> {
 
 impl Committer<'_> {
     /// Whether it may commit for a consumer or streams group without being a member.
-    pub(super) fn needs_no_member(&self, is_group_empty: bool) -> bool {
+    fn needs_no_member(&self, is_group_empty: bool) -> bool {
         let says_nothing = self.generation == -1 && self.member_id.is_empty() && self.instance_id.is_none();
         self.generation < 0 && is_group_empty || self.is_transactional && says_nothing
+    }
+}
+
+/// The epoch of a member of a consumer or streams group.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MemberEpoch {
+    pub(super) epoch: i32,
+    /// Whether the member speaks the classic protocol.
+    pub(super) is_classic: bool,
+}
+
+impl MemberEpoch {
+    /// The error for another epoch, in the member's protocol.
+    pub(super) fn mismatch(self) -> ResponseError {
+        if self.is_classic { ResponseError::IllegalGeneration } else { ResponseError::StaleMemberEpoch }
     }
 }
 
@@ -97,11 +113,26 @@ pub enum RetentionStart {
 impl Group {
     /// Whether this member may commit now.
     pub fn check_offset_commit<'a>(&'a self, committer: &Committer<'a>) -> Result<MayCommit<'a>, ResponseError> {
-        match self {
-            Group::Classic(group) => group.check_offset_commit(committer).map(|()| MayCommit::All),
-            Group::Consumer(group) => group.check_offset_commit(committer),
-            Group::Share(_) => Err(ResponseError::GroupIdNotFound),
-            Group::Streams(group) => group.check_offset_commit(committer),
+        let Committer { member_id, generation: member_epoch, is_transactional, version, .. } = *committer;
+        let (known, with_old_epoch) = match self {
+            Group::Classic(group) => return group.check_offset_commit(committer).map(|()| MayCommit::All),
+            Group::Share(_) => return Err(ResponseError::GroupIdNotFound),
+            _ if committer.needs_no_member(self.is_empty()) => return Ok(MayCommit::All),
+            Group::Consumer(group) => {
+                (group.member_epoch(member_id)?, MayCommit::OwnedSince { group, member_id, member_epoch })
+            }
+            Group::Streams(group) => {
+                (group.member_epoch(member_id)?, MayCommit::ActiveSince { group, member_id, member_epoch })
+            }
+        };
+
+        if !is_transactional && !known.is_classic && version < COMMIT_WITH_MEMBER_EPOCH_VERSION {
+            return Err(ResponseError::UnsupportedVersion);
+        }
+        match member_epoch.cmp(&known.epoch) {
+            Ordering::Equal => Ok(MayCommit::All),
+            Ordering::Greater => Err(known.mismatch()),
+            Ordering::Less => Ok(with_old_epoch),
         }
     }
 
@@ -115,11 +146,14 @@ impl Group {
 
     /// Whether this member may read offsets; `None` and -1 for those who are no members.
     pub fn check_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ResponseError> {
-        match self {
-            Group::Classic(_) | Group::Share(_) => Ok(()),
-            Group::Consumer(group) => group.check_offset_fetch(member_id, member_epoch),
-            Group::Streams(group) => group.check_offset_fetch(member_id, member_epoch),
-        }
+        let known = match (self, member_id) {
+            (Group::Classic(_) | Group::Share(_), _) => return Ok(()),
+            (_, None) if member_epoch < 0 => return Ok(()),
+            (_, None) => return Err(ResponseError::UnknownMemberId),
+            (Group::Consumer(group), Some(id)) => group.member_epoch(id)?,
+            (Group::Streams(group), Some(id)) => group.member_epoch(id)?,
+        };
+        if member_epoch == known.epoch { Ok(()) } else { Err(known.mismatch()) }
     }
 
     /// Whether offsets may be deleted at all; those of subscribed topics may not ([`Group::is_subscribed_to`]).

@@ -5,29 +5,14 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use super::super::membership::{COMMIT_WITH_MEMBER_EPOCH_VERSION, Committer, MayCommit};
+use super::super::membership::MemberEpoch;
 use super::super::record::GroupRecord;
 use super::ConsumerGroup;
-use super::member::Member;
 
 impl ConsumerGroup {
-    pub(in super::super) fn check_offset_commit<'a>(
-        &'a self,
-        committer: &Committer<'a>,
-    ) -> Result<MayCommit<'a>, ResponseError> {
-        let Committer { member_id, generation: member_epoch, is_transactional, version, .. } = *committer;
-        if committer.needs_no_member(self.is_empty()) {
-            return Ok(MayCommit::All);
-        }
-        let member = self.member(member_id).ok_or(ResponseError::UnknownMemberId)?;
-        if !is_transactional && !member.is_classic() && version < COMMIT_WITH_MEMBER_EPOCH_VERSION {
-            return Err(ResponseError::UnsupportedVersion);
-        }
-        match member_epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(MayCommit::All),
-            std::cmp::Ordering::Greater => Err(wrong_epoch(member)),
-            std::cmp::Ordering::Less => Ok(MayCommit::OwnedSince { group: self, member_id, member_epoch }),
-        }
+    pub(in super::super) fn member_epoch(&self, id: &str) -> Result<MemberEpoch, ResponseError> {
+        let member = self.member(id).ok_or(ResponseError::UnknownMemberId)?;
+        Ok(MemberEpoch { epoch: member.epoch, is_classic: member.is_classic() })
     }
 
     pub(in super::super) fn check_owned_since(
@@ -43,20 +28,8 @@ impl ConsumerGroup {
         let owned_since = member.assigned.get(&partition).or_else(|| member.pending_revocation.get(&partition));
         match owned_since {
             Some(epoch) if *epoch <= member_epoch => Ok(()),
-            _ => Err(wrong_epoch(member)),
+            _ => Err(self.member_epoch(member_id)?.mismatch()),
         }
-    }
-
-    pub(in super::super) fn check_offset_fetch(
-        &self,
-        member_id: Option<&str>,
-        member_epoch: i32,
-    ) -> Result<(), ResponseError> {
-        if member_id.is_none() && member_epoch < 0 {
-            return Ok(());
-        }
-        let member = member_id.and_then(|id| self.member(id)).ok_or(ResponseError::UnknownMemberId)?;
-        if member_epoch == member.epoch { Ok(()) } else { Err(wrong_epoch(member)) }
     }
 
     pub(in super::super) fn is_subscribed_to(&self, topic: &str) -> bool {
@@ -111,9 +84,4 @@ impl ConsumerGroup {
             "Reconciling"
         }
     }
-}
-
-/// The member has another epoch, in the words of its protocol.
-fn wrong_epoch(member: &Member) -> ResponseError {
-    if member.is_classic() { ResponseError::IllegalGeneration } else { ResponseError::StaleMemberEpoch }
 }

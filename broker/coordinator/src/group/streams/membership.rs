@@ -3,28 +3,9 @@
 use kafka_protocol::ResponseError;
 
 use super::StreamsGroup;
-use crate::group::membership::{COMMIT_WITH_MEMBER_EPOCH_VERSION, Committer, MayCommit};
+use crate::group::membership::MemberEpoch;
 
 impl StreamsGroup {
-    pub(in crate::group) fn check_offset_commit<'a>(
-        &'a self,
-        committer: &Committer<'a>,
-    ) -> Result<MayCommit<'a>, ResponseError> {
-        if committer.needs_no_member(self.is_empty()) {
-            return Ok(MayCommit::All);
-        }
-        let Committer { member_id, generation: member_epoch, is_transactional, version, .. } = *committer;
-        let known = self.member_epoch(member_id)?;
-        if !is_transactional && version < COMMIT_WITH_MEMBER_EPOCH_VERSION {
-            return Err(ResponseError::UnsupportedVersion);
-        }
-        match member_epoch.cmp(&known) {
-            std::cmp::Ordering::Equal => Ok(MayCommit::All),
-            std::cmp::Ordering::Greater => Err(ResponseError::StaleMemberEpoch),
-            std::cmp::Ordering::Less => Ok(MayCommit::ActiveSince { group: self, member_id, member_epoch }),
-        }
-    }
-
     /// Checks that the member has had the active task of a partition since `member_epoch`.
     pub(in crate::group) fn check_active_since(
         &self,
@@ -50,26 +31,13 @@ impl StreamsGroup {
         if since().is_some_and(|since| since <= member_epoch) { Ok(()) } else { Err(ResponseError::StaleMemberEpoch) }
     }
 
-    pub(in crate::group) fn check_offset_fetch(
-        &self,
-        member_id: Option<&str>,
-        member_epoch: i32,
-    ) -> Result<(), ResponseError> {
-        match member_id {
-            None if member_epoch < 0 => Ok(()),
-            None => Err(ResponseError::UnknownMemberId),
-            Some(id) if self.member_epoch(id)? == member_epoch => Ok(()),
-            Some(_) => Err(ResponseError::StaleMemberEpoch),
-        }
-    }
-
     pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.topics.as_ref().is_some_and(|topology| topology.readers.contains_key(topic))
     }
 
-    fn member_epoch(&self, id: &str) -> Result<i32, ResponseError> {
+    pub(in crate::group) fn member_epoch(&self, id: &str) -> Result<MemberEpoch, ResponseError> {
         if self.members.contains_key(id) {
-            Ok(self.current_of(id).member_epoch)
+            Ok(MemberEpoch { epoch: self.current_of(id).member_epoch, is_classic: false })
         } else {
             Err(ResponseError::UnknownMemberId)
         }

@@ -52,7 +52,7 @@ fn offsets_are_committed_with_the_present_epoch_or_for_partitions_owned_since_an
     one.beat(&mut groups);
     two.beat(&mut groups);
     let (kept, moved) = (*one.owned.first().expect("one partition"), *two.owned.first().expect("the other"));
-    let group = groups.group();
+    let group = &groups.shard.groups["group"];
     let check = |member_id: &str, generation, version, (topic_id, partition)| {
         let committer = Committer { member_id, instance_id: None, generation, is_transactional: false, version };
         let may_commit = group.check_offset_commit(&committer).map_err(|error| error.code())?;

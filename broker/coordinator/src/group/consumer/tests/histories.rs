@@ -117,7 +117,7 @@ fn sync(groups: &mut Groups, id: &str, generation: &str) -> String {
 /// The errors of a commit for a partition, and of reading offsets.
 fn offsets(groups: &Groups, member_id: &str, epoch: i32, partition: &str) -> String {
     let (topic, index) = partition.split_once('-').expect("topic-partition");
-    let group = groups.group();
+    let group = &groups.shard.groups["group"];
     let committer = Committer { member_id, instance_id: None, generation: epoch, is_transactional: false, version: 9 };
     let commit = group
         .check_offset_commit(&committer)
