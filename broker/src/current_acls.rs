@@ -4,19 +4,19 @@
 //! that a quorum without a leader can be examined. As in Kafka, it admits only super users until it has caught up.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use tokio::sync::watch;
 
-use crate::node::Node;
+use crate::replica_node::ReplicaNode;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Sets [`Node::has_current_acls`] when the node has all metadata that was committed before its start.
-pub(crate) async fn catch_up(node: Arc<Node>, mut stopped: watch::Receiver<bool>) {
+/// Sets `is_done` when the node has all metadata that was committed before its start.
+pub(crate) async fn catch_up(node: Arc<ReplicaNode>, is_done: Arc<AtomicBool>, mut stopped: watch::Receiver<bool>) {
     // Any operation will do that changes nothing: its answer waits for the active controller's offset.
     let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
     let caught_up = async {
@@ -25,7 +25,7 @@ pub(crate) async fn catch_up(node: Arc<Node>, mut stopped: watch::Receiver<bool>
         }
     };
     tokio::select! {
-        () = caught_up => node.has_current_acls.store(true, Ordering::Release),
+        () = caught_up => is_done.store(true, Ordering::Release),
         _ = stopped.changed() => {}
     }
 }

@@ -13,7 +13,7 @@ use milena_storage::log_dir::MetaProperties;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::node::Node;
+use crate::replica_node::ReplicaNode;
 
 /// In the metadata log dir: the metadata that a release gave to Kafka. Beside a guard it means that the release is unfinished.
 pub(crate) const RELEASED: &str = "milena-released";
@@ -33,13 +33,13 @@ impl Home {
     }
 
     /// Guards this directory and the log dirs. After a failure the next start tries again.
-    pub(crate) fn guard(&self, node: &Node) {
+    pub(crate) fn guard(&self, node: &ReplicaNode) {
         if let Err(error) = self.try_to_guard(node) {
             tracing::warn!(target: "kafka.log.LogManager", "Cannot guard the log dirs against Apache Kafka: {error}");
         }
     }
 
-    fn try_to_guard(&self, node: &Node) -> io::Result<()> {
+    fn try_to_guard(&self, node: &ReplicaNode) -> io::Result<()> {
         remove_file(&*self.disk, &self.path.join(RELEASED))?;
         let directories = node.replicas.directories();
         if let Some(dir) = &mut *self.separate.lock() {

@@ -31,6 +31,7 @@ mod quotas;
 pub mod remote;
 mod replaced_metadata;
 pub mod replica;
+pub mod replica_node;
 mod replication;
 pub mod sasl;
 pub mod server;

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::logging::lifecycle;
-use crate::node::{Node, code_of};
+use crate::replica_node::{ReplicaNode, code_of};
 use wish::{Fullness, Lag, Wish};
 
 /// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.
@@ -42,7 +42,7 @@ struct Answer {
 }
 
 /// Sends heartbeats until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn keep_alive(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     let (mandate, wants_fence) = (&node.replicas.host().mandate, AtomicBool::new(false));
     let watch_for_pauses = async {
         node.controller.in_company().await;
@@ -57,14 +57,14 @@ pub(crate) async fn keep_alive(node: Arc<Node>, mut stop: watch::Receiver<bool>)
 }
 
 /// The part of a session that this broker counts on. The controller's sessions may be shorter than those configured here.
-fn certain_session(node: &Node) -> Duration {
-    node.config.quorum.session_timeout / 2
+fn certain_session(node: &ReplicaNode) -> Duration {
+    node.quorum.session_timeout / 2
 }
 
 /// Each heartbeat waits a whole session for its answer, as a healthy quorum may be slow. It may also have gone to a controller
 /// that stands still, so another one follows after a third of that time.
-async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
-    let (interval, session) = (node.config.quorum.heartbeat_interval, node.config.quorum.session_timeout);
+async fn beat(node: &ReplicaNode, wants_fence: &AtomicBool) -> Infallible {
+    let (interval, session) = (node.quorum.heartbeat_interval, node.quorum.session_timeout);
     let (mut fullness, mut lag, mut is_replaced) = (Fullness::default(), Lag::default(), false);
     let (mut under_way, mut leases, mut next) = (FuturesUnordered::new(), FuturesUnordered::new(), Instant::now());
     loop {
@@ -114,7 +114,7 @@ async fn beat(node: &Node, wants_fence: &AtomicBool) -> Infallible {
 }
 
 /// Extends the lease as soon as this broker acts on the metadata that the controller had at its answer.
-async fn take_lease(node: &Node, answer: Answer) {
+async fn take_lease(node: &ReplicaNode, answer: Answer) {
     if let Some(end) = answer.lease_end
         && timeout(certain_session(node), node.replicas.applied(answer.offset)).await.is_ok()
     {
@@ -122,7 +122,7 @@ async fn take_lease(node: &Node, answer: Answer) {
     }
 }
 
-fn wish(node: &Node, wants_fence: &AtomicBool) -> Wish {
+fn wish(node: &ReplicaNode, wants_fence: &AtomicBool) -> Wish {
     if node.replicas.host().is_leaving.load(Ordering::Relaxed) {
         // Any other wish would unfence the broker again.
         Wish::Leave
@@ -134,7 +134,7 @@ fn wish(node: &Node, wants_fence: &AtomicBool) -> Wish {
 }
 
 /// Waits until this broker acts on everything that happened while it stood still.
-async fn catch_up(node: &Node, wants_fence: &AtomicBool, pause: Duration) {
+async fn catch_up(node: &ReplicaNode, wants_fence: &AtomicBool, pause: Duration) {
     if !node.controller.has_company() {
         return;
     }
@@ -145,13 +145,13 @@ async fn catch_up(node: &Node, wants_fence: &AtomicBool, pause: Duration) {
     loop {
         match heartbeat(node, wish(node, wants_fence), pauses::PATIENCE).await {
             Ok(answer) => return node.replicas.applied(answer.offset).await,
-            Err(_) => sleep(node.config.quorum.heartbeat_interval).await,
+            Err(_) => sleep(node.quorum.heartbeat_interval).await,
         }
     }
 }
 
 /// Has the controller give this broker's partitions to others before it stops.
-pub(crate) async fn leave(node: &Node) {
+pub(crate) async fn leave(node: &ReplicaNode) {
     if !node.controller.has_company() {
         return;
     }
@@ -184,7 +184,7 @@ pub(crate) async fn leave(node: &Node) {
     );
 }
 
-async fn heartbeat(node: &Node, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
+async fn heartbeat(node: &ReplicaNode, wish: Wish, patience: Duration) -> Result<Answer, ResponseError> {
     let mut request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)

@@ -4,20 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::ArcSwap;
 use kafka_protocol::ResponseError;
-use milena_config::{BrokerSettings, LiveConfig, ServerConfig};
-use milena_controller::{Controller, SubmitError};
-use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call, Operation};
+use milena_config::ServerConfig;
+use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, Call};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config::Layers;
 use milena_metrics::activity::Certificate;
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::Offset;
 use milena_storage::LogConfig;
-use milena_storage::env::Clock;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::authorizer_log::AuthorizerLog;
@@ -25,14 +22,12 @@ use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::Coordinators;
 use crate::dense_requests::DenseRequests;
-use crate::departed::Departed;
 use crate::fetch::convert::Conversions;
 use crate::fetch::followers::FollowerSessions;
-use crate::fetch::replication_quota::ReplicationQuotas;
 use crate::fetch::session::FetchSessions;
-use crate::metrics::{Counters, LogCleanerMetrics};
+use crate::metrics::Counters;
 use crate::quotas::ClientQuotas;
-use crate::replica::Replicas;
+use crate::replica_node::ReplicaNode;
 use crate::sasl::Sasl;
 use crate::share::Shares;
 use crate::streams_topics::StreamsTopics;
@@ -40,27 +35,15 @@ use crate::successors::Successors;
 
 /// How long an internal request to the controller may take.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause before another controller is asked.
-const TRY_AGAIN: Duration = Duration::from_millis(20);
 
 /// Everything a request may need; one for the life of the process.
 pub struct Node {
-    /// `node.id`
-    pub id: i32,
-    /// The epoch of this broker's registration.
-    pub broker_epoch: i64,
-    /// The cluster's id.
-    pub cluster_id: String,
+    /// The parts that background tasks get. A `Node` dereferences to them.
+    pub base: Arc<ReplicaNode>,
     /// The configuration at the start.
     pub config: ServerConfig,
-    /// The configuration as it is now.
-    pub live: Arc<LiveConfig>,
     /// The listeners that use SASL.
     pub sasl: Sasl,
-    /// The way to the metadata log.
-    pub controller: Controller,
-    /// This broker's partitions.
-    pub replicas: Arc<Replicas>,
     /// Groups, offsets and transactions whose partitions this broker leads.
     pub coordinators: Coordinators,
     /// Fetch sessions of all connections.
@@ -71,16 +54,12 @@ pub struct Node {
     pub(crate) streams_topics: Mutex<StreamsTopics>,
     /// What followers wait for.
     pub followers: FollowerSessions,
-    /// Leaders that have just gone.
-    pub(crate) departed: Departed,
     /// Tells whether this broker still leads a partition.
     pub(crate) successors: Successors,
     /// Whether the ACLs are at least as new as this process.
-    pub(crate) has_current_acls: AtomicBool,
+    pub(crate) has_current_acls: Arc<AtomicBool>,
     /// The log of denied and allowed operations.
     pub(crate) authorizer_log: AuthorizerLog,
-    /// Limits for single replicas.
-    pub replication_quotas: ReplicationQuotas,
     /// What users, client ids and addresses have used of their quotas.
     pub(crate) quotas: ClientQuotas,
     /// Subscriptions to the metrics of clients.
@@ -89,16 +68,20 @@ pub struct Node {
     pub fetch_conversions: Conversions,
     /// The memory of requests with very short rows.
     pub(crate) dense_requests: DenseRequests,
-    /// What log compaction tells about itself.
-    pub log_cleaner_metrics: LogCleanerMetrics,
     /// What requests and connections count.
     pub(crate) counters: Arc<Counters>,
     /// The other brokers.
     pub(crate) brokers: Arc<Brokers>,
-    /// The clocks.
-    pub clock: Arc<dyn Clock>,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_complaint: AtomicI64,
+}
+
+impl std::ops::Deref for Node {
+    type Target = ReplicaNode;
+
+    fn deref(&self) -> &ReplicaNode {
+        &self.base
+    }
 }
 
 impl std::fmt::Debug for Node {
@@ -108,16 +91,6 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// The metadata that this broker acts on.
-    pub fn image(&self) -> Arc<MetadataImage> {
-        self.replicas.image()
-    }
-
-    /// The settings of this moment; not to be kept across an await.
-    pub fn settings(&self) -> Guard<Arc<BrokerSettings>> {
-        self.live.settings()
-    }
-
     /// Whether groups of the consumer protocol (KIP-848) are served: the configuration and `group.version` both say so.
     pub fn is_consumer_protocol_enabled(&self) -> bool {
         self.settings().is_consumer_protocol_enabled && self.image().features.consumer_protocol_enabled()
@@ -169,46 +142,6 @@ impl Node {
         certificates.collect()
     }
 
-    /// The wall clock.
-    pub fn now(&self) -> Timestamp {
-        self.clock.now()
-    }
-
-    /// Has the controller decide, and waits until this broker acts on the outcome: after the answer the next request
-    /// on any connection sees it.
-    ///
-    /// A client is not told that the active controller changed: the next one is asked. As with Kafka, that decides a second
-    /// time what the first one may have decided already.
-    pub async fn submit<R: Clone>(&self, call: impl Into<Call<R>>, timeout: Duration) -> Result<R, ResponseError> {
-        let call: Call<R> = call.into();
-        let deadline = Instant::now() + timeout;
-        loop {
-            match self.controller.submit(call.clone(), deadline).await {
-                Ok(submitted) => {
-                    self.replicas.applied(submitted.offset).await;
-                    return Ok(submitted.response);
-                }
-                Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown)
-                    if Instant::now() + TRY_AGAIN < deadline =>
-                {
-                    tokio::time::sleep(TRY_AGAIN).await;
-                }
-                Err(error) => return Err(code_of(&error)),
-            }
-        }
-    }
-
-    /// Tells the controller which log dirs take no new partitions, unless it knows. Returns whether it knows now.
-    pub async fn report_cordoned(&self, timeout: Duration) -> bool {
-        let (cordoned, image) = (self.replicas.directories().cordoned(), self.image());
-        let known = image.brokers.get(self.id).and_then(|broker| broker.cordoned_log_dirs.as_deref());
-        if known.unwrap_or_default() == cordoned {
-            return true;
-        }
-        let operation = Operation::CordonLogDirs { broker_id: self.id, broker_epoch: self.broker_epoch, cordoned };
-        self.submit(operation, timeout).await.is_ok()
-    }
-
     /// Clients ask thousands of times a second for a topic that cannot be: one line a second is enough.
     fn complain(&self, topic: &AutoCreatedTopic) {
         let now = self.clock.monotonic().as_secs() as i64;
@@ -241,18 +174,5 @@ impl Node {
                 Vec::new()
             }
         }
-    }
-}
-
-/// What clients are told if the controller does not answer.
-pub(crate) fn code_of(error: &SubmitError) -> ResponseError {
-    match error {
-        SubmitError::NotController { .. } | SubmitError::OutcomeUnknown | SubmitError::Stopped => {
-            ResponseError::NotController
-        }
-        SubmitError::TimedOut => ResponseError::RequestTimedOut,
-        SubmitError::TooLarge { .. } => ResponseError::PolicyViolation,
-        SubmitError::DiskFull => ResponseError::KafkaStorageError,
-        SubmitError::WrongReply => ResponseError::UnknownServerError,
     }
 }

@@ -60,6 +60,7 @@ use crate::replica::Replicas;
 use crate::replica::directories::Directories;
 use crate::replica::hanging;
 use crate::replica::host::Host;
+use crate::replica_node::ReplicaNode;
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
@@ -133,7 +134,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let follower = tokio::spawn(updates);
     begin_duties(&node, disk, &mut duties, &stopped).await?;
     if let Some(remote) = node.replicas.host().remote.get() {
-        duties.spawn(tiering::run(Arc::clone(&node), Arc::clone(remote), is_replaced, stopped.clone()));
+        duties.spawn(tiering::run(Arc::clone(&node.base), Arc::clone(remote), is_replaced, stopped.clone()));
     }
 
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
@@ -292,32 +293,37 @@ impl Opened {
         );
         let shares = Shares::new(&replicas, &live, &coordinators.share_states, &env.clock);
         let successors = Successors::new(&replicas, &brokers, &controller);
-        Ok(Arc::new(Node {
+        let base = Arc::new(ReplicaNode {
             id: config.node_id,
             broker_epoch,
             cluster_id: joined.cluster_id.clone(),
-            config,
+            quorum: config.quorum.clone(),
+            remote: config.remote.clone(),
             live,
-            sasl,
             controller,
             replicas,
+            departed: Departed::default(),
+            replication_quotas,
+            log_cleaner_metrics: LogCleanerMetrics::default(),
+            clock: Arc::clone(&env.clock),
+        });
+        Ok(Arc::new(Node {
+            base,
+            config,
+            sasl,
             coordinators,
             fetch_sessions: Mutex::new(fetch_sessions),
             shares,
             followers: FollowerSessions::default(),
-            departed: Departed::default(),
             successors,
-            has_current_acls: is_broker.into(),
+            has_current_acls: Arc::new(is_broker.into()),
             authorizer_log: AuthorizerLog::default(),
-            replication_quotas,
             quotas,
             client_metrics,
             fetch_conversions: Conversions::default(),
             dense_requests: crate::dense_requests::DenseRequests::default(),
-            log_cleaner_metrics: LogCleanerMetrics::default(),
             counters: Counters::new(&env.clock),
             brokers,
-            clock: env.clock,
             streams_topics: Default::default(),
             last_complaint: AtomicI64::new(-1),
         }))
@@ -334,19 +340,23 @@ async fn begin_duties(
     if node.config.process_roles.broker {
         node.coordinators.run(&node.controller, stopped);
         duties.spawn(Arc::clone(&node.shares).run(stopped.clone()));
-        duties.spawn(replication::run(Arc::clone(node), Arc::clone(&node.brokers), stopped.clone()));
+        duties.spawn(replication::run(Arc::clone(&node.base), Arc::clone(&node.brokers), stopped.clone()));
         unfence(node).await?;
         duties.spawn(hanging::watch(Arc::clone(&node.replicas), node.config.quorum.session_timeout, stopped.clone()));
-        duties.spawn(keep_alive(Arc::clone(node), stopped.clone()));
+        duties.spawn(keep_alive(Arc::clone(&node.base), stopped.clone()));
         // A sync that takes longer than this must not keep the other partitions from their clients.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, node.replicas.visible()).await;
         let image = node.image();
         let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
         warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
-        duties.spawn(crate::maintenance::run(Arc::clone(node), disk, stopped.clone()));
-        duties.spawn(reports::report(Arc::clone(node), stopped.clone()));
+        duties.spawn(crate::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
+        duties.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
     } else if node.config.authorizer.is_some() {
-        duties.spawn(crate::current_acls::catch_up(Arc::clone(node), stopped.clone()));
+        duties.spawn(crate::current_acls::catch_up(
+            Arc::clone(&node.base),
+            Arc::clone(&node.has_current_acls),
+            stopped.clone(),
+        ));
     }
     Ok(())
 }

@@ -23,9 +23,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use crate::node::Node;
 use crate::remote::{Place, Remote};
 use crate::replica::partition::Partition;
+use crate::replica_node::ReplicaNode;
 pub(crate) use led::raise_start;
 use led::{Duties, Led, Pauses};
 
@@ -37,7 +37,12 @@ const PROBE_FAILING: Duration = Duration::from_secs(10);
 const PROBE_WORKING: Duration = Duration::from_mins(1);
 
 /// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
-pub(crate) async fn run(node: Arc<Node>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(
+    node: Arc<ReplicaNode>,
+    remote: Arc<Remote>,
+    is_replaced: bool,
+    mut stop: watch::Receiver<bool>,
+) {
     let duties = Arc::new(Duties::new(node, remote));
     let work = async {
         if is_replaced && !duties.node.image().tiers.is_empty() {
@@ -130,8 +135,8 @@ async fn watch_store(duties: &Duties) {
 }
 
 /// The store and the tiered partitions that this broker leads; `None` without a store.
-pub(crate) fn describe(node: &Node) -> Option<Tiering> {
-    let (config, health) = (node.config.remote.as_ref()?, node.replicas.host().remote.get()?.health());
+pub(crate) fn describe(node: &ReplicaNode) -> Option<Tiering> {
+    let (config, health) = (node.remote.as_ref()?, node.replicas.host().remote.get()?.health());
     let describe = |partition: &Arc<Partition>| {
         let (tier, reader) = (partition.leader_epoch().and(partition.tier())?, partition.reader());
         let is_copied = !partition.config().remote_log_copy_disable;

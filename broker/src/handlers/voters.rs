@@ -11,7 +11,7 @@ use super::context::Context;
 use super::errors::denial_message;
 use super::permission::OnCluster;
 use super::wire::text;
-use crate::node::code_of;
+use crate::replica_node::code_of;
 
 /// Has the leader of the quorum change a voter. The code is 0 if it did.
 pub(super) async fn change(

@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 use super::retain;
 use crate::env;
-use crate::node::Node;
 use crate::replica::partition::Partition;
+use crate::replica_node::ReplicaNode;
 use throttle::Throttle;
 
 const TARGET: &str = "kafka.log.LogCleaner";
@@ -59,7 +59,7 @@ impl CleanerConfig {
 }
 
 /// Runs the threads until `stop` turns true. Owned by maintenance.
-pub(super) async fn run(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     let logs = Arc::new(Logs::default());
     let mut changes = node.live.changes();
     loop {
@@ -91,7 +91,7 @@ struct Threads {
 
 /// What the threads of one configuration share.
 struct Shared {
-    node: Arc<Node>,
+    node: Arc<ReplicaNode>,
     logs: Arc<Logs>,
     config: CleanerConfig,
     throttle: Mutex<Throttle>,
@@ -102,7 +102,7 @@ struct Shared {
 }
 
 impl Threads {
-    fn start(node: &Arc<Node>, logs: &Arc<Logs>, config: CleanerConfig) -> Self {
+    fn start(node: &Arc<ReplicaNode>, logs: &Arc<Logs>, config: CleanerConfig) -> Self {
         let shared = Arc::new(Shared {
             node: Arc::clone(node),
             logs: Arc::clone(logs),

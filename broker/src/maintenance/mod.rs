@@ -21,8 +21,8 @@ use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::node::Node;
 use crate::replica::partition::Partition;
+use crate::replica_node::ReplicaNode;
 
 const STEP: Duration = Duration::from_secs(1);
 /// How far a producer's clock may be ahead without a warning.
@@ -53,7 +53,7 @@ impl Duty {
 }
 
 /// Runs until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn run(node: Arc<Node>, disk: Arc<dyn Disk>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::Receiver<bool>) {
     let settings = Arc::clone(&node.settings());
     let started = node.clock.monotonic().as_millis() as i64;
     let initial = settings.log_initial_task_delay_ms;
@@ -152,7 +152,7 @@ struct Due {
 }
 
 impl Due {
-    fn execute(self, node: &Node, disk: &dyn Disk, log_dir: usize) {
+    fn execute(self, node: &ReplicaNode, disk: &dyn Disk, log_dir: usize) {
         let (now, partitions) = (node.now(), &if self == Self::default() { Vec::new() } else { node.replicas.all() });
         for partition in partitions.iter().filter(|partition| partition.log_dir() == log_dir && !partition.is_offline())
         {
@@ -210,8 +210,8 @@ fn read_ages(partition: &Partition, now: Timestamp) {
     }
 }
 
-fn retain(node: &Node, partition: &Partition, now: Timestamp) {
-    if node.config.remote.is_none() && partition.config().remote_storage_enable {
+fn retain(node: &ReplicaNode, partition: &Partition, now: Timestamp) {
+    if node.remote.is_none() && partition.config().remote_storage_enable {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
             "[UnifiedLog partition={}] The topic is tiered, and this broker has no remote store: as its leader it keeps every record",

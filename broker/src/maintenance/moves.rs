@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::env;
-use crate::node::Node;
 use crate::replica::moving::Move;
+use crate::replica_node::ReplicaNode;
 
 const TARGET: &str = "kafka.server.ReplicaAlterLogDirsManager";
 /// The dynamic broker config that limits all moves together; no limit if it is not set.
@@ -26,7 +26,7 @@ const LAST_PIECE_BYTES_MAX: u64 = 64 << 20;
 const NAP: Duration = Duration::from_millis(100);
 
 /// Runs until `stop` turns true. Owned by maintenance.
-pub(super) async fn run(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     let log_dirs = node.replicas.directories().len();
     let threads =
         node.settings().num_replica_alter_log_dirs_threads.map_or(log_dirs, |threads| threads.max(1) as usize);
@@ -50,7 +50,7 @@ pub(super) async fn run(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 
 /// What all copiers share.
 struct Copiers {
-    node: Arc<Node>,
+    node: Arc<ReplicaNode>,
     stop: watch::Receiver<bool>,
     limit: Mutex<Limit>,
 }

@@ -22,9 +22,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::node::Node;
 use crate::replica::placement::NewLeader;
 use crate::replica::unreported::Scope;
+use crate::replica_node::ReplicaNode;
 use logs::LogReporter;
 
 /// How long one report may take, and how long to wait after one that failed.
@@ -34,7 +34,7 @@ const BACKOFF: Duration = Duration::from_secs(1);
 const PARTITIONS_MAX: usize = 2000;
 
 /// Reports until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn report(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
         () = keep_reporting(&node) => {}
@@ -43,8 +43,8 @@ pub(crate) async fn report(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 
 /// Tells the controller which replicas have failed, are missing or are back. The broker must stay fenced unless this returns true:
 /// the controller could elect a replica that has lost its records.
-pub(crate) async fn told_at_start(node: &Node) -> bool {
-    let deadline = Instant::now() + node.config.quorum.registration_timeout;
+pub(crate) async fn told_at_start(node: &ReplicaNode) -> bool {
+    let deadline = Instant::now() + node.quorum.registration_timeout;
     while !(told_where_all_lie(node, &Scope::ALL).await && LogReporter::default().told(node, &Scope::ALL).await) {
         if Instant::now() >= deadline {
             return false;
@@ -54,7 +54,7 @@ pub(crate) async fn told_at_start(node: &Node) -> bool {
     true
 }
 
-async fn keep_reporting(node: &Node) {
+async fn keep_reporting(node: &ReplicaNode) {
     let replicas = &node.replicas;
     let mut failures = replicas.directories().failures();
     let (mut reported, mut logs) = (Vec::new(), LogReporter::default());
@@ -81,7 +81,7 @@ async fn keep_reporting(node: &Node) {
     }
 }
 
-async fn told_of_failures(node: &Node, failed: Vec<Uuid>) -> bool {
+async fn told_of_failures(node: &ReplicaNode, failed: Vec<Uuid>) -> bool {
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
@@ -91,7 +91,7 @@ async fn told_of_failures(node: &Node, failed: Vec<Uuid>) -> bool {
 }
 
 /// Whether the controller knows by now where every replica of this broker lies.
-async fn told_where_all_lie(node: &Node, scope: &Scope) -> bool {
+async fn told_where_all_lie(node: &ReplicaNode, scope: &Scope) -> bool {
     let mut misplaced = node.replicas.misplaced(scope);
     while !misplaced.is_empty() {
         let later = misplaced.split_off(misplaced.len().min(PARTITIONS_MAX));
@@ -109,7 +109,7 @@ async fn told_where_all_lie(node: &Node, scope: &Scope) -> bool {
 
 /// Whether the controller knows by now which leaders have recovered from an unclean election, and which need a later epoch. Until
 /// then it accepts no other replica into the ISR of the first, and the second serve nobody.
-pub(crate) async fn told_of_new_leaders(node: &Node, scope: &Scope) -> bool {
+pub(crate) async fn told_of_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.new_leaders(scope).chunks(PARTITIONS_MAX) {
         let request = AlterPartitionRequest::default()
             .with_broker_id(BrokerId(node.id))

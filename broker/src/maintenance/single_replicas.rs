@@ -2,7 +2,7 @@
 
 use milena_metadata::MetadataImage;
 
-use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use milena_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// Kafka's default replication factor for both topics.
 const USUAL_FACTOR: usize = 3;

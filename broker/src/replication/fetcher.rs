@@ -21,9 +21,9 @@ use super::messages::{self, Answer, Asked, Limits, Row, Session};
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
-use crate::node::Node;
 use crate::replica::following::{Followed, Key, key_of};
 use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
+use crate::replica_node::ReplicaNode;
 
 /// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
 const UNDER_WAY_MAX: usize = 2;
@@ -38,7 +38,7 @@ const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Follows one leader.
 pub(super) struct Fetcher {
-    pub(super) node: Arc<Node>,
+    pub(super) node: Arc<ReplicaNode>,
     pub(super) brokers: Arc<Brokers>,
     pub(super) leader: i32,
     pub(super) lane: Lane,
@@ -240,7 +240,7 @@ impl Fetcher {
 
     /// Whether the follower throttle applies. A replica that is in sync or has no lag is exempt: producers may wait for it.
     fn is_throttled(&self, partition: &Partition) -> bool {
-        let Node { replicas, replication_quotas, id, .. } = &*self.node;
+        let ReplicaNode { replicas, replication_quotas, id, .. } = &*self.node;
         replication_quotas.follower.is_throttled(&partition.topic_partition)
             && partition.lags()
             && !replicas.is_in_sync(partition, *id)

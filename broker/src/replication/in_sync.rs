@@ -14,8 +14,8 @@ use milena_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica, Sta
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::node::Node;
 use crate::replica::partition::Partition;
+use crate::replica_node::ReplicaNode;
 
 /// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
 const PATIENCE_MIN: Duration = Duration::from_secs(4);
@@ -26,7 +26,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(50);
 type Change = (Arc<Partition>, AlterPartition);
 
 /// Sends what leaders ask for, one request after the other. Never ends.
-pub(super) async fn send_changes(node: Arc<Node>) -> Infallible {
+pub(super) async fn send_changes(node: Arc<ReplicaNode>) -> Infallible {
     let mut telling = JoinSet::new();
     let (mut number, mut patience) = (0, PATIENCE_MIN);
     loop {
@@ -52,7 +52,7 @@ pub(super) async fn send_changes(node: Arc<Node>) -> Infallible {
 }
 
 /// What became of each change.
-async fn ask(node: &Node, number: u64, changes: &[Change], patience: Duration) -> Vec<AlterPartitionOutcome> {
+async fn ask(node: &ReplicaNode, number: u64, changes: &[Change], patience: Duration) -> Vec<AlterPartitionOutcome> {
     let request = AlterPartitionRequest::default()
         .with_broker_id(BrokerId(node.id))
         .with_broker_epoch(node.broker_epoch)
@@ -103,7 +103,7 @@ fn outcome(row: &PartitionAnswer) -> AlterPartitionOutcome {
 
 /// Has every led partition look at its followers, often enough for `replica.lag.time.max.ms`, and when a broker comes or
 /// goes. Never ends.
-pub(super) async fn look_after_followers(node: Arc<Node>) -> Infallible {
+pub(super) async fn look_after_followers(node: Arc<ReplicaNode>) -> Infallible {
     loop {
         let lag_time_max_ms = node.settings().replica_lag_time_max_ms;
         tokio::select! {

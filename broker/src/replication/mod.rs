@@ -22,11 +22,11 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::brokers::Brokers;
-use crate::node::Node;
+use crate::replica_node::ReplicaNode;
 use fetcher::Fetcher;
 
 /// Runs until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn run(node: Arc<Node>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
     let mut duties = JoinSet::new();
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
     duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));
@@ -63,7 +63,7 @@ pub(crate) async fn run(node: Arc<Node>, brokers: Arc<Brokers>, mut stop: watch:
 }
 
 /// `num.replica.fetchers`. A leader of an earlier release has one session for each follower.
-fn lanes(node: &Node, leader: i32) -> u8 {
+fn lanes(node: &ReplicaNode, leader: i32) -> u8 {
     let has_lanes = node.image().brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES));
     if has_lanes { node.settings().num_replica_fetchers } else { 1 }
 }

@@ -19,9 +19,9 @@ use super::StartError;
 use super::log_dirs::random_uuid;
 use crate::logging::lifecycle;
 use crate::maintenance::reports;
-use crate::node::Node;
 use crate::replaced_metadata;
 use crate::replica::unreported::Scope;
+use crate::replica_node::ReplicaNode;
 use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.
@@ -144,12 +144,12 @@ pub(super) async fn register(
 }
 
 /// Reports the state of the logs, lifts the fence, and waits until this broker leads what that gives it.
-pub(super) async fn unfence(node: &Node) -> Result<(), StartError> {
+pub(super) async fn unfence(node: &ReplicaNode) -> Result<(), StartError> {
     if !reports::told_at_start(node).await {
         return Err(StartError::Registration("the controller did not take the report about the logs".to_owned()));
     }
 
-    let deadline = Instant::now() + node.config.quorum.registration_timeout;
+    let deadline = Instant::now() + node.quorum.registration_timeout;
     loop {
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(node.id))

@@ -13,9 +13,9 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use crate::node::Node;
 use crate::remote::{Gate, Inside, Remote, TierError};
 use crate::replica::partition::{Partition, PartitionError, Refusal};
+use crate::replica_node::ReplicaNode;
 
 /// Chunks that all uploads together hold in memory.
 const CHUNKS_IN_MEMORY: usize = 8;
@@ -26,7 +26,7 @@ const DELAY_MAX: Duration = Duration::from_hours(24 * 365 * 10);
 
 /// What the tasks of all partitions share.
 pub(super) struct Duties {
-    pub(super) node: Arc<Node>,
+    pub(super) node: Arc<ReplicaNode>,
     pub(super) remote: Arc<Remote>,
     pub(super) copiers: Gate,
     removers: Gate,
@@ -34,7 +34,7 @@ pub(super) struct Duties {
 }
 
 impl Duties {
-    pub(super) fn new(node: Arc<Node>, remote: Arc<Remote>) -> Self {
+    pub(super) fn new(node: Arc<ReplicaNode>, remote: Arc<Remote>) -> Self {
         let chunks = Arc::new(Semaphore::new(CHUNKS_IN_MEMORY));
         Self { node, remote, copiers: Gate::default(), removers: Gate::default(), chunks }
     }
@@ -98,13 +98,18 @@ impl<'a> Pauses<'a> {
 }
 
 /// A change that concerns no manifest.
-pub(super) fn request(node: &Node, change: TierChange, leader_epoch: LeaderEpoch, wanted: TierRecord) -> ChangeTier {
+pub(super) fn request(
+    node: &ReplicaNode,
+    change: TierChange,
+    leader_epoch: LeaderEpoch,
+    wanted: TierRecord,
+) -> ChangeTier {
     let (broker_id, broker_epoch) = (node.id, node.broker_epoch);
     ChangeTier { broker_id, broker_epoch, leader_epoch, change, based_on: 0, wanted, store_id: None }
 }
 
 /// Repeats a change until the controller has decided it. The image then shows the outcome. Cancel-safe.
-pub(super) async fn submit(node: &Node, request: ChangeTier) {
+pub(super) async fn submit(node: &ReplicaNode, request: ChangeTier) {
     while Box::pin(node.submit(Operation::ChangeTier(request), COMMIT_TIMEOUT)).await.is_err() {
         sleep(COMMIT_PAUSE).await;
     }
@@ -115,7 +120,7 @@ pub(super) async fn submit(node: &Node, request: ChangeTier) {
 /// # Errors
 /// `NotLeader` if the controller refuses; those of the disk.
 pub(crate) async fn raise_start(
-    node: &Node,
+    node: &ReplicaNode,
     partition: &Partition,
     leader_epoch: LeaderEpoch,
     (start, start_epoch): (Offset, LeaderEpoch),

@@ -14,6 +14,7 @@ mod config;
 mod coordinator_runtime;
 mod disk_trouble;
 mod dynamic_cluster;
+mod invariants;
 mod moves;
 mod moving;
 mod old_clients;

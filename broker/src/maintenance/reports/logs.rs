@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{PARTITIONS_MAX, TIMEOUT};
-use crate::node::Node;
 use crate::replica::unreported::Scope;
+use crate::replica_node::ReplicaNode;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ impl LogReporter {
     }
 
     /// Sends the reports that are new or due again. Returns whether the controller has received all.
-    pub(super) async fn told(&mut self, node: &Node, scope: &Scope) -> bool {
+    pub(super) async fn told(&mut self, node: &ReplicaNode, scope: &Scope) -> bool {
         let (mut reports, now) = (node.replicas.log_reports(scope), Instant::now());
         if reports.is_empty() {
             *self = Self::default();
@@ -67,7 +67,7 @@ impl LogReporter {
 }
 
 /// Names the brokers that the partitions without a leader wait for.
-fn warn_of_waiting(node: &Node, reports: &[LogReport]) {
+fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
     let image = node.image();
     let (mut count, mut example, mut offline) = (0, None, BTreeSet::new());
     for report in reports {

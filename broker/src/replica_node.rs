@@ -1,0 +1,115 @@
+//! The parts of a node that replication, tiering, maintenance and the heartbeats need.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::Guard;
+use kafka_protocol::ResponseError;
+use milena_config::{BrokerSettings, LiveConfig, QuorumConfig, RemoteConfig};
+use milena_controller::{Controller, SubmitError};
+use milena_metadata::decide::{Call, Operation};
+use milena_metadata::image::MetadataImage;
+use milena_protocol::Timestamp;
+use milena_storage::env::Clock;
+use tokio::time::Instant;
+
+use crate::departed::Departed;
+use crate::fetch::replication_quota::ReplicationQuotas;
+use crate::metrics::LogCleanerMetrics;
+use crate::replica::Replicas;
+
+/// Pause before another controller is asked.
+const TRY_AGAIN: Duration = Duration::from_millis(20);
+
+/// A node without its listeners, coordinators and client quotas.
+pub struct ReplicaNode {
+    /// `node.id`
+    pub id: i32,
+    /// The epoch of this broker's registration.
+    pub broker_epoch: i64,
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The keys about the nodes of the cluster.
+    pub quorum: QuorumConfig,
+    /// The store of tiered storage.
+    pub remote: Option<RemoteConfig>,
+    /// The configuration as it is now.
+    pub live: Arc<LiveConfig>,
+    /// The way to the metadata log.
+    pub controller: Controller,
+    /// This broker's partitions.
+    pub replicas: Arc<Replicas>,
+    /// Leaders that have just gone.
+    pub(crate) departed: Departed,
+    /// Limits for single replicas.
+    pub replication_quotas: ReplicationQuotas,
+    /// What log compaction tells about itself.
+    pub log_cleaner_metrics: LogCleanerMetrics,
+    /// The clocks.
+    pub clock: Arc<dyn Clock>,
+}
+
+impl ReplicaNode {
+    /// The metadata that this broker acts on.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.replicas.image()
+    }
+
+    /// The settings of this moment; not to be kept across an await.
+    pub fn settings(&self) -> Guard<Arc<BrokerSettings>> {
+        self.live.settings()
+    }
+
+    /// The wall clock.
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Has the controller decide, and waits until this broker acts on the outcome: after the answer the next request
+    /// on any connection sees it.
+    ///
+    /// A client is not told that the active controller changed: the next one is asked. As with Kafka, that decides a second
+    /// time what the first one may have decided already.
+    pub async fn submit<R: Clone>(&self, call: impl Into<Call<R>>, timeout: Duration) -> Result<R, ResponseError> {
+        let call: Call<R> = call.into();
+        let deadline = Instant::now() + timeout;
+        loop {
+            match self.controller.submit(call.clone(), deadline).await {
+                Ok(submitted) => {
+                    self.replicas.applied(submitted.offset).await;
+                    return Ok(submitted.response);
+                }
+                Err(SubmitError::NotController { .. } | SubmitError::OutcomeUnknown)
+                    if Instant::now() + TRY_AGAIN < deadline =>
+                {
+                    tokio::time::sleep(TRY_AGAIN).await;
+                }
+                Err(error) => return Err(code_of(&error)),
+            }
+        }
+    }
+
+    /// Tells the controller which log dirs take no new partitions, unless it knows. Returns whether it knows now.
+    pub async fn report_cordoned(&self, timeout: Duration) -> bool {
+        let (cordoned, image) = (self.replicas.directories().cordoned(), self.image());
+        let known = image.brokers.get(self.id).and_then(|broker| broker.cordoned_log_dirs.as_deref());
+        if known.unwrap_or_default() == cordoned {
+            return true;
+        }
+        let operation = Operation::CordonLogDirs { broker_id: self.id, broker_epoch: self.broker_epoch, cordoned };
+        self.submit(operation, timeout).await.is_ok()
+    }
+}
+
+/// What clients are told if the controller does not answer.
+pub(crate) fn code_of(error: &SubmitError) -> ResponseError {
+    match error {
+        SubmitError::NotController { .. } | SubmitError::OutcomeUnknown | SubmitError::Stopped => {
+            ResponseError::NotController
+        }
+        SubmitError::TimedOut => ResponseError::RequestTimedOut,
+        SubmitError::TooLarge { .. } => ResponseError::PolicyViolation,
+        SubmitError::DiskFull => ResponseError::KafkaStorageError,
+        SubmitError::WrongReply => ResponseError::UnknownServerError,
+    }
+}
