@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use milena_replica::node::ReplicaNode;
 use tokio::sync::watch;
-
-use crate::replica_node::ReplicaNode;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);

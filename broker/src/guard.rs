@@ -7,13 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use milena_replica::node::ReplicaNode;
 use milena_storage::LogDir;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 use parking_lot::Mutex;
 use uuid::Uuid;
-
-use crate::replica_node::ReplicaNode;
 
 /// In the metadata log dir: the metadata that a release gave to Kafka. Beside a guard it means that the release is unfinished.
 pub(crate) const RELEASED: &str = "milena-released";

@@ -6,40 +6,29 @@
 
 mod authorizer_log;
 mod bootstrap_records;
-pub mod brokers;
 pub mod cli;
 mod client_metrics;
 pub mod coordinators;
 mod current_acls;
 mod dense_requests;
-mod departed;
 mod descriptors;
-pub mod env;
-pub mod fetch;
 mod guard;
 pub mod handlers;
 mod kept_security;
 mod lifecycle;
 pub mod logging;
-mod maintenance;
 mod metadata_updates;
 mod metrics;
 mod monitoring;
 pub mod node;
-mod process_memory;
 mod quotas;
-pub mod remote;
 mod replaced_metadata;
-pub mod replica;
-pub mod replica_node;
-mod replication;
 pub mod sasl;
 pub mod server;
 pub mod share;
 mod startup;
 mod streams_topics;
 mod successors;
-mod tiering;
 mod topic_settings;
 
 use std::sync::Arc;
@@ -52,6 +41,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 pub use milena_config as config;
+pub use milena_replica::{brokers, env, fetch, remote, replica};
 pub use startup::moving::release;
 pub use startup::{StartError, StoppedNode};
 

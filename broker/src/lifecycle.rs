@@ -15,12 +15,12 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
 use milena_controller::Submitted;
+use milena_replica::node::{ReplicaNode, code_of};
 use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::logging::lifecycle;
-use crate::replica_node::{ReplicaNode, code_of};
 use wish::{Fullness, Lag, Wish};
 
 /// How long a stop waits for an answer of the controller, and how long in all for it to take over what this broker led.

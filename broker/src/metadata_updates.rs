@@ -32,7 +32,7 @@ pub(crate) async fn apply_all(
             _ = stop.wait_for(|stop| *stop) => return,
             change = changes.next() => change,
             () = tokio::time::sleep(RETRY), if node.replicas.waits_for_room() => {
-                crate::env::blocking(|| node.replicas.retry_for_room(node.now()));
+                milena_replica::env::blocking(|| node.replicas.retry_for_room(node.now()));
                 continue;
             }
         };
@@ -42,7 +42,7 @@ pub(crate) async fn apply_all(
             node.replication_quotas.configure(&change.delta.configs, &change.image);
         }
         if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
-            crate::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
+            milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
         if change.image.cordons_log_dirs() && !(change.delta.configs.is_empty() && change.delta.features.is_empty()) {
             node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
@@ -57,7 +57,7 @@ pub(crate) async fn apply_all(
             node.quotas.configure(&change.image.client_quotas);
         }
         if change.image.is_guarded && !node.image().is_guarded {
-            crate::env::blocking(|| home.guard(&node));
+            milena_replica::env::blocking(|| home.guard(&node));
         }
         node.counters.on_metadata(node.id, &change.delta);
         let (now, offset) = (node.now(), change.image.offset);

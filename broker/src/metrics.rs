@@ -2,10 +2,8 @@
 //!
 //! A request costs relaxed additions and two clock readings. Only an error or a refusal takes a lock.
 
-mod cleaner;
 pub(crate) mod clients;
 pub(crate) mod requests;
-pub(crate) mod traffic;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -18,7 +16,6 @@ use milena_protocol::Timestamp;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
 
-pub(crate) use cleaner::LogCleanerMetrics;
 use clients::Clients;
 use requests::Requests;
 

@@ -22,6 +22,21 @@ use milena_config::{Bind, INITIAL_CONTROLLERS, LiveConfig, ServerConfig, Voter, 
 use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
+use milena_replica::brokers::Brokers;
+use milena_replica::departed::Departed;
+use milena_replica::fetch::convert::Conversions;
+use milena_replica::fetch::followers::FollowerSessions;
+use milena_replica::fetch::replication_quota::ReplicationQuotas;
+use milena_replica::fetch::session::FetchSessions;
+use milena_replica::maintenance::reports;
+use milena_replica::metrics::LogCleanerMetrics;
+use milena_replica::node::ReplicaNode;
+use milena_replica::remote::Remote;
+use milena_replica::replica::Replicas;
+use milena_replica::replica::directories::Directories;
+use milena_replica::replica::hanging;
+use milena_replica::replica::host::Host;
+use milena_replica::{replication, tiering};
 use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
@@ -39,34 +54,21 @@ use registration::{give_up_metadata, register, unfence, unless_contradicted, unl
 pub use stopped::StoppedNode;
 
 use crate::authorizer_log::AuthorizerLog;
-use crate::brokers::Brokers;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
-use crate::departed::Departed;
-use crate::fetch::convert::Conversions;
-use crate::fetch::followers::FollowerSessions;
-use crate::fetch::replication_quota::ReplicationQuotas;
-use crate::fetch::session::FetchSessions;
 use crate::guard::Home;
 use crate::lifecycle::keep_alive;
 use crate::logging::lifecycle;
-use crate::maintenance::reports;
-use crate::metrics::{Counters, LogCleanerMetrics};
+use crate::metrics::Counters;
 use crate::node::Node;
 use crate::quotas::{ClientQuotas, rate::Windows};
-use crate::remote::Remote;
 use crate::replaced_metadata::{self, Paused};
-use crate::replica::Replicas;
-use crate::replica::directories::Directories;
-use crate::replica::hanging;
-use crate::replica::host::Host;
-use crate::replica_node::ReplicaNode;
 use crate::sasl::Sasl;
 use crate::server::{self, BoundListener};
 use crate::share::Shares;
 use crate::successors::Successors;
 use crate::topic_settings::LiveTopicSettings;
-use crate::{Broker, descriptors, kept_security, metadata_updates, replication, tiering};
+use crate::{Broker, descriptors, kept_security, metadata_updates};
 
 /// The broker epoch of a node that is only a controller.
 const NO_BROKER: i64 = -1;
@@ -263,7 +265,7 @@ impl Opened {
                     Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
                 });
             }
-            Arc::new(crate::env::blocking(|| Replicas::open(host, settings, directories, now)))
+            Arc::new(milena_replica::env::blocking(|| Replicas::open(host, settings, directories, now)))
         };
         if is_replaced {
             replicas.doubt_all_logs();
@@ -349,7 +351,7 @@ async fn begin_duties(
         let image = node.image();
         let has_topic = |topic: &str| image.topics.by_name(topic).is_some();
         warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
-        duties.spawn(crate::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
+        duties.spawn(milena_replica::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
         duties.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
     } else if node.config.authorizer.is_some() {
         duties.spawn(crate::current_acls::catch_up(

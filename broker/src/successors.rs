@@ -18,15 +18,14 @@ use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLea
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use milena_controller::Controller;
 use milena_protocol::LeaderEpoch;
+use milena_replica::brokers::Brokers;
+use milena_replica::replica::Replicas;
+use milena_replica::replica::partition::Partition;
 use milena_share::PartitionId;
 use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
-
-use crate::brokers::Brokers;
-use crate::replica::Replicas;
-use crate::replica::partition::Partition;
 
 /// How long a replica may take to answer. A distant one may first need a connection, TLS and a login.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use milena_config::LiveConfig;
 use milena_metadata::image::MetadataImage;
 use milena_metadata::topic_config;
+use milena_replica::replica::TopicSettings;
 use milena_storage::LogConfig;
 
 use crate::replaced_metadata::Paused;
-use crate::replica::TopicSettings;
 
 /// The settings of this moment: a topic's own values go before the broker's.
 #[derive(Debug)]

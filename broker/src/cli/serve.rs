@@ -46,7 +46,7 @@ pub(super) fn run(sources: &Sources, place: Place, extras: Extras) -> ExitCode {
     descriptors::raise_limit();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     #[cfg(target_env = "gnu")]
-    crate::process_memory::limit_arenas(cores);
+    milena_replica::process_memory::limit_arenas(cores);
     // One thread is always kept from writing: it serves while a disk hangs.
     let threads = cores + 1;
     let mut builder = tokio::runtime::Builder::new_multi_thread();

@@ -18,10 +18,10 @@ use milena_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 };
+use milena_replica::brokers::Brokers;
+use milena_replica::replica::Replicas;
 
 use super::batches::{Batches, Sender};
-use crate::brokers::Brokers;
-use crate::replica::Replicas;
 
 const ADD_PARTITIONS_VERSION: i16 = 5;
 const MARKERS_VERSION: i16 = 2;

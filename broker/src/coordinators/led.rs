@@ -19,6 +19,7 @@ use milena_protocol::record_batch::BATCH_HEADER_BYTES;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::NO_SEQUENCE;
 use milena_protocol::{Codec, LeaderEpoch, Level, Offset, Timestamp};
+use milena_replica::replica::partition::{AckWait, AppendFailure, Partition, PartitionError, Refusal};
 use milena_storage::error::ProducerStateError;
 use milena_storage::planted::{self, Bug};
 use milena_storage::{AppendError, AppendOrigin, Reason};
@@ -33,7 +34,6 @@ use super::answer::Answer;
 use super::loader::{LoadError, load};
 use super::memory::Share;
 use super::runtime::Surroundings;
-use crate::replica::partition::{AckWait, AppendFailure, Partition, PartitionError, Refusal};
 
 /// How long a shard waits before it tries again what the disk or the replicas refused.
 const RETRY: Duration = Duration::from_millis(500);
@@ -187,7 +187,7 @@ impl<S: Shard> Led<S> {
         let (name, mut has_warned) = (&self.partition.topic_partition, false);
         while !self.has_ended() {
             let this = Arc::clone(self);
-            match crate::env::spawn_blocking(move || this.load()).await.ok()? {
+            match milena_replica::env::spawn_blocking(move || this.load()).await.ok()? {
                 Ok(active) => return Some(active),
                 // A partition that this broker no longer leads may be truncated or deleted during the load.
                 Err(_) if !self.partition.is_offline() && self.partition.leader_epoch() != Some(self.leader_epoch) => {

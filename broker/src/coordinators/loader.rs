@@ -9,10 +9,9 @@ use milena_protocol::legacy::{MessageSetError, MessageView};
 use milena_protocol::record_batch::{BatchError, BatchView, batches};
 use milena_protocol::records::records;
 use milena_protocol::{Codec, CompressionError, Offset, compression};
+use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
 use milena_storage::StorageError;
 use milena_storage::planted::{self, Bug};
-
-use crate::replica::partition::{Partition, PartitionError, Refusal};
 
 /// Bytes read at once; a batch that is larger is read whole.
 const READ_BYTES: usize = 4 * 1024 * 1024;

@@ -13,6 +13,8 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::GroupShard;
 use milena_metadata::record::NO_LEADER;
 use milena_protocol::control_record::EndTransactionMarker;
+use milena_replica::replica::Replicas;
+use milena_replica::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
 use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
@@ -23,8 +25,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::OFFSETS_TOPIC;
 use super::runtime::Runtime;
-use crate::replica::Replicas;
-use crate::replica::partition::{AckWait, AppendFailure, PartitionError, Refusal};
 
 /// How long a marker may wait for the in-sync replicas before it is written again. Another broker waits longer for the answer, so
 /// it hears of the markers that are written.

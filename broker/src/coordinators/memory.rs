@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::process_memory::memory_of_this_process;
+use milena_replica::process_memory::memory_of_this_process;
 
 /// Of the process's memory, the part that is for what clients make coordinators keep. Answers that tell of it may take as much again.
 const PART: u64 = 4;

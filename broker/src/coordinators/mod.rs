@@ -38,12 +38,12 @@ use milena_coordinator::transaction::TransactionShard;
 use milena_coordinator::transaction::request::TransactionEffect;
 use milena_metadata::decide::AutoCreateTopics;
 use milena_protocol::Codec;
+use milena_replica::brokers::Brokers;
+use milena_replica::replica::Replicas;
 use milena_storage::env::Env;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::brokers::Brokers;
-use crate::replica::Replicas;
 use effects::Effects;
 use elsewhere::Elsewhere;
 

@@ -11,11 +11,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerId};
 use milena_controller::Controller;
 use milena_protocol::ProducerId;
+use milena_replica::replica::Replicas;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-
-use crate::replica::Replicas;
 
 /// How long the controller may take for a block.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -17,6 +17,8 @@ use milena_metadata::record::NO_LEADER;
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_protocol::coordinator_key::partition_for;
 use milena_protocol::{Codec, LeaderEpoch, Timestamp, TopicPartition};
+use milena_replica::replica::Replicas;
+use milena_replica::replica::partition::{AckWait, AppendFailure, Refusal};
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
 use parking_lot::Mutex;
@@ -26,8 +28,6 @@ use uuid::Uuid;
 use super::answer::Answer;
 use super::led::Led;
 use super::memory::Memory;
-use crate::replica::Replicas;
-use crate::replica::partition::{AckWait, AppendFailure, Refusal};
 
 /// What shards need of the broker.
 pub struct Surroundings<S: Shard> {

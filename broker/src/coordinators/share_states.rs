@@ -16,12 +16,12 @@ use milena_coordinator::share_state::{
 use milena_metadata::decide::{AutoCreateTopics, SHARE_GROUPS_TOPIC};
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::WritePartition;
+use milena_replica::brokers::Brokers;
+use milena_replica::replica::Replicas;
 use tokio::time::{Instant, timeout};
 
 use super::batches::Batches;
 use super::runtime::Runtime;
-use crate::brokers::Brokers;
-use crate::replica::Replicas;
 use remote::StateSender;
 
 /// A call begins no attempt after this time. It is long enough for the failover of a dead coordinator.

@@ -11,13 +11,13 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use milena_protocol::TopicPartition;
+use milena_replica::replica::moving::AlterLogDirError;
+use milena_replica::replica::partition::Refusal;
 
 use super::context::Context;
 use super::errors::code_of_refusal;
 use super::permission::OnCluster;
 use super::wire::topic_name;
-use crate::replica::moving::AlterLogDirError;
-use crate::replica::partition::Refusal;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -32,7 +32,7 @@ pub(super) fn handle(
             wanted.entry(&topic.name).or_default().extend(topic.partitions.iter().map(|index| (*index, &*dir.path)));
         }
     }
-    let results = crate::env::blocking(|| {
+    let results = milena_replica::env::blocking(|| {
         let of_topic = |(topic, partitions): (&str, BTreeMap<i32, &str>)| {
             let rows = partitions.into_iter().map(|(index, path)| {
                 let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(index);

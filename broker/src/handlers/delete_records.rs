@@ -18,8 +18,8 @@ use super::context::Context;
 use super::errors::code_of;
 use super::partitions::partition_by_name;
 use super::permission::OnTopic;
-use crate::replica::partition::{Partition, PartitionError, Refusal};
 use milena_metadata::decide::is_internal;
+use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
 use milena_storage::Reason;
 
 /// Even a request without a timeout waits this long for the controller.
@@ -114,7 +114,7 @@ async fn delete_tiered(context: &Context<'_>, partition: &Partition, offset: i64
         return Err(Refusal::OffsetOutOfRange.into());
     }
     let start = offset.max(partition.log_start_offset());
-    crate::tiering::raise_start(
+    milena_replica::tiering::raise_start(
         context.node,
         partition,
         leader_epoch,

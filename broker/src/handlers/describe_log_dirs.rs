@@ -13,13 +13,13 @@ use milena_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
     DescribeLogDirsTopic,
 };
+use milena_replica::replica::Replicas;
+use milena_replica::replica::partition::Partition;
 
 use super::context::Context;
 use super::permission::OnCluster;
 use super::wire::text;
 use super::{Reply, answer};
-use crate::replica::Replicas;
-use crate::replica::partition::Partition;
 
 /// A replica, with its topic.
 type Row = (Arc<str>, DescribeLogDirsPartition);

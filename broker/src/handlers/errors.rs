@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use milena_replica::replica::partition::{PartitionError, Refusal};
 use milena_storage::error::StorageError;
 
 use super::wire::text;
 use crate::coordinators::StateError;
-use crate::replica::partition::{PartitionError, Refusal};
 
 /// Kafka's error message for UNKNOWN_TOPIC_OR_PARTITION.
 pub(super) const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";

@@ -22,6 +22,12 @@ use milena_partition::ClientMetadata;
 use milena_protocol::fetch_request::{FetchRequest, FetchTopic};
 use milena_protocol::fetch_response::{FetchResponse, PartitionResponse, TopicResponse};
 use milena_protocol::types::NO_LEADER_EPOCH;
+use milena_replica::fetch::convert::ANSWER_BYTES_MAX;
+use milena_replica::fetch::read::{self, Failure, Read, Source, Wait};
+use milena_replica::fetch::session::{
+    FINAL_EPOCH, Kind, NO_SESSION, SessionRequest, Told, TopicKey, Wanted, last_of_each,
+};
+use milena_replica::replica::partition::{Isolation, Partition};
 
 use super::context::Context;
 use super::errors::code_of;
@@ -29,10 +35,6 @@ use super::outcome::HasOutcome as _;
 use super::permission::{OnCluster, OnTopic};
 use super::throttling::ConsumerQuotas;
 use super::{Reply, undecodable};
-use crate::fetch::convert::ANSWER_BYTES_MAX;
-use crate::fetch::read::{self, Failure, Read, Source, Wait};
-use crate::fetch::session::{FINAL_EPOCH, Kind, NO_SESSION, SessionRequest, Told, TopicKey, Wanted, last_of_each};
-use crate::replica::partition::{Isolation, Partition};
 
 /// First version whose clients may read from followers.
 const RACK: i16 = 11;

@@ -22,6 +22,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use milena_metadata::image::MetadataImage;
+use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_share::PartitionId;
 use tokio::time::timeout;
 
@@ -31,7 +32,6 @@ use super::outcome::HasOutcome as _;
 use super::partitions::partition_by_name;
 use super::permission::OnTopic;
 use super::{Reply, encode_with};
-use crate::replica::partition::{Partition, PartitionError};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -56,7 +56,7 @@ pub(super) async fn handle(
 async fn matching(mut states: Vec<TransactionState>, filter: Arc<TransactionFilter>) -> Vec<TransactionState> {
     // Its sender goes with this connection.
     let (connection, gone) = oneshot::channel::<()>();
-    let matching = crate::env::spawn_blocking(move || {
+    let matching = milena_replica::env::spawn_blocking(move || {
         let mut gone = gone;
         states.retain(|state| gone.try_recv() != Err(TryRecvError::Closed) && filter.matches(&state.transactional_id));
         states

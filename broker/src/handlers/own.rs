@@ -13,13 +13,13 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
 use milena_metrics::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
+use milena_replica::brokers::HIGH_WATERMARKS;
+use milena_replica::metrics::traffic::Counted;
 use uuid::Uuid;
 
 use super::context::Context;
 use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
 use super::{Reply, encode_with, throttling};
-use crate::brokers::HIGH_WATERMARKS;
-use crate::metrics::traffic::Counted;
 
 /// Key, version and correlation id.
 const BEFORE_CLIENT_ID: usize = 8;
@@ -115,7 +115,7 @@ fn aside(context: &Context<'_>) -> Vec<Aside> {
 }
 
 fn tiering(context: &Context<'_>) -> Option<Tiering> {
-    let mut tiering = crate::tiering::describe(context.node)?;
+    let mut tiering = milena_replica::tiering::describe(context.node)?;
     tiering.partitions.retain(|partition| OnTopic::listed(Describe).allows(context, &partition.topic));
     Some(tiering)
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
+use milena_replica::replica::partition::Partition;
 use uuid::Uuid;
 
 use super::context::Context;
 use super::errors::code_of_refusal;
 use super::permission::OnTopic;
-use crate::replica::partition::Partition;
 
 /// This broker's replica of a partition, by topic name.
 ///

@@ -40,10 +40,10 @@ use super::permission::{OnTopic, OnTransactionalId};
 use super::refusals::topic_key;
 use super::wire::text;
 use super::{Reply, encode};
-use crate::metrics::traffic::Counted;
 use crate::node::Node;
-use crate::replica::partition::{AckWait, AppendFailure, Appended, Partition};
 use milena_metadata::decide::is_internal;
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition};
 
 /// First version whose records are batches.
 const BATCHES: i16 = 3;

@@ -11,6 +11,7 @@ use kafka_protocol::ResponseError;
 use milena_protocol::Chunk;
 use milena_protocol::messages::flexible::{Field as _, Records, Sink};
 use milena_protocol::messages::share_fetch::{FetchedPartition, FetchedTopic, ShareFetchRequest, ShareFetchResponse};
+use milena_replica::fetch::read::Wait;
 use milena_share::{Ask, FINAL_EPOCH, Member, PartitionId, ShareConfig};
 
 use super::acknowledgements::{Acknowledged, Leaders, check_partition, member};
@@ -21,7 +22,6 @@ use super::permission::{OnGroup, OnTopic};
 use super::throttling::ConsumerQuotas;
 use super::{Reply, decode};
 use crate::coordinators::StateError;
-use crate::fetch::read::Wait;
 use crate::share::{Delivered, Failure, Fetch};
 
 /// The `ShareAcquireMode` in which `MaxRecords` is rounded up to the end of a batch.

@@ -17,13 +17,13 @@ use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_coordinator::transaction::request::Partitions;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::types::NO_SEQUENCE;
+use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 
 use super::context::Context;
 use super::partitions::{partition_by_name, take_refused};
 use super::permission::{OnGroup, OnTopic, OnTransactionalId};
 use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
-use crate::replica::partition::AppendFailure;
 
 /// Clients before this version break on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const KNOWS_LOADING: i16 = 2;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use milena_controller::{ChangeVoterError, VoterRefusalKind, VoterRequest};
+use milena_replica::node::code_of;
 use tokio::time::Instant;
 
 use super::context::Context;
 use super::errors::denial_message;
 use super::permission::OnCluster;
 use super::wire::text;
-use crate::replica_node::code_of;
 
 /// Has the leader of the quorum change a voter. The code is 0 if it did.
 pub(super) async fn change(

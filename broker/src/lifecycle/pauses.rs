@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Fuse, FusedFuture};
+use milena_replica::replica::host::Mandate;
 use tokio::time::{sleep, timeout};
-
-use crate::replica::host::Mandate;
 
 /// How long appends wait for the controller. An election fits into it, and it fits into a producer's `request.timeout.ms`.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);

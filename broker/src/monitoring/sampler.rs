@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_metrics::Meter;
 use milena_metrics::activity::Sample;
+use milena_replica::metrics::traffic::Counted;
 use milena_storage::disk::Space;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -14,7 +15,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::Watched;
-use crate::metrics::traffic::Counted;
 use crate::node::Node;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ fn ask_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_asi
             directories.count_aside(log_dir);
         }
     };
-    tokio::spawn(async move { _ = crate::env::spawn_blocking(ask).await })
+    tokio::spawn(async move { _ = milena_replica::env::spawn_blocking(ask).await })
 }
 
 /// Returns how long an average worker thread has been busy.

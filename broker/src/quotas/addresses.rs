@@ -63,7 +63,9 @@ pub(crate) async fn resolve(name: &str) -> Vec<IpAddr> {
         None if name.contains(':') => Vec::new(),
         None => {
             let host = name.to_owned();
-            crate::env::spawn_blocking(move || addresses_of(&host).unwrap_or_default()).await.unwrap_or_default()
+            milena_replica::env::spawn_blocking(move || addresses_of(&host).unwrap_or_default())
+                .await
+                .unwrap_or_default()
         }
     }
 }

@@ -19,11 +19,11 @@ const NO_KEY: &str =
 pub(super) fn follow(jwks: &Arc<Jwks>) -> Result<(), ConfigError> {
     let failed = |error: &dyn Error| ConfigError(format!("cannot use sasl.oauthbearer.jwks.endpoint.url: {error}"));
     let mut pause = jwks.backoff;
-    while let Err(error) = crate::env::blocking(|| update(jwks)) {
+    while let Err(error) = milena_replica::env::blocking(|| update(jwks)) {
         if jwks.endpoint.path().is_some() || pause > jwks.backoff_max {
             return Err(failed(&*error));
         }
-        crate::env::blocking(|| thread::sleep(pause));
+        milena_replica::env::blocking(|| thread::sleep(pause));
         pause *= 2;
     }
     let jwks = Arc::downgrade(jwks);

@@ -230,7 +230,8 @@ mod tests {
         let Accepted { sender, seat, .. } = listener.accept().await.unwrap().open(&Memory::new(Room::UNLIMITED));
 
         let large = Reply::Answer(Bytes::from(vec![0; LARGE_ANSWER_BYTES]), Outcome::default());
-        let counting = Counting { counters: Counters::new(&crate::env::system().clock), connected: Arc::default() };
+        let counting =
+            Counting { counters: Counters::new(&milena_replica::env::system().clock), connected: Arc::default() };
         let waiting: VecDeque<Waiting> =
             [Waiting::Later(counting.received(&[]), Box::pin(std::future::ready(large)))].into();
         let append_lock = Arc::new(Mutex::new(()));

@@ -77,7 +77,7 @@ impl Authentication<'_> {
             let may_block = exchange.may_block();
             let mut receive =
                 || exchange.receive(Bytes::copy_from_slice(&frame.bytes), &self.node.image(), self.node.now());
-            let step = if may_block { crate::env::blocking(receive) } else { receive() };
+            let step = if may_block { milena_replica::env::blocking(receive) } else { receive() };
             match step {
                 ServerStep::ApiVersions => self.api_versions(frame).await?,
                 ServerStep::Send(answer) => {

@@ -283,7 +283,7 @@ async fn resolved(settings: &BrokerSettings) -> BTreeMap<IpAddr, usize> {
     if hosts.is_empty() {
         return BTreeMap::new();
     }
-    let resolving = crate::env::spawn_blocking(move || {
+    let resolving = milena_replica::env::spawn_blocking(move || {
         let mut addresses = BTreeMap::new();
         for (host, max) in hosts {
             match addresses_of(&host) {

@@ -32,7 +32,7 @@ impl Batches {
             return found;
         }
         let range = range.clone();
-        let from_device = crate::env::spawn_blocking(move || {
+        let from_device = milena_replica::env::spawn_blocking(move || {
             found.read(&range, &wanted, &aborted, |buffer, position| {
                 range.source.read_exact_at(buffer, position).is_ok()
             });

@@ -9,6 +9,11 @@ use std::sync::Arc;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_protocol::messages::share_fetch::AcquiredRecords;
 use milena_protocol::{Chunk, FileRange, Offset};
+use milena_replica::fetch::read::{Read, Source, Wait, checked};
+use milena_replica::fetch::session::{Told, TopicKey, Wanted};
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
+use milena_replica::replica::waiters::FetchWaiter;
 use milena_share::{Ask, PartitionId, ShareConfig};
 use milena_storage::ReadError;
 use milena_storage::error::CorruptFile;
@@ -18,11 +23,6 @@ use super::Shares;
 use super::batches::Batches;
 use super::partition::{SharePartition, Stored};
 use crate::coordinators::StateError;
-use crate::fetch::read::{Read, Source, Wait, checked};
-use crate::fetch::session::{Told, TopicKey, Wanted};
-use crate::metrics::traffic::Counted;
-use crate::replica::partition::{FetchSpec, Isolation, Partition, PartitionError, Refusal};
-use crate::replica::waiters::FetchWaiter;
 
 /// What a member fetches.
 pub struct Fetch<'a> {

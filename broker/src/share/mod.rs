@@ -21,6 +21,9 @@ use milena_config::LiveConfig;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metrics::Meter;
 use milena_protocol::LeaderEpoch;
+use milena_replica::replica::Replicas;
+use milena_replica::replica::partition::{Partition, PartitionError};
+use milena_replica::replica::waiters::FetchWaiter;
 use milena_share::{Member, Millis, PartitionId, Sessions, ShareConfig};
 use milena_storage::env::Clock;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -29,9 +32,6 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use crate::coordinators::ShareStates;
-use crate::replica::Replicas;
-use crate::replica::partition::{Partition, PartitionError};
-use crate::replica::waiters::FetchWaiter;
 pub use fetch::{Delivered, Failure, Fetch};
 pub use partition::{SharePartition, Stored};
 

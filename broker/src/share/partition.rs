@@ -16,6 +16,8 @@ use milena_metadata::group_config::OffsetReset;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
 use milena_protocol::messages::share_state::WritePartition;
 use milena_protocol::{LeaderEpoch, Offset};
+use milena_replica::replica::partition::PartitionError;
+use milena_replica::replica::waiters::FetchWaiters;
 use milena_share::{Ask, Batch, Change, Counted, Millis, Origin, Refusal, ShareConfig, Window};
 use milena_storage::planted::{self, Bug};
 use parking_lot::Mutex;
@@ -24,8 +26,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Shares;
 use crate::coordinators::StateError;
-use crate::replica::partition::PartitionError;
-use crate::replica::waiters::FetchWaiters;
 
 /// Pause before a failed write is repeated.
 const RETRY: Duration = Duration::from_millis(100);
@@ -384,7 +384,7 @@ impl SharePartition {
         let reset = (stored.start_offset < 0).then(|| shares.config(&self.key.group).auto_offset_reset);
         if let Some(reset) = reset {
             stored.start_offset = self.first_offset(shares, reset).await.map_err(|error| match error {
-                PartitionError::Refused(crate::replica::partition::Refusal::OffsetNotAvailable) => {
+                PartitionError::Refused(milena_replica::replica::partition::Refusal::OffsetNotAvailable) => {
                     StateError { error: ResponseError::OffsetNotAvailable, message: None }
                 }
                 _ => GONE,

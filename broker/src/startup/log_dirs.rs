@@ -11,6 +11,7 @@ use std::sync::Arc;
 use milena_config::ServerConfig;
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_protocol::{TopicPartition, kafka_uuid};
+use milena_replica::replica::directories::FoundDir;
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
 use milena_storage::log_dir::{MetaProperties, PartitionDirKind, finish_moves};
@@ -19,7 +20,6 @@ use uuid::Uuid;
 
 use super::meeting::Meeting;
 use super::{StartError, moving};
-use crate::replica::directories::FoundDir;
 
 /// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
 /// log that it creates meanwhile must not let its next start begin a new cluster.

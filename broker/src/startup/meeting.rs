@@ -93,7 +93,7 @@ impl Meeting {
             config.take_node_id(point.generate_id().await?);
             tracing::info!(target: LOG, "This node has no broker.id, and takes {}", config.node_id);
         }
-        let own_ip = crate::env::blocking(|| address::own_ip_towards(&point.server().host))?;
+        let own_ip = milena_replica::env::blocking(|| address::own_ip_towards(&point.server().host))?;
         let note = Note { own_ip, port: None, roster: None, has_had_log: false };
         file.write(&note)?;
         Ok(Some(Self { file, note, point: Some(point) }))
@@ -109,7 +109,8 @@ impl Meeting {
     ) -> Result<Arc<Presence>, StartError> {
         let Self { file, note: kept, mut point } = self;
         let mut note = kept.clone();
-        let (controller, _reserved_port) = crate::env::blocking(|| address::place_controller(config, &mut note))?;
+        let (controller, _reserved_port) =
+            milena_replica::env::blocking(|| address::place_controller(config, &mut note))?;
         let log_dir = std::path::absolute(&config.log_dirs[super::metadata_log_dir(config)])?;
         let me = Member {
             node_id: config.node_id,

@@ -10,6 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 use milena_config::{Advertised, ServerConfig};
 use milena_controller::{Controller, SubmitError, set_metadata_aside};
 use milena_metadata::image::LOG_REPORTS;
+use milena_replica::maintenance::reports;
+use milena_replica::node::ReplicaNode;
+use milena_replica::replica::unreported::Scope;
 use milena_storage::disk::Disk;
 use milena_storage::planted::{self, Bug};
 use tokio::time::{Instant, timeout};
@@ -18,10 +21,7 @@ use uuid::Uuid;
 use super::StartError;
 use super::log_dirs::random_uuid;
 use crate::logging::lifecycle;
-use crate::maintenance::reports;
 use crate::replaced_metadata;
-use crate::replica::unreported::Scope;
-use crate::replica_node::ReplicaNode;
 use crate::server::BoundListener;
 
 /// Before the controller is asked again whether the session of this broker's last process is over.

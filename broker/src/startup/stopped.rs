@@ -8,13 +8,13 @@ use std::sync::Arc;
 use milena_config::ServerConfig;
 use milena_controller::{ControllerConfig, Recovery, set_metadata_aside};
 use milena_metadata::MetadataImage;
+use milena_replica::replica::directories::Directories;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::{Descriptors, LogDir};
 
 use super::{StartError, describe_quorum, log_dirs, metadata_log_dir, moving, security};
 use crate::replaced_metadata;
-use crate::replica::directories::Directories;
 
 /// The node cannot start while this exists.
 pub struct StoppedNode {

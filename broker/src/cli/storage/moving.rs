@@ -33,7 +33,8 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
         );
     }
     run(arguments, async |Loaded { config, warnings, .. }| {
-        let mut rehearsal = moving::rehearse_adoption(config.clone(), crate::env::system().clock.now()).await?;
+        let mut rehearsal =
+            moving::rehearse_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
         startup::check_security(config)?;
         rehearsal.findings.warnings.extend(warnings);
         show(&rehearsal, "Milena")
@@ -42,7 +43,7 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
 
 pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
     run(arguments, async |Loaded { config, .. }| {
-        let env = crate::env::system();
+        let env = milena_replica::env::system();
         if arguments.dry_run {
             return show(&moving::rehearse_release(config, &env)?, "Apache Kafka");
         }

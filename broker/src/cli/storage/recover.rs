@@ -50,7 +50,7 @@ async fn open(arguments: &Arguments) -> Outcome {
         return Err("The file names no other controller that this node could join.".into());
     }
 
-    let env = crate::env::system();
+    let env = milena_replica::env::system();
     let node = StoppedNode::open(config, Arc::new(OsDisk), &env).await?;
     if arguments.join { join(arguments, &node) } else { found(arguments, &node, &env).await }
 }

@@ -19,9 +19,9 @@ use milena_protocol::messages::share_state::{
     ReadShareGroupStateSummaryRequest, StateBatch, SummarizedPartition, SummaryPartition, SummaryTopic,
     WriteShareGroupStateRequest, WriteTopic,
 };
+use milena_replica::brokers::Brokers;
 use uuid::Uuid;
 
-use crate::brokers::Brokers;
 use crate::coordinators::batches::Sender;
 
 /// Maximum groups whose requests are in flight for one batch of questions. Each takes a connection.

@@ -7,14 +7,14 @@ use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, TopicResponse,
 };
 use milena_protocol::file_range::Chunk;
+use milena_replica::fetch::read::{Failure, Row};
+use milena_replica::fetch::session::{Kind, Sent, Told, TopicKey, Wanted};
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::{Fetched, Found, PartitionError};
 use uuid::Uuid;
 
 use super::super::endpoints::{current_leader, endpoint};
 use super::{Context, code_of, converted, topic_of};
-use crate::fetch::read::{Failure, Row};
-use crate::fetch::session::{Kind, Sent, Told, TopicKey, Wanted};
-use crate::metrics::traffic::Counted;
-use crate::replica::partition::{Fetched, Found, PartitionError};
 
 const NODE_ENDPOINTS: i16 = 16;
 /// First version whose clients know KAFKA_STORAGE_ERROR; those before are told to look for the leader again.

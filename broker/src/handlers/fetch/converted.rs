@@ -12,15 +12,15 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::file_range::Chunk;
 use milena_protocol::legacy::message_set::Magic;
 use milena_protocol::legacy::message_set_down::DownConvertError;
+use milena_replica::fetch::convert::{ANSWER_BYTES_MAX, ConvertError, first_messages};
+use milena_replica::fetch::read::{Failure, Read, Row};
+use milena_replica::fetch::session::Wanted;
+use milena_replica::replica::partition::{LocalRange, Partition};
 use milena_storage::CompressionType;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::{Context, ResponseError, code_of};
-use crate::fetch::convert::{ANSWER_BYTES_MAX, ConvertError, first_messages};
-use crate::fetch::read::{Failure, Read, Row};
-use crate::fetch::session::Wanted;
-use crate::replica::partition::{LocalRange, Partition};
 
 /// First version with a limit for the whole answer, which the client keeps fair.
 const MAX_BYTES: i16 = 3;

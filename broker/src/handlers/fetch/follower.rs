@@ -14,6 +14,11 @@ use milena_protocol::fetch_request::{FetchPartition, FetchRequest};
 use milena_protocol::fetch_response::{
     EpochEndOffset, FetchResponse, LeaderIdAndEpoch, PartitionResponse, TopicResponse,
 };
+use milena_replica::fetch::read::checked;
+use milena_replica::fetch::session::INITIAL_EPOCH;
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::followers::{FollowerSession, Waiting};
+use milena_replica::replica::partition::{Partition, PartitionError};
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -22,12 +27,7 @@ use super::super::context::Context;
 use super::super::errors::{code_of, code_of_refusal};
 use super::super::outcome::{HasOutcome as _, Outcome};
 use super::{Reply, respond};
-use crate::fetch::read::checked;
-use crate::fetch::session::INITIAL_EPOCH;
-use crate::metrics::traffic::Counted;
 use crate::node::Node;
-use crate::replica::followers::{FollowerSession, Waiting};
-use crate::replica::partition::{Partition, PartitionError};
 
 /// First version with a follower's broker epoch (KIP-903).
 const REPLICA_STATE: i16 = 15;

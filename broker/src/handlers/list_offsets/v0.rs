@@ -11,11 +11,11 @@ use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::legacy::list_offsets::{self, AnsweredPartition, AnsweredTopic, AskedPartition, AskedTopic};
+use milena_replica::replica::partition::{Partition, PartitionError};
 
 use super::{
     CONSUMER, Context, Doubtful, EARLIEST, LATEST, OnTopic, Reply, check_role, code_of, encode_with, partition_by_name,
 };
-use crate::replica::partition::{Partition, PartitionError};
 
 /// Offsets in one answer: a row of 16 bytes may ask for as many as its log has segments, and there may be 65 thousand
 /// rows in a MiB. Those behind are refused.
@@ -79,7 +79,7 @@ fn find(
     let most = usize::try_from(asked.max_num_offsets).map_err(|_| ResponseError::UnknownServerError)?;
     let look_up = || look_up(&partition, asked.timestamp, most, context.node.now()).map_err(|error| code_of(&error));
     // The times of files are asked of the disk.
-    let offsets = if asked.timestamp < 0 { look_up()? } else { crate::env::blocking(look_up)? };
+    let offsets = if asked.timestamp < 0 { look_up()? } else { milena_replica::env::blocking(look_up)? };
     Ok(if replica_id == CONSUMER { visible(offsets, partition.high_watermark()) } else { offsets })
 }
 

@@ -13,6 +13,7 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::Partitions;
 use milena_metadata::image::TopicImage;
 use milena_protocol::BatchHeader;
+use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -21,7 +22,6 @@ use super::super::context::Context;
 use super::super::partitions::hosted;
 use super::{Refusal, refusal_of};
 use crate::coordinators::TransactionSupport;
-use crate::replica::partition::AppendFailure;
 
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 11;

@@ -8,14 +8,14 @@ use milena_metadata::PartitionRegistration;
 use milena_metadata::image::MetadataImage;
 use milena_metrics::Value;
 use milena_metrics::table::{self, Metric};
+use milena_replica::metrics::traffic::Counted;
+use milena_replica::replica::partition::Partition;
 
 use super::Out;
 use super::cluster::is_under_replicated;
-use crate::metrics::traffic::Counted;
 use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
 use crate::node::Node;
-use crate::replica::partition::Partition;
 
 /// One replica at the time of the scrape.
 struct Row<'a> {

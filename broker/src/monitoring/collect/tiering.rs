@@ -16,7 +16,9 @@ static OF_PARTITIONS: [OfPartition; 4] = [
 ];
 
 pub(super) fn write(out: &mut Out<'_, '_>, node: &Node) {
-    let Some((remote, tiering)) = node.replicas.host().remote.get().zip(crate::tiering::describe(node)) else { return };
+    let Some((remote, tiering)) = node.replicas.host().remote.get().zip(milena_replica::tiering::describe(node)) else {
+        return;
+    };
     for (metric, meter) in [
         (&table::REMOTE_COPY_BYTES, &remote.copies.bytes),
         (&table::REMOTE_COPY_REQUESTS, &remote.copies.requests),

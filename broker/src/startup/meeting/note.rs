@@ -55,7 +55,7 @@ impl NoteFile {
             }
             self.disk.replace(&self.dir.join(FILE), &serde_json::to_vec_pretty(note)?)
         };
-        crate::env::blocking(write).map_err(|error| self.failed(error))
+        milena_replica::env::blocking(write).map_err(|error| self.failed(error))
     }
 
     fn failed(&self, source: io::Error) -> StartError {

@@ -113,7 +113,7 @@ pub(in crate::startup) async fn adopt(
         gone: gone.clone(),
     };
     let mut party = Adoption { config, controller, dirs, own, source, runtime: Handle::current(), gone };
-    crate::env::blocking(|| mover.agree(&mut party, env))
+    milena_replica::env::blocking(|| mover.agree(&mut party, env))
 }
 
 struct Adoption {

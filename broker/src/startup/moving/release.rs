@@ -63,12 +63,12 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         conclude(&config, choice.as_ref(), say);
         mover.own = choice.as_ref().map(|choice| (choice.copy.clone(), choice.image.clone()));
         mover.marked = choice;
-        return crate::env::blocking(|| mover.tell(&env));
+        return milena_replica::env::blocking(|| mover.tell(&env));
     }
     if super::source(&config, &*disk)?.is_some() && !dirs.has(RELEASING)? {
         abandon_adoption(&mut dirs)?;
         say("Released. This node has not finished an adoption, so Apache Kafka finds its own metadata.");
-        return crate::env::blocking(|| mover.tell(&env));
+        return milena_replica::env::blocking(|| mover.tell(&env));
     }
 
     mover.own = read(&mover.config, &disk, &env)
@@ -83,7 +83,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
         say(&format!("The nodes {:?} are named as gone, and are not awaited.", Vec::from_iter(&gone)));
     }
     let mut party = Release { config, dirs, own: mover.own.clone(), gone, say };
-    crate::env::blocking(|| mover.agree(&mut party, &env))
+    milena_replica::env::blocking(|| mover.agree(&mut party, &env))
 }
 
 /// Runs the checks of a release that need no other node. It works beside the running node.

@@ -116,7 +116,7 @@ impl Verdict {
 }
 
 /// Watches the log dirs until `stop` turns true. One hangs after `patience` without progress. Owned by `Broker`.
-pub(crate) async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch::Receiver<bool>) {
+pub async fn watch(replicas: Arc<Replicas>, patience: Duration, mut stop: watch::Receiver<bool>) {
     let (host, step) = (replicas.host(), LOOK_EVERY.min(patience / LOOKS_MIN));
     let looks_max = patience.div_duration_f32(step) as u32;
     let mut verdicts = vec![Verdict::default(); host.directories.len()];

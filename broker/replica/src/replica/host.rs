@@ -52,9 +52,9 @@ pub struct Host {
     /// A partition has acted on the metadata later than the others.
     pub caught_up: watch::Sender<()>,
     /// Records and bytes by topic.
-    pub(crate) traffic: Traffic,
+    pub traffic: Traffic,
     /// The store of tiered storage, if there is one.
-    pub(crate) remote: OnceLock<Arc<Remote>>,
+    pub remote: OnceLock<Arc<Remote>>,
     /// `image`, or the one that the partitions are acting on.
     newest_image: ArcSwap<MetadataImage>,
     /// Whether `newest_image` has any tier. Without one, a read does not look for it.

@@ -13,9 +13,9 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use crate::node::ReplicaNode;
 use crate::remote::{Gate, Inside, Remote, TierError};
 use crate::replica::partition::{Partition, PartitionError, Refusal};
-use crate::replica_node::ReplicaNode;
 
 /// Chunks that all uploads together hold in memory.
 const CHUNKS_IN_MEMORY: usize = 8;
@@ -119,7 +119,7 @@ pub(super) async fn submit(node: &ReplicaNode, request: ChangeTier) {
 ///
 /// # Errors
 /// `NotLeader` if the controller refuses; those of the disk.
-pub(crate) async fn raise_start(
+pub async fn raise_start(
     node: &ReplicaNode,
     partition: &Partition,
     leader_epoch: LeaderEpoch,

@@ -40,7 +40,7 @@ pub struct ReplicaNode {
     /// This broker's partitions.
     pub replicas: Arc<Replicas>,
     /// Leaders that have just gone.
-    pub(crate) departed: Departed,
+    pub departed: Departed,
     /// Limits for single replicas.
     pub replication_quotas: ReplicationQuotas,
     /// What log compaction tells about itself.
@@ -102,7 +102,7 @@ impl ReplicaNode {
 }
 
 /// What clients are told if the controller does not answer.
-pub(crate) fn code_of(error: &SubmitError) -> ResponseError {
+pub fn code_of(error: &SubmitError) -> ResponseError {
     match error {
         SubmitError::NotController { .. } | SubmitError::OutcomeUnknown | SubmitError::Stopped => {
             ResponseError::NotController

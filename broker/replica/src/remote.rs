@@ -92,15 +92,16 @@ pub(crate) type Place = (Uuid, i32);
 
 /// One kind of request to the store.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) requests: Meter,
-    pub(crate) errors: Meter,
-    pub(crate) bytes: Meter,
+#[expect(missing_docs, reason = "plain counts")]
+pub struct Counts {
+    pub requests: Meter,
+    pub errors: Meter,
+    pub bytes: Meter,
 }
 
 /// The remote store of this broker.
 #[derive(Debug)]
-pub(crate) struct Remote {
+pub struct Remote {
     store: Arc<dyn Store>,
     /// `key.prefix` and the cluster's id, with a slash.
     root: String,
@@ -121,16 +122,19 @@ pub(crate) struct Remote {
     readers: Gate,
     copy_pace: Pace,
     fetch_pace: Pace,
-    pub(crate) copies: Counts,
-    pub(crate) fetches: Counts,
-    pub(crate) deletions: Counts,
+    /// Uploads of segments.
+    pub copies: Counts,
+    /// Reads from the store.
+    pub fetches: Counts,
+    /// Removals of objects.
+    pub deletions: Counts,
     health: Mutex<Health>,
     last_warning: Mutex<Option<Duration>>,
 }
 
 impl Remote {
     /// The cache lies in `log_dir` unless `config` names a directory. It keeps at most `files_max` files open.
-    pub(crate) fn new(
+    pub fn new(
         store: Arc<dyn Store>,
         config: &RemoteConfig,
         cluster_id: &str,

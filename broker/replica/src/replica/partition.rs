@@ -141,7 +141,7 @@ impl Partition {
     }
 
     /// Counts traffic for its topic and for the broker.
-    pub(crate) fn count(&self, counted: Counted, amount: u64) {
+    pub fn count(&self, counted: Counted, amount: u64) {
         if amount > 0 {
             self.meters.of(counted).add(amount);
             self.host.traffic.total.of(counted).add(amount);

@@ -22,9 +22,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use crate::node::ReplicaNode;
 use crate::replica::placement::NewLeader;
 use crate::replica::unreported::Scope;
-use crate::replica_node::ReplicaNode;
 use logs::LogReporter;
 
 /// How long one report may take, and how long to wait after one that failed.
@@ -34,7 +34,7 @@ const BACKOFF: Duration = Duration::from_secs(1);
 const PARTITIONS_MAX: usize = 2000;
 
 /// Reports until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
+pub async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
         _ = stop.wait_for(|stop| *stop) => {}
         () = keep_reporting(&node) => {}
@@ -43,7 +43,7 @@ pub(crate) async fn report(node: Arc<ReplicaNode>, mut stop: watch::Receiver<boo
 
 /// Tells the controller which replicas have failed, are missing or are back. The broker must stay fenced unless this returns true:
 /// the controller could elect a replica that has lost its records.
-pub(crate) async fn told_at_start(node: &ReplicaNode) -> bool {
+pub async fn told_at_start(node: &ReplicaNode) -> bool {
     let deadline = Instant::now() + node.quorum.registration_timeout;
     while !(told_where_all_lie(node, &Scope::ALL).await && LogReporter::default().told(node, &Scope::ALL).await) {
         if Instant::now() >= deadline {
@@ -109,7 +109,7 @@ async fn told_where_all_lie(node: &ReplicaNode, scope: &Scope) -> bool {
 
 /// Whether the controller knows by now which leaders have recovered from an unclean election, and which need a later epoch. Until
 /// then it accepts no other replica into the ISR of the first, and the second serve nobody.
-pub(crate) async fn told_of_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
+pub async fn told_of_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
     for part in node.replicas.new_leaders(scope).chunks(PARTITIONS_MAX) {
         let request = AlterPartitionRequest::default()
             .with_broker_id(BrokerId(node.id))

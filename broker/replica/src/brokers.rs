@@ -19,7 +19,7 @@ use crate::replica::Replicas;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/own.rs`).
-pub(crate) const HIGH_WATERMARKS: i16 = 0x4D42;
+pub const HIGH_WATERMARKS: i16 = 0x4D42;
 
 /// Connections of this broker to others. Each carries one request at a time.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub struct Brokers {
     /// Connections that wait for their next request, by broker and its epoch: a broker that restarted is another one.
     idle: Mutex<BTreeMap<(i32, i64), Vec<PeerStream>>>,
     /// Why the last connection of a fetcher failed, by the id of its leader.
-    pub(crate) unreachable_leaders: Mutex<BTreeMap<i32, String>>,
+    pub unreachable_leaders: Mutex<BTreeMap<i32, String>>,
 }
 
 impl Brokers {

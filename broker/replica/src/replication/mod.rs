@@ -22,11 +22,11 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::brokers::Brokers;
-use crate::replica_node::ReplicaNode;
+use crate::node::ReplicaNode;
 use fetcher::Fetcher;
 
 /// Runs until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
+pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch::Receiver<bool>) {
     let mut duties = JoinSet::new();
     duties.spawn(in_sync::send_changes(Arc::clone(&node)));
     duties.spawn(in_sync::look_after_followers(Arc::clone(&node)));

@@ -43,7 +43,7 @@ pub(crate) fn has_one_thread() -> bool {
 }
 
 /// Does work that may take long on this thread, whose other tasks move to another one.
-pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
     if has_one_thread() { work() } else { tokio::task::block_in_place(work) }
 }
 
@@ -51,9 +51,7 @@ pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// It panicked.
-pub(crate) async fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, JoinError> {
+pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     if has_one_thread() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
 

@@ -5,7 +5,7 @@
 
 pub(crate) mod cleaner;
 mod moves;
-pub(crate) mod reports;
+pub mod reports;
 mod single_replicas;
 
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use milena_storage::planted::{self, Bug};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
-use crate::replica_node::ReplicaNode;
 
 const STEP: Duration = Duration::from_secs(1);
 /// How far a producer's clock may be ahead without a warning.
@@ -53,7 +53,7 @@ impl Duty {
 }
 
 /// Runs until `stop` turns true. Owned by `Broker`.
-pub(crate) async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::Receiver<bool>) {
+pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::Receiver<bool>) {
     let settings = Arc::clone(&node.settings());
     let started = node.clock.monotonic().as_millis() as i64;
     let initial = settings.log_initial_task_delay_ms;

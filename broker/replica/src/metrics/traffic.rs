@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 /// What Kafka's `BrokerTopicMetrics` count.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Counted {
+#[expect(missing_docs, reason = "they have the names of Kafka's metrics")]
+pub enum Counted {
     MessagesIn,
     BytesIn,
     BytesOut,
@@ -21,21 +22,24 @@ pub(crate) enum Counted {
 
 /// A meter for each [`Counted`].
 #[derive(Debug, Default)]
-pub(crate) struct Meters(pub(crate) [Meter; 7]);
+pub struct Meters(pub [Meter; 7]);
 
 impl Meters {
-    pub(crate) fn of(&self, counted: Counted) -> &Meter {
+    /// One of them.
+    pub fn of(&self, counted: Counted) -> &Meter {
         &self.0[counted as usize]
     }
 }
 
 /// The traffic of a broker.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     /// Of all topics, also deleted ones.
-    pub(crate) total: Meters,
-    pub(crate) replication_bytes_in: Meter,
-    pub(crate) replication_bytes_out: Meter,
+    pub total: Meters,
+    /// From the leaders that this broker follows.
+    pub replication_bytes_in: Meter,
+    /// To its followers.
+    pub replication_bytes_out: Meter,
     /// A topic's meters live as long as one of its replicas on this broker.
     topics: Mutex<BTreeMap<Uuid, Weak<Meters>>>,
 }
@@ -53,7 +57,7 @@ impl Traffic {
     }
 
     /// The topics that still have a replica here. Forgets the others.
-    pub(crate) fn topics(&self) -> Vec<(Uuid, Arc<Meters>)> {
+    pub fn topics(&self) -> Vec<(Uuid, Arc<Meters>)> {
         let mut topics = self.topics.lock();
         topics.retain(|_, meters| meters.strong_count() > 0);
         topics.iter().filter_map(|(id, meters)| Some((*id, meters.upgrade()?))).collect()

@@ -53,7 +53,7 @@ impl Losses {
 impl Replicas {
     /// Reports a loss for every shared log, after the metadata was replaced. The last leader that it names may have missed later
     /// records, so the election must not measure the other logs by that one's.
-    pub(crate) fn doubt_all_logs(&self) {
+    pub fn doubt_all_logs(&self) {
         for partition in self.all() {
             if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
                 self.losses.add(partition.topic_id, partition.topic_partition.partition, Some(Loss::Metadata));
@@ -62,7 +62,7 @@ impl Replicas {
     }
 
     /// Tells each replica with a loss that its log may be an older copy. A deleted key would otherwise return in a compacted one.
-    pub(crate) fn doubt_logs_with_losses(&self) {
+    pub fn doubt_logs_with_losses(&self) {
         for partition in self.all() {
             let is_trusted = |it: &PartitionRegistration| it.isr.iter().chain(&it.elr).any(|id| *id == self.host.id);
             if self.losses.contains(partition.topic_id, partition.topic_partition.partition)

@@ -21,9 +21,9 @@ use super::messages::{self, Answer, Asked, Limits, Row, Session};
 use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
+use crate::node::ReplicaNode;
 use crate::replica::following::{Followed, Key, key_of};
 use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
-use crate::replica_node::ReplicaNode;
 
 /// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.
 const UNDER_WAY_MAX: usize = 2;

@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 use super::retain;
 use crate::env;
+use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
-use crate::replica_node::ReplicaNode;
 use throttle::Throttle;
 
 const TARGET: &str = "kafka.log.LogCleaner";

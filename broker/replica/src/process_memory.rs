@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::process::{Resource, getrlimit};
 
 /// The machine's memory, or what a cgroup or `ulimit -v` leaves of it.
-pub(crate) fn memory_of_this_process() -> u64 {
+pub fn memory_of_this_process() -> u64 {
     let machine = rustix::system::sysinfo();
     let total = (machine.totalram as u64).saturating_mul(u64::from(machine.mem_unit));
     let address_space = getrlimit(Resource::As).current;
@@ -20,7 +20,7 @@ pub(crate) fn memory_of_this_process() -> u64 {
 /// By default each thread gets an arena, up to eight for each core, and each arena keeps some memory for good. More threads than
 /// cores cannot allocate at one time, so more arenas gain nothing. The operator's own setting comes first.
 #[cfg(target_env = "gnu")]
-pub(crate) fn limit_arenas(cores: usize) {
+pub fn limit_arenas(cores: usize) {
     /// An arena reserves 64 MiB of addresses, which `ulimit -v` counts.
     const MEMORY_PER_ARENA: u64 = 256 << 20;
 

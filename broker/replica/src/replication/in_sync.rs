@@ -14,8 +14,8 @@ use milena_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica, Sta
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::node::ReplicaNode;
 use crate::replica::partition::Partition;
-use crate::replica_node::ReplicaNode;
 
 /// How long the controller may take, at first and at most. It may stand still, or be slow: the time doubles until it answers.
 const PATIENCE_MIN: Duration = Duration::from_secs(4);

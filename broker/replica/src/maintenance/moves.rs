@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::env;
+use crate::node::ReplicaNode;
 use crate::replica::moving::Move;
-use crate::replica_node::ReplicaNode;
 
 const TARGET: &str = "kafka.server.ReplicaAlterLogDirsManager";
 /// The dynamic broker config that limits all moves together; no limit if it is not set.

@@ -23,10 +23,10 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use crate::node::ReplicaNode;
 use crate::remote::{Place, Remote};
 use crate::replica::partition::Partition;
-use crate::replica_node::ReplicaNode;
-pub(crate) use led::raise_start;
+pub use led::raise_start;
 use led::{Duties, Led, Pauses};
 
 /// The shortest and the longest time between two looks at the partitions.
@@ -37,12 +37,7 @@ const PROBE_FAILING: Duration = Duration::from_secs(10);
 const PROBE_WORKING: Duration = Duration::from_mins(1);
 
 /// Runs until `stop` turns true. Owned by `Broker`. `is_replaced`: this start has replaced the broker's metadata.
-pub(crate) async fn run(
-    node: Arc<ReplicaNode>,
-    remote: Arc<Remote>,
-    is_replaced: bool,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(node: Arc<ReplicaNode>, remote: Arc<Remote>, is_replaced: bool, mut stop: watch::Receiver<bool>) {
     let duties = Arc::new(Duties::new(node, remote));
     let work = async {
         if is_replaced && !duties.node.image().tiers.is_empty() {
@@ -135,7 +130,7 @@ async fn watch_store(duties: &Duties) {
 }
 
 /// The store and the tiered partitions that this broker leads; `None` without a store.
-pub(crate) fn describe(node: &ReplicaNode) -> Option<Tiering> {
+pub fn describe(node: &ReplicaNode) -> Option<Tiering> {
     let (config, health) = (node.remote.as_ref()?, node.replicas.host().remote.get()?.health());
     let describe = |partition: &Arc<Partition>| {
         let (tier, reader) = (partition.leader_epoch().and(partition.tier())?, partition.reader());

@@ -27,7 +27,7 @@ const NEWS_DELAY: Duration = Duration::from_millis(10);
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct Departed {
+pub struct Departed {
     /// Until when answers wait for a broker to be replaced.
     until: watch::Sender<BTreeMap<i32, Instant>>,
 }
@@ -50,13 +50,13 @@ impl Departed {
     }
 
     /// The fenced brokers that Metadata still lists. `last` is this broker, if no broker is alive.
-    pub(crate) fn still_named(&self, names_topics: bool, last: Option<i32>, now: Instant) -> Vec<i32> {
+    pub fn still_named(&self, names_topics: bool, last: Option<i32>, now: Instant) -> Vec<i32> {
         let recent = if names_topics { self.recent(now) } else { Vec::new() };
         recent.into_iter().chain(last).collect()
     }
 
     /// Delays the answer to a Metadata request. See [`Departed::replaced`] for `metadata` and `leads`. Cancel-safe.
-    pub(crate) async fn before_metadata(
+    pub async fn before_metadata(
         &self,
         may_have_lost_leader: bool,
         metadata: watch::Receiver<i64>,

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{PARTITIONS_MAX, TIMEOUT};
+use crate::node::ReplicaNode;
 use crate::replica::unreported::Scope;
-use crate::replica_node::ReplicaNode;
 
 /// Time between repetitions, for each request that they need.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
