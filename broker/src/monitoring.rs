@@ -1,6 +1,6 @@
 //! The ports for operators: metrics, health checks and the console.
 //!
-//! The ports belong to the process, not to the [`Broker`](crate::Broker), so health checks are also answered while the
+//! The ports belong to the process, not to the [`Broker`](milena_server::Broker), so health checks are also answered while the
 //! broker starts and stops.
 
 mod collect;
@@ -17,9 +17,9 @@ use std::sync::{Arc, OnceLock};
 use milena_config::ServerConfig;
 use milena_console::Console;
 use milena_http::Server;
+use milena_server::node::Node;
 use tokio::runtime::Handle;
 
-use crate::node::Node;
 use console::ConsolePort;
 pub(crate) use keys::Defaults;
 pub(crate) use ports::Ports;

@@ -1,4 +1,4 @@
-//! The curtains inside the broker: which module may name which. Crates are walls that Cargo keeps; modules are not.
+//! Which module may use which, where Cargo cannot check that.
 
 #[path = "documents/main.rs"]
 mod documents;
@@ -7,6 +7,9 @@ mod removals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// The code of a node, without the libraries that only decide.
+const BROKER: [&str; 4] = ["config/src", "replica/src", "server/src", "src"];
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -38,54 +41,54 @@ fn uses(folder: &str, what: &str) -> Vec<String> {
 
 #[test]
 fn handlers_do_not_import_each_other() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/handlers");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("server/src/handlers");
     let table = fs::read_to_string(root.join("mod.rs")).expect("the table of the APIs is there");
     let module = |line: &str| Some(line.split_once(" => ")?.1.split_once(" (")?.0.to_owned());
     let names: Vec<String> = table.lines().filter_map(module).collect();
     assert!(names.len() > 20, "handlers are where this test looks");
-    let wrong: Vec<String> = names.iter().flat_map(|name| uses("src/handlers", &format!("super::{name}"))).collect();
+    let wrong: Vec<String> =
+        names.iter().flat_map(|name| uses("server/src/handlers", &format!("super::{name}"))).collect();
     assert!(wrong.is_empty(), "what two handlers share belongs into a module of its own or a layer below: {wrong:#?}");
 }
 
 #[test]
 fn nothing_but_the_server_imports_handlers() {
-    let wrong: Vec<String> =
-        uses("src", "crate::handlers").into_iter().filter(|line| !line.starts_with("server/")).collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    let mut imports = module_imports("server/src");
+    imports.retain(|_, names| names.contains("handlers"));
+    assert_eq!(imports.into_keys().collect::<Vec<_>>(), ["server"]);
+}
+
+/// The other layers are crates, or follow from the rule against circles.
+#[test]
+fn share_groups_and_coordinators_do_not_know_the_node() {
+    let imports = module_imports("server/src");
+    assert!(!imports["share"].contains("node") && !imports["coordinators"].contains("node"));
 }
 
 #[test]
-fn the_layers_below_do_not_know_those_above() {
-    for (folder, above) in [
-        ("src/handlers", "crate::server"),
-        ("src/fetch", "crate::handlers"),
-        ("src/fetch", "crate::server"),
-        ("src/share", "crate::handlers"),
-        ("src/share", "crate::node"),
-        ("src/replica", "crate::fetch"),
-        ("src/replica", "crate::handlers"),
-        ("src/replica", "crate::coordinators"),
-        ("src/coordinators", "crate::handlers"),
-        ("src/coordinators", "crate::server"),
-        ("src/coordinators", "crate::node"),
-        ("src/replica", "crate::server"),
-        ("src/replica", "crate::node"),
-        ("src/replica", "crate::tiering"),
-        ("src/remote", "crate::replica"),
-        ("src/config", "crate::node"),
-        ("src/config", "crate::replica"),
-    ] {
-        assert_eq!(uses(folder, above), Vec::<String>::new(), "{folder} must not know {above}");
+fn only_the_program_depends_on_the_client_and_what_is_built_on_it() {
+    let clients = ["client", "console", "doctor", "rebalance", "tools"];
+    let members = include_str!("../../Cargo.toml").split(']').nth(1).expect("the list of members");
+    let mut users = Vec::new();
+    for member in members.split('"').skip(3).step_by(2).filter(|member| !member.starts_with("compat-tests")) {
+        let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(member).join("Cargo.toml");
+        let manifest = fs::read_to_string(manifest).expect("a member has a manifest");
+        if clients.iter().any(|client| manifest.contains(&format!("milena-{client}.workspace"))) {
+            users.push(member);
+        }
     }
+    users.retain(|member| !clients.contains(&member.trim_start_matches("broker/")));
+    assert_eq!(users, ["broker"]);
 }
 
 #[test]
 fn sockets_have_one_home_and_raft_another() {
-    for folder in ["src", "storage/src", "../controller/src", "../controller/metadata/src", "../protocol/src"] {
-        for what in ["TcpListener", "TcpStream", "UdpSocket"] {
-            assert_eq!(uses(folder, what), Vec::<String>::new(), "only broker/net names {what}");
-        }
-    }
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let others = ["store/src", "storage/src", "../controller/src", "../controller/metadata/src", "../protocol/src"];
+    let mut files: Vec<_> = BROKER.iter().chain(&others).flat_map(|folder| sources(&root.join(folder))).collect();
+    files.retain(|path| ["TcpListener", "TcpStream", "UdpSocket"].iter().any(|name| code(path).contains(name)));
+    assert_eq!(files, [root.join("src/cli/cluster.rs")], "sockets belong into broker/net");
+
     let wrong: Vec<String> =
         uses("../controller/src", "openraft").into_iter().filter(|line| !line.starts_with("raft/")).collect();
     assert!(wrong.is_empty(), "only controller/src/raft names openraft: {wrong:#?}");
@@ -177,6 +180,8 @@ fn circles(mut imports: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 fn modules_do_not_import_each_other_in_circles() {
     for folder in [
         "src",
+        "replica/src",
+        "server/src",
         "storage/src",
         "net/src",
         "coordinator/src",
@@ -233,10 +238,8 @@ fn readers(folder: &str) -> String {
 
 #[test]
 fn every_key_is_read_or_says_why_it_has_no_effect() {
-    let readers: String =
-        ["src", "sasl/src", "tls/src", "coordinator/src", "../controller/src", "../controller/metadata/src"]
-            .map(readers)
-            .concat();
+    let others = ["sasl/src", "tls/src", "coordinator/src", "../controller/src", "../controller/metadata/src"];
+    let readers: String = BROKER.into_iter().chain(others).map(readers).collect();
     let broker = milena::config::broker_keys::broker_keys().map(|key| key.definition.name);
     let broker = broker.map(|name| (name, milena::config::documentation(name).unwrap()));
     let topic = milena_metadata::topic_config::TOPIC_CONFIGS.iter();
@@ -250,7 +253,7 @@ fn every_key_is_read_or_says_why_it_has_no_effect() {
 
 #[test]
 fn every_setting_of_the_broker_is_read() {
-    let settings = include_str!("../src/config/settings.rs");
+    let settings = include_str!("../config/src/settings.rs");
     let (_, list) = settings.split_once("\nsettings! {\n").expect("the list of settings");
     let (list, _) = list.split_once("\n}\n").expect("the end of the list");
     let names: Vec<&str> = list
@@ -259,8 +262,8 @@ fn every_setting_of_the_broker_is_read() {
         .filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))
         .collect();
     assert!(names.len() > 30, "settings are where this test looks");
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let others = sources(&root).into_iter().filter(|path| !path.ends_with("config/settings.rs"));
+    let files = BROKER.iter().flat_map(|folder| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)));
+    let others = files.filter(|path| !path.ends_with("config/src/settings.rs"));
     let others: String = others.map(|path| code(&path)).collect();
     let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
     for name in names {

@@ -3,25 +3,35 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::{code, sources};
+use super::{BROKER, code, sources};
 
 /// Each reason, and the files that know that it holds.
 const EVIDENCE: [(&str, &[&str]); 11] = [
-    ("Retention", &["src/tiering/led.rs", "storage/src/log/cut.rs"]),
-    ("Compaction", &["src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"]),
-    ("DeleteRecords", &["src/handlers/delete_records.rs"]),
-    ("TopicDeleted", &["src/replica/removal.rs", "src/tiering/deleted.rs"]),
-    ("Moved", &["src/replica/mod.rs", "storage/src/log/move_to.rs"]),
-    ("Replication", &["src/replica/partition/syncing.rs", "src/replica/partition.rs", "src/tiering/manifests.rs"]),
+    ("Retention", &["replica/src/tiering/led.rs", "storage/src/log/cut.rs"]),
+    (
+        "Compaction",
+        &["server/src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"],
+    ),
+    ("DeleteRecords", &["server/src/handlers/delete_records.rs"]),
+    ("TopicDeleted", &["replica/src/replica/removal.rs", "replica/src/tiering/deleted.rs"]),
+    ("Moved", &["replica/src/replica/mod.rs", "storage/src/log/move_to.rs"]),
+    (
+        "Replication",
+        &[
+            "replica/src/replica/partition/syncing.rs",
+            "replica/src/replica/partition.rs",
+            "replica/src/tiering/manifests.rs",
+        ],
+    ),
     ("TornTail", &["storage/src/recovery/cut.rs", "storage/src/segment.rs"]),
     ("Command", &["src/cli/storage/aside.rs"]),
-    ("Tiered", &["src/replica/partition/tiered.rs", "storage/src/log/tiered.rs"]),
+    ("Tiered", &["replica/src/replica/partition/tiered.rs", "storage/src/log/tiered.rs"]),
     (
         "SpareCopy",
         &[
-            "src/replica/copies.rs",
-            "src/replica/finding.rs",
-            "src/replica/moving.rs",
+            "replica/src/replica/copies.rs",
+            "replica/src/replica/finding.rs",
+            "replica/src/replica/moving.rs",
             "storage/src/aside.rs",
             "storage/src/log/future_log.rs",
             "storage/src/segment/stage.rs",
@@ -30,8 +40,8 @@ const EVIDENCE: [(&str, &[&str]); 11] = [
     (
         "Decided",
         &[
-            "src/replica/finding.rs",
-            "src/tiering/garbage.rs",
+            "replica/src/replica/finding.rs",
+            "replica/src/tiering/garbage.rs",
             "storage/src/log/cut.rs",
             "storage/src/recovery/leftovers.rs",
             "storage/src/segment.rs",
@@ -56,14 +66,14 @@ const BARE_CALLS: [&str; 9] = [
 const WITHOUT_REASON: [(&str, usize, &str); 18] = [
     ("src/cli/health.rs", 1, "a socket"),
     ("src/cli/tools.rs", 1, "a link to the binary"),
-    ("src/guard.rs", 1, "notes of an adoption or a release"),
-    ("src/remote.rs", 1, "objects; it takes a reason"),
-    ("src/remote/chunk.rs", 1, "the cache"),
-    ("src/replaced_metadata.rs", 1, "a note"),
-    ("src/replica/directories.rs", 1, "a note"),
-    ("src/startup.rs", 1, "a note"),
-    ("src/startup/moving/adoption.rs", 1, "a note"),
-    ("src/startup/moving/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
+    ("server/src/guard.rs", 1, "notes of an adoption or a release"),
+    ("replica/src/remote.rs", 1, "objects; it takes a reason"),
+    ("replica/src/remote/chunk.rs", 1, "the cache"),
+    ("server/src/replaced_metadata.rs", 1, "a note"),
+    ("replica/src/replica/directories.rs", 1, "a note"),
+    ("server/src/startup.rs", 1, "a note"),
+    ("server/src/startup/moving/adoption.rs", 1, "a note"),
+    ("server/src/startup/moving/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
     ("storage/src/log.rs", 1, "a snapshot"),
     ("storage/src/log/move_to.rs", 1, "a note"),
     ("storage/src/log/tiered.rs", 1, "a snapshot"),
@@ -77,7 +87,7 @@ const WITHOUT_REASON: [(&str, usize, &str); 18] = [
 /// The code of the broker and of its storage, by path.
 fn files() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let paths = ["src", "storage/src"].into_iter().flat_map(|folder| sources(&root.join(folder)));
+    let paths = BROKER.into_iter().chain(["storage/src"]).flat_map(|folder| sources(&root.join(folder)));
     let named =
         paths.map(|path| (path.strip_prefix(root).expect("it was found below").display().to_string(), code(&path)));
     // The disks implement these calls.

@@ -23,10 +23,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
-use milena::Broker;
-use milena::config::ServerConfig;
-use milena::handlers::context::{ConnectionInfo, EndpointType};
-use milena::handlers::{APIS, Reply, dispatch};
+use milena_config::ServerConfig;
 use milena_fuzz::{Random, fix_checksums, frame, key, write_seeds};
 use milena_protocol::api;
 use milena_protocol::compression::{Codec, Level};
@@ -34,6 +31,9 @@ use milena_protocol::file_range::Chunk;
 use milena_protocol::guard;
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::schema::{self, sample};
+use milena_server::Broker;
+use milena_server::handlers::context::{ConnectionInfo, EndpointType};
+use milena_server::handlers::{APIS, Reply, dispatch};
 use tokio::runtime::Runtime;
 
 const FIX_CHECKSUMS: u8 = 1;
@@ -196,7 +196,7 @@ impl Running {
             local,
             by_token: false,
             seat: None,
-            state: milena::handlers::connection_state::ConnectionState::default(),
+            state: milena_server::handlers::connection_state::ConnectionState::default(),
         };
         let is_fetch = frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());
         let patience = Duration::from_millis(if is_fetch { 2 } else { 2_000 });

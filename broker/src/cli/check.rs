@@ -3,6 +3,7 @@
 use std::{fmt, process::ExitCode, sync::mpsc};
 
 use milena_config::{Loaded, Sources, explain, load};
+use milena_server::startup;
 use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::{
     Layer, Registry,
@@ -11,7 +12,6 @@ use tracing_subscriber::{
 
 use super::{fail, say};
 use crate::monitoring::{Defaults, Ports};
-use crate::startup;
 
 /// Values up to this length have their origins in one column.
 const WIDTH: usize = 60;

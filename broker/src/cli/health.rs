@@ -17,10 +17,11 @@ use std::{
 };
 
 use milena_config::environment;
+use milena_server::node::Node;
 use tokio::{io::AsyncWriteExt as _, net::UnixListener};
 
 use super::{fail, say};
-use crate::{monitoring::health::is_unfenced, node::Node};
+use crate::monitoring::health::is_unfenced;
 
 const SOCKET: &str = "MILENA_HEALTH_SOCKET";
 const HEALTHY: &str = "healthy";

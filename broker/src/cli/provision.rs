@@ -13,8 +13,7 @@ use kafka_protocol::{
 use milena_client::{text, topic_name};
 use milena_config::environment;
 use milena_metadata::scram::{ITERATIONS, ScramMechanism};
-
-use crate::node::Node;
+use milena_server::node::Node;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to look whether enough brokers have started.

@@ -5,13 +5,13 @@ use std::{convert::Infallible, future::pending, process::ExitCode, time::Duratio
 use futures_util::future::OptionFuture;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
 use milena_metadata::scram::ScramMechanism;
-use tokio::time::timeout;
-
-use crate::{
+use milena_server::{
     Broker, descriptors,
     logging::{self, Levels, lifecycle},
-    monitoring::{Defaults, Monitoring, Ports},
 };
+use tokio::time::timeout;
+
+use crate::monitoring::{Defaults, Monitoring, Ports};
 
 use super::{
     Place, daemon, fail, health,
@@ -140,7 +140,8 @@ async fn announce(broker: &Broker, place: Place, variables: &[(String, String)],
     }
     note_addresses_as_reached(&node.config);
     let is_secured = node.config.listeners.first().is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl());
-    lifecycle::started(node.id, roles, broker.addresses(), is_secured);
+    let build = lifecycle::Build { commit: env!("MILENA_BUILD"), is_optimised: env!("MILENA_OPT_LEVEL") != "0" };
+    lifecycle::started(node.id, roles, broker.addresses(), is_secured, build);
     health::notify_systemd(variables);
     if place == Place::Background {
         daemon::ready();

@@ -254,7 +254,7 @@ fn format(arguments: &FormatArguments) -> Result<(), String> {
             meta.begin_with(controllers);
         }
         if is_of_metadata {
-            crate::bootstrap_records::write(&directory, &records).map_err(|error| {
+            milena_server::bootstrap_records::write(&directory, &records).map_err(|error| {
                 format!("Error while writing the first records to {}: {error}", directory.display())
             })?;
         }

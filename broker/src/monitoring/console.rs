@@ -8,10 +8,10 @@ use milena_client::{Address, Settings};
 use milena_config::{Listener, ServerConfig, of_listener};
 use milena_console::{Cluster, Console, DEFAULT_LISTENER, Keys, Protection};
 use milena_protocol::principal::Principal;
+use milena_server::node::Node;
 use milena_tls::Tls;
 
 use super::keys::{self, Defaults, flag, invalid, value};
-use crate::node::Node;
 
 const LISTENER: &str = "console.listener";
 const LISTENER_NAME: &str = "console.listener.name";

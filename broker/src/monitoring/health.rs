@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use milena_controller::{QuorumReplica, QuorumStatus};
 use milena_metadata::PartitionRegistration;
+use milena_server::node::Node;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Watched;
-use crate::node::Node;
 
 /// How long a runtime or the active controller may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);

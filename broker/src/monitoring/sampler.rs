@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_metrics::Meter;
 use milena_metrics::activity::Sample;
 use milena_replica::metrics::traffic::Counted;
+use milena_server::node::Node;
 use milena_storage::disk::Space;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -15,7 +16,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::Watched;
-use crate::node::Node;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum samples in the history, which then covers 15 minutes.

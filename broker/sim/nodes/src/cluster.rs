@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena::node::Node;
-use milena::replica::partition::Partition;
 use milena_metadata::image::MetadataImage;
+use milena_replica::replica::partition::Partition;
+use milena_server::node::Node;
 use milena_storage::disk::Crash;
 use parking_lot::Mutex;
 use tokio::time::sleep;

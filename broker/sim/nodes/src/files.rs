@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use milena::config::INITIAL_CONTROLLERS;
+use milena_config::INITIAL_CONTROLLERS;
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::{Disk, SimDisk};
 use uuid::Uuid;

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena::config::ServerConfig;
-use milena::node::Node;
-use milena::{Broker, StartError, StoppedNode};
+use milena_config::ServerConfig;
 use milena_protocol::Timestamp;
+use milena_server::node::Node;
+use milena_server::{Broker, StartError, StoppedNode};
 use milena_storage::disk::{Crash, SimDisk};
 use milena_storage::env::{Clock, DiskJob, DiskThreads, Env};
 use parking_lot::Mutex;

@@ -4,9 +4,10 @@
 
 use milena_config::{broker_keys::broker_key, environment, given};
 use milena_metadata::scram::ScramMechanism;
+use milena_server::sasl::DEFAULT_PASSWORD;
 
 use super::{listeners, setup::Setup};
-use crate::{cli::provision::User, sasl::DEFAULT_PASSWORD};
+use crate::cli::provision::User;
 
 /// Where users mount certificates and JAAS files.
 const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];

@@ -5,13 +5,13 @@ use std::{path::PathBuf, sync::Arc};
 use clap::Args;
 use milena_config::{Loaded, Sources, load};
 use milena_controller::moving::Error;
-use milena_storage::OsDisk;
-
-use super::say;
-use crate::startup::{
+use milena_server::startup::{
     self,
     moving::{self, GONE_NODES, Rehearsal},
 };
+use milena_storage::OsDisk;
+
+use super::say;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {

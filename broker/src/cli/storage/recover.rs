@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, p
 use clap::Args;
 use milena_controller::METADATA_DIRECTORY;
 use milena_metadata::recovery::{Name, Recovered, recover};
+use milena_server::startup::StoppedNode;
 use milena_storage::{OsDisk, env::Env};
 
 use super::{load_file, random_uuid, say};
-use crate::startup::StoppedNode;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {

@@ -6,12 +6,12 @@ use milena_metadata::PartitionRegistration;
 use milena_metadata::image::MetadataImage;
 use milena_metrics::Value;
 use milena_metrics::table::{self, Metric};
+use milena_server::node::Node;
 
 use super::Out;
 use crate::monitoring::health::is_active_controller;
 use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
-use crate::node::Node;
 
 /// A per-partition metric, with the lowest level of `metrics.partitions` that includes it.
 type OfPartition = (Partitions, &'static Metric, fn(&PartitionRegistration) -> i64);

@@ -14,12 +14,12 @@ use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::image::MetadataImage;
 use milena_metrics::table;
 use milena_protocol::Offset;
+use milena_server::node::Node;
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Out;
 use crate::monitoring::ports::{Detail, Partitions};
-use crate::node::Node;
 
 /// Time limit for the answer of a shard or a leader. Prometheus waits ten seconds for the whole scrape.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -10,12 +10,12 @@ use milena_metrics::Value;
 use milena_metrics::table::{self, Metric};
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::Partition;
+use milena_server::node::Node;
 
 use super::Out;
 use super::cluster::is_under_replicated;
 use crate::monitoring::ports::{Detail, Partitions};
 use crate::monitoring::sampler::Sampled;
-use crate::node::Node;
 
 /// One replica at the time of the scrape.
 struct Row<'a> {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use milena_metrics::{Rates, Value, table};
+use milena_server::metrics::clients::REFUSAL_KINDS;
+use milena_server::metrics::requests::error_name;
+use milena_server::node::Node;
 
 use super::Out;
-use crate::metrics::clients::REFUSAL_KINDS;
-use crate::metrics::requests::error_name;
 use crate::monitoring::sampler::Sampled;
-use crate::node::Node;
 
 /// Maximum distinct software names, which clients choose. Connections with additional names count as `other`.
 const SOFTWARE_MAX: usize = 100;

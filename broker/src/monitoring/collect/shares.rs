@@ -1,11 +1,11 @@
 //! Collects the metrics of share groups on the partitions that this broker leads. Their lag is in [`super::groups`].
 
 use milena_metrics::table;
+use milena_server::node::Node;
 
 use super::Out;
 use super::groups::{SERIES_MAX, weight};
 use crate::monitoring::ports::{Detail, Partitions};
-use crate::node::Node;
 
 /// Returns the number of series that it has left out.
 pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) -> usize {

@@ -2,9 +2,9 @@
 
 use milena_metrics::activity::{StoreState, TieredPartition};
 use milena_metrics::table::{self, Metric};
+use milena_server::node::Node;
 
 use super::Out;
-use crate::node::Node;
 
 type OfPartition = (&'static Metric, fn(&TieredPartition) -> u64);
 

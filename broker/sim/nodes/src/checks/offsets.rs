@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena::replica::partition::Partition;
 use milena_protocol::record_batch::BatchHeader;
+use milena_replica::replica::partition::Partition;
 use tokio::time::sleep;
 
 use super::stored;

@@ -19,7 +19,7 @@ use crate::replaced_metadata;
 /// The node cannot start while this exists.
 pub struct StoppedNode {
     /// As a start would describe it.
-    pub(crate) controller: ControllerConfig,
+    pub controller: ControllerConfig,
     disk: Arc<dyn Disk>,
     _locks: (Directories, Option<LogDir>),
 }

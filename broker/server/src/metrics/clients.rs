@@ -15,7 +15,7 @@ const TEXT_BYTES_MAX: usize = 256;
 const REFUSALS_MAX: usize = 256;
 
 /// Each kind of refusal, with its label.
-pub(crate) const REFUSAL_KINDS: [(RefusalKind, &str); 5] = [
+pub const REFUSAL_KINDS: [(RefusalKind, &str); 5] = [
     (RefusalKind::Authentication, "authentication"),
     (RefusalKind::Authorization, "authorization"),
     (RefusalKind::Limit, "limit"),
@@ -25,27 +25,28 @@ pub(crate) const REFUSAL_KINDS: [(RefusalKind, &str); 5] = [
 
 /// The clients of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Clients {
+pub struct Clients {
     /// By the address of their memory.
     open: Mutex<BTreeMap<usize, Arc<Connected>>>,
     /// The newest first.
     refusals: Mutex<VecDeque<Refusal>>,
     /// In the order of [`REFUSAL_KINDS`].
-    pub(crate) refused: [Meter; 5],
+    pub refused: [Meter; 5],
 }
 
 /// One connection.
 #[derive(Debug)]
-pub(crate) struct Connected {
-    pub(crate) listener: Arc<str>,
+#[expect(missing_docs, reason = "plain counts")]
+pub struct Connected {
+    pub listener: Arc<str>,
     pub(crate) address: SocketAddr,
     pub(crate) opened: Timestamp,
     principal: Mutex<Option<Principal>>,
     client_id: OnceLock<Box<str>>,
     software: OnceLock<[Box<str>; 2]>,
-    pub(crate) requests: Meter,
-    pub(crate) bytes_in: Meter,
-    pub(crate) bytes_out: Meter,
+    pub requests: Meter,
+    pub bytes_in: Meter,
+    pub bytes_out: Meter,
 }
 
 /// Lists a connection as open until it is dropped.
@@ -64,7 +65,8 @@ impl Clients {
         Listed(self, key)
     }
 
-    pub(crate) fn open(&self) -> Vec<Arc<Connected>> {
+    /// The connections that are open now.
+    pub fn open(&self) -> Vec<Arc<Connected>> {
         self.open.lock().values().cloned().collect()
     }
 
@@ -118,7 +120,7 @@ impl Connected {
     }
 
     /// Name and version of the client's library (KIP-511).
-    pub(crate) fn software(&self) -> Option<[&str; 2]> {
+    pub fn software(&self) -> Option<[&str; 2]> {
         self.software.get().map(|[name, version]| [&**name, version])
     }
 

@@ -13,7 +13,7 @@ use super::{StartError, log_dirs, moving, security, warn_of_missing_brokers};
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
-pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
+pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     check_security(config.clone())?;
     if disk.read_dir(&config.metadata_log_dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
@@ -38,7 +38,7 @@ pub(crate) fn check(mut config: ServerConfig) -> Result<(), StartError> {
 }
 
 /// The checks of keystores, JAAS texts and the ways to other nodes.
-pub(crate) fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
+pub fn check_security(mut config: ServerConfig) -> Result<(), StartError> {
     match kept_security::apply(&ReadOnly, &mut config) {
         // The broker may run as another user.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => tracing::warn!("{error}"),

@@ -30,11 +30,11 @@ use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
 
 pub(super) use adoption::{adopt, tidy};
-pub(crate) use dirs::owner_below_root;
-pub(crate) use release::rehearse_release;
+pub use dirs::owner_below_root;
+pub use release::rehearse_release;
 pub use release::release;
 pub(super) use survey::await_adoption_by_others;
-pub(crate) use survey::{Rehearsal, rehearse_adoption};
+pub use survey::{Rehearsal, rehearse_adoption};
 
 use super::log_dirs::LOST;
 
@@ -44,7 +44,7 @@ const RELEASING: &str = "milena-releasing";
 const FOUNDING: &str = "milena-metadata.tmp";
 
 /// The key that names the nodes which a move does not wait for.
-pub(crate) const GONE_NODES: &str = "adoption.gone.nodes";
+pub const GONE_NODES: &str = "adoption.gone.nodes";
 /// The key with which an operator accepts that there is no way back to ZooKeeper.
 const FROM_ZOOKEEPER: &str = "adoption.from.zookeeper";
 const LOG: &str = "milena.moving";

@@ -7,7 +7,7 @@ mod check;
 mod error;
 mod log_dirs;
 mod meeting;
-pub(crate) mod moving;
+pub mod moving;
 mod quorum;
 mod registration;
 mod security;
@@ -47,7 +47,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-pub(crate) use check::{check, check_security};
+pub use check::{check, check_security};
 pub use error::StartError;
 use meeting::Presence;
 use registration::{give_up_metadata, register, unfence, unless_contradicted, unless_refused};

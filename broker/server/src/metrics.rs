@@ -2,8 +2,8 @@
 //!
 //! A request costs relaxed additions and two clock readings. Only an error or a refusal takes a lock.
 
-pub(crate) mod clients;
-pub(crate) mod requests;
+pub mod clients;
+pub mod requests;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -21,18 +21,19 @@ use requests::Requests;
 
 /// The counters that belong to no partition.
 #[derive(Debug)]
-pub(crate) struct Counters {
+#[expect(missing_docs, reason = "plain counts")]
+pub struct Counters {
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) started: Timestamp,
-    pub(crate) requests: Requests,
-    pub(crate) clients: Clients,
-    pub(crate) isr_shrinks: Meter,
-    pub(crate) isr_expands: Meter,
-    pub(crate) unclean_elections: Meter,
+    pub started: Timestamp,
+    pub requests: Requests,
+    pub clients: Clients,
+    pub isr_shrinks: Meter,
+    pub isr_expands: Meter,
+    pub unclean_elections: Meter,
     /// The memory of requests and answers, once the listeners serve.
-    pub(crate) memory: OnceLock<Arc<Memory>>,
+    pub memory: OnceLock<Arc<Memory>>,
     /// The last samples, the oldest first.
-    pub(crate) history: Mutex<VecDeque<Sample>>,
+    pub history: Mutex<VecDeque<Sample>>,
 }
 
 impl Counters {

@@ -153,14 +153,15 @@ pub(super) fn image_of(cluster: &KafkaCluster, facts: &BTreeMap<i32, Facts>) -> 
 
 /// What a move would do on this node.
 #[derive(Debug, Default)]
-pub(crate) struct Rehearsal {
+pub struct Rehearsal {
     /// What moves, and which nodes take part.
-    pub(crate) report: Vec<String>,
-    pub(crate) findings: Findings,
+    pub report: Vec<String>,
+    /// What refuses the adoption, and what only warns.
+    pub findings: Findings,
 }
 
 /// Runs the checks of an adoption that need no other node. It works beside a running Kafka.
-pub(crate) async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
+pub async fn rehearse_adoption(mut config: ServerConfig, now: Timestamp) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     super::check_state(&config, &*disk)?;
     let source = source(&config, &*disk)?.ok_or_else(|| nothing_to_adopt(&config, &*disk))?;

@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 
 use super::Sasl;
 
-pub(crate) const DEFAULT_PASSWORD: &str = "bitnami";
+/// What the image takes when no variable names a password.
+pub const DEFAULT_PASSWORD: &str = "bitnami";
 const DEFAULT_USERS: [&str; 2] = ["user", "controller_user"];
 /// How many other SCRAM users are tried. Each takes some milliseconds.
 const OTHER_USERS_MAX: usize = 8;

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     fn refusals(key: &str, value: &str) -> String {
-        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tls/testdata/broker.pem");
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/../tls/testdata/broker.pem");
         let file = [
             ("listeners", "SSL://:9092"),
             ("inter.broker.listener.name", "SSL"),

@@ -25,7 +25,7 @@ pub(super) fn read_meta(disk: &dyn Disk, dir: &Path) -> Option<MetaProperties> {
 }
 
 /// The owner of the metadata log dir, if this process runs as root and the owner is another user.
-pub(crate) fn owner_below_root(config: &ServerConfig) -> Option<u32> {
+pub fn owner_below_root(config: &ServerConfig) -> Option<u32> {
     let owner = config.metadata_log_dir.metadata().ok()?.uid();
     (rustix::process::geteuid().is_root() && owner != 0).then_some(owner)
 }

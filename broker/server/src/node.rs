@@ -69,9 +69,9 @@ pub struct Node {
     /// The memory of requests with very short rows.
     pub(crate) dense_requests: DenseRequests,
     /// What requests and connections count.
-    pub(crate) counters: Arc<Counters>,
+    pub counters: Arc<Counters>,
     /// The other brokers.
-    pub(crate) brokers: Arc<Brokers>,
+    pub brokers: Arc<Brokers>,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_complaint: AtomicI64,
 }
@@ -122,18 +122,18 @@ impl Node {
     }
 
     /// A topic's `min.insync.replicas`.
-    pub(crate) fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
+    pub fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
         crate::topic_settings::min_in_sync(&self.live, image, topic).max(1) as usize
     }
 
     /// The high watermark of a partition, if this broker leads it.
-    pub(crate) fn led_high_watermark(&self, topic_id: Uuid, index: i32) -> Option<Offset> {
+    pub fn led_high_watermark(&self, topic_id: Uuid, index: i32) -> Option<Offset> {
         let partition = self.replicas.get(topic_id, index).ok()?;
         partition.leader_epoch().map(|_| partition.high_watermark())
     }
 
     /// The certificate of each listener with TLS.
-    pub(crate) fn certificates(&self) -> Vec<Certificate> {
+    pub fn certificates(&self) -> Vec<Certificate> {
         let listeners = self.config.listeners.iter().chain(&self.config.controller_listeners);
         let certificates = listeners.filter_map(|listener| {
             let expiry = self.config.tls.get(&listener.name)?.tls.configs().ok()?.expiry()?;

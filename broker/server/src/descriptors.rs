@@ -17,7 +17,7 @@ pub(crate) struct Shares {
 }
 
 /// Raises the soft limit to the hard one, which costs nothing and is what an operator would do.
-pub(crate) fn raise_limit() {
+pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         // The soft limit works, too.

@@ -81,8 +81,17 @@ pub fn warn_of_default_replication_factor(factor: i16, brokers: usize) {
     }
 }
 
+/// How the program was built.
+#[derive(Debug, Clone, Copy)]
+pub struct Build {
+    /// `commit 0aa689d`, or `no commit`.
+    pub commit: &'static str,
+    /// False for a build with `opt-level = 0`.
+    pub is_optimised: bool,
+}
+
 /// Every listener accepts; the last lines of a start, and what a person may type next.
-pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_secured: bool) {
+pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_secured: bool, build: Build) {
     for address in addresses {
         info!(target: "kafka.network.DataPlaneAcceptor", "Awaiting socket connections on {address}.");
     }
@@ -91,9 +100,9 @@ pub fn started(node_id: i32, roles: ProcessRoles, addresses: &[SocketAddr], is_s
     }
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka version: {KAFKA_VERSION}");
-    info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Milena version: {}, {}", env!("CARGO_PKG_VERSION"), env!("MILENA_BUILD"));
+    info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Milena version: {}, {}", env!("CARGO_PKG_VERSION"), build.commit);
     info!(target: "org.apache.kafka.common.utils.AppInfoParser", "Kafka startTimeMs: {}", since_epoch.as_millis());
-    if env!("MILENA_OPT_LEVEL") == "0" {
+    if !build.is_optimised {
         info!(target: "milena", "This build is not optimised. For real load, build with `cargo build --release`.");
     }
     info!(target: "kafka.server.KafkaRaftServer", "[KafkaRaftServer nodeId={node_id}] Kafka Server started");

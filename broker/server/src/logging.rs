@@ -10,6 +10,7 @@ mod loggers;
 mod raft;
 
 use std::{
+    borrow::Cow,
     fmt::{self, Write as _},
     io::Write as _,
     sync::LazyLock,
@@ -68,6 +69,7 @@ impl Levels {
 
     /// The level of the nearest logger at or above this one.
     fn of(&self, target: &str) -> LevelFilter {
+        let target = logger(target);
         let covers = |name: &str| {
             let rest = target.strip_prefix(name);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.') || rest.starts_with("::"))
@@ -78,6 +80,13 @@ impl Levels {
             .max_by_key(|(name, _)| name.len())
             .map_or(self.root, |(_, level)| *level)
     }
+}
+
+/// An event's target. Operators know the modules of the broker's crates as those of one crate, `milena`.
+fn logger(target: &str) -> Cow<'_, str> {
+    let crates = [("milena_config", "milena::config"), ("milena_replica", "milena"), ("milena_server", "milena")];
+    let renamed = crates.iter().find_map(|(name, known)| Some(format!("{known}{}", target.strip_prefix(name)?)));
+    renamed.map_or(Cow::Borrowed(target), Cow::Owned)
 }
 
 /// log4j's levels; FATAL is our ERROR.
@@ -157,7 +166,7 @@ fn line(now: Timestamp, time_zone: &TimeZone, level: Level, event: &Event<'_>) -
             line.push(character);
         }
     }
-    let _ = writeln!(line, " ({})", metadata.target().replace("::", "."));
+    let _ = writeln!(line, " ({})", logger(metadata.target()).replace("::", "."));
     line
 }
 
@@ -220,6 +229,15 @@ mod tests {
             assert_eq!(levels.of(target), expected, "{target}");
         }
         assert_eq!(environment("nonsense", "").of("a"), LevelFilter::INFO);
+    }
+
+    #[test]
+    fn the_level_of_milena_holds_for_all_crates_of_the_broker() {
+        let levels = environment("WARN", "milena=DEBUG");
+        for target in ["milena::cli", "milena_config::tls", "milena_replica::env", "milena_server::startup::check"] {
+            assert_eq!(levels.of(target), LevelFilter::DEBUG, "{target}");
+        }
+        assert_eq!(logger("milena_config::tls"), "milena::config::tls");
     }
 
     struct Capture(Arc<Mutex<Vec<String>>>);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use milena_config::{Listener, ServerConfig, sasl};
 use milena_sasl::{ConfigError, Server};
 
-pub(crate) use default_password::DEFAULT_PASSWORD;
+pub use default_password::DEFAULT_PASSWORD;
 
 /// The listeners that use SASL.
 #[derive(Debug)]

@@ -17,15 +17,16 @@ const VERSIONS: usize = 20;
 
 /// The last two entries are the parts of Fetch. An API takes memory from its first request on.
 #[derive(Debug)]
-pub(crate) struct Requests([OnceLock<Box<Answered>>; KEYS + 2]);
+pub struct Requests([OnceLock<Box<Answered>>; KEYS + 2]);
 
 /// The answered requests of one API.
 #[derive(Debug, Default)]
-pub(crate) struct Answered {
-    pub(crate) versions: [Meter; VERSIONS],
-    pub(crate) without_error: Meter,
-    pub(crate) errors: Mutex<BTreeMap<i16, Meter>>,
-    pub(crate) durations: Histogram,
+#[expect(missing_docs, reason = "plain counts")]
+pub struct Answered {
+    pub versions: [Meter; VERSIONS],
+    pub without_error: Meter,
+    pub errors: Mutex<BTreeMap<i16, Meter>>,
+    pub durations: Histogram,
 }
 
 /// As in Kafka, a Fetch counts under its own name, and under one of these without its errors.
@@ -56,7 +57,7 @@ impl Requests {
     }
 
     /// The APIs that were asked, under Kafka's names for their metrics.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Answered)> {
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, &Answered)> {
         self.0.iter().enumerate().filter_map(|(key, answered)| {
             let name = if key < KEYS { api::find(key as i16)?.name } else { PARTS_OF_FETCH[key - KEYS] };
             Some((name, &**answered.get()?))
@@ -74,7 +75,7 @@ impl Answered {
 }
 
 /// Kafka's name of an error code, such as `NOT_LEADER_OR_FOLLOWER`.
-pub(crate) fn error_name(code: i16) -> String {
+pub fn error_name(code: i16) -> String {
     let Some(error) = ResponseError::try_from_code(code) else { return "NONE".to_owned() };
     let mut name = String::new();
     for letter in format!("{error:?}").chars() {

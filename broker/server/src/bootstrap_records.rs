@@ -37,7 +37,7 @@ fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Re
 
 /// Keeps the records for the first start, in place of those of an earlier format. `meta.properties` is written
 /// afterwards, which syncs the directory.
-pub(crate) fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
+pub fn write(metadata_log_dir: &Path, records: &[Record]) -> io::Result<()> {
     fs::create_dir_all(metadata_log_dir)?;
     let path = metadata_log_dir.join(FILE);
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(path)?;

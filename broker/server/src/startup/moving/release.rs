@@ -87,7 +87,7 @@ pub async fn release(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env, sa
 }
 
 /// Runs the checks of a release that need no other node. It works beside the running node.
-pub(crate) fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
+pub fn rehearse_release(mut config: ServerConfig, env: &Env) -> Result<Rehearsal, Error> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly);
     let dirs = Dirs::lock(&mut config, &disk)?;
     dirs.check_writable()?;
