@@ -31,7 +31,7 @@ const EVIDENCE: [(&str, &[&str]); 11] = [
         &[
             "replica/src/replica/copies.rs",
             "replica/src/replica/finding.rs",
-            "replica/src/replica/moving.rs",
+            "replica/src/replica/moves.rs",
             "storage/src/aside.rs",
             "storage/src/log/future_log.rs",
             "storage/src/segment/stage.rs",
@@ -64,16 +64,16 @@ const BARE_CALLS: [&str; 9] = [
 
 /// The files that have such calls, how many, and what they touch.
 const WITHOUT_REASON: [(&str, usize, &str); 18] = [
-    ("src/cli/health.rs", 1, "a socket"),
-    ("src/cli/tools.rs", 1, "a link to the binary"),
-    ("server/src/guard.rs", 1, "notes of an adoption or a release"),
     ("replica/src/remote.rs", 1, "objects; it takes a reason"),
     ("replica/src/remote/chunk.rs", 1, "the cache"),
-    ("server/src/replaced_metadata.rs", 1, "a note"),
     ("replica/src/replica/directories.rs", 1, "a note"),
+    ("server/src/kafka_guard.rs", 1, "notes of an adoption or a release"),
+    ("server/src/replaced_metadata.rs", 1, "a note"),
     ("server/src/startup.rs", 1, "a note"),
-    ("server/src/startup/moving/adoption.rs", 1, "a note"),
-    ("server/src/startup/moving/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
+    ("server/src/startup/adoption/adopt.rs", 1, "a note"),
+    ("server/src/startup/adoption/dirs.rs", 3, "notes, and the metadata that a release has handed over"),
+    ("src/cli/health.rs", 1, "a socket"),
+    ("src/cli/tools.rs", 1, "a link to the binary"),
     ("storage/src/log.rs", 1, "a snapshot"),
     ("storage/src/log/move_to.rs", 1, "a note"),
     ("storage/src/log/tiered.rs", 1, "a snapshot"),

@@ -8,10 +8,11 @@
 //! anything about partitions' data.
 //!
 //! Each folder uses only those before it: `log`, `membership`, `past`, `peers`, `joining`, `raft`, `active`. `handle` puts them together.
-//! `moving` runs before a controller starts, or after it has stopped for good.
+//! `adoption` runs before a controller starts, or after it has stopped for good.
 
 mod access;
 mod active;
+pub mod adoption;
 mod aside;
 mod changes;
 mod config;
@@ -23,7 +24,6 @@ mod joining;
 mod leader_requests;
 mod log;
 mod membership;
-pub mod moving;
 mod node;
 pub mod overtaken;
 mod past;

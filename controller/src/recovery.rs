@@ -16,6 +16,7 @@ use milena_metadata::{MetadataImage, record::decode_all, recovery::EPOCH_LEAP};
 use milena_storage::{disk::Disk, env::Env};
 
 use crate::{
+    adoption::MetadataCopy,
     changes::Published,
     config::{ControllerConfig, VoterAddress},
     log::{
@@ -25,7 +26,6 @@ use crate::{
         snapshot,
     },
     membership::{Member, Membership, member_note::MemberNote},
-    moving::MetadataCopy,
     node::NodeId,
     past::starts::Starts,
     peers::{Peers, greeting::Standing, link::Link},

@@ -5,8 +5,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use milena_adoption::kraft;
 use milena_metadata::record::{Record, decode_all, encode_all};
-use milena_moving::kraft;
 use milena_storage::disk::Disk;
 
 /// Their file in the metadata log dir. Kafka's `bootstrap.checkpoint` has another format.

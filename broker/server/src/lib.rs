@@ -10,8 +10,8 @@ pub mod coordinators;
 mod current_acls;
 mod dense_requests;
 pub mod descriptors;
-mod guard;
 pub mod handlers;
+mod kafka_guard;
 mod kept_security;
 mod lifecycle;
 pub mod logging;
@@ -39,7 +39,7 @@ use milena_storage::planted;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-pub use startup::moving::release;
+pub use startup::adoption::release;
 pub use startup::{StartError, StoppedNode};
 
 use node::Node;
@@ -56,7 +56,7 @@ pub struct Broker {
     duties: JoinSet<()>,
     addresses: Vec<std::net::SocketAddr>,
     /// Keeps a separate metadata log dir locked.
-    _home: Arc<guard::Home>,
+    _home: Arc<kafka_guard::Home>,
 }
 
 impl Broker {

@@ -10,7 +10,7 @@ use milena_storage::disk::Disk;
 use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
-use crate::guard::Home;
+use crate::kafka_guard::Home;
 use crate::kept_security;
 use crate::logging::lifecycle;
 use crate::node::Node;

@@ -15,7 +15,7 @@ use milena_metrics::activity::Certificate;
 use milena_protocol::Offset;
 use milena_replica::brokers::Brokers;
 use milena_replica::fetch::convert::Conversions;
-use milena_replica::fetch::followers::FollowerSessions;
+use milena_replica::fetch::follower_sessions::FollowerSessions;
 use milena_replica::fetch::session::FetchSessions;
 use milena_replica::node::ReplicaNode;
 use milena_storage::LogConfig;

@@ -3,11 +3,11 @@
 //! Ports are bound first, so that a port in use leaves every directory untouched; connections are accepted last, when
 //! this broker leads what the metadata says.
 
+pub mod adoption;
 mod check;
 mod error;
 mod log_dirs;
 mod meeting;
-pub mod moving;
 mod quorum;
 mod registration;
 mod security;
@@ -25,7 +25,7 @@ use milena_net::listener::SocketOptions;
 use milena_replica::brokers::Brokers;
 use milena_replica::departed::Departed;
 use milena_replica::fetch::convert::Conversions;
-use milena_replica::fetch::followers::FollowerSessions;
+use milena_replica::fetch::follower_sessions::FollowerSessions;
 use milena_replica::fetch::replication_quota::ReplicationQuotas;
 use milena_replica::fetch::session::FetchSessions;
 use milena_replica::maintenance::reports;
@@ -56,7 +56,7 @@ pub use stopped::StoppedNode;
 use crate::authorizer_log::AuthorizerLog;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::{Coordinators, OFFSETS_TOPIC, ProducerIds, TRANSACTIONS_TOPIC};
-use crate::guard::Home;
+use crate::kafka_guard::Home;
 use crate::lifecycle::keep_alive;
 use crate::logging::lifecycle;
 use crate::metrics::Counters;
@@ -80,14 +80,14 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
-    moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if let Some(source) = moving::source_at_start(&config, &*disk)? {
+    adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    if let Some(source) = adoption::source_at_start(&config, &*disk)? {
         let dir = config.metadata_log_dir.display().to_string();
-        Box::pin(moving::adopt(config.clone(), source, &disk, &env))
+        Box::pin(adoption::adopt(config.clone(), source, &disk, &env))
             .await
             .map_err(|reason| StartError::Adoption { dir, reason })?;
     }
-    Box::pin(moving::await_adoption_by_others(&config, &*disk)).await?;
+    Box::pin(adoption::await_adoption_by_others(&config, &*disk)).await?;
     let sasl = security::load(&mut config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
     if config.is_one_of_several() {
@@ -207,7 +207,7 @@ impl Opened {
             duties.shutdown().await;
             give_up_metadata(&controller, &**disk, home).await?;
         };
-        crate::guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
+        crate::kafka_guard::remove_file(&**disk, &home.join(log_dirs::LOST))?;
         if let Some(presence) = presence {
             presence.conclude(&controller, of_quorum.directory_id).await?;
         }

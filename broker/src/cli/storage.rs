@@ -4,11 +4,11 @@
 //! cluster makes the metadata log from them.
 
 mod add_scram;
+mod adoption;
 mod aside;
 mod beginning;
 mod levels;
 mod meta_properties;
-mod moving;
 mod recover;
 mod words;
 
@@ -58,9 +58,9 @@ pub(super) enum Command {
     /// Begin a new quorum on this stopped node, after the majority of the controllers is gone for good.
     Recover(recover::Arguments),
     /// With --dry-run: check that a start can take over the directories of an Apache Kafka.
-    Adopt(moving::Arguments),
+    Adopt(adoption::Arguments),
     /// Hand the directories of this stopped node to Apache Kafka. Run it on all nodes at the same time.
-    Release(moving::Arguments),
+    Release(adoption::Arguments),
     /// List, print or remove the records that lie aside in the log dirs of this node.
     Aside(aside::Arguments),
 }
@@ -105,8 +105,8 @@ pub(super) fn run(command: &Command) -> ExitCode {
         Command::VersionMapping { release_version } => version_mapping(release_version.as_deref()),
         Command::FeatureDependencies { feature } => feature_dependencies(feature),
         Command::Recover(arguments) => recover::run(arguments),
-        Command::Adopt(arguments) => moving::adopt(arguments),
-        Command::Release(arguments) => moving::release(arguments),
+        Command::Adopt(arguments) => adoption::adopt(arguments),
+        Command::Release(arguments) => adoption::release(arguments),
         Command::RandomUuid => {
             say(&kafka_uuid::encode(random_uuid()));
             Ok(())

@@ -4,6 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
+mod adoption;
 mod authorization;
 mod broker_configs;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
@@ -16,7 +17,6 @@ mod disk_trouble;
 mod dynamic_cluster;
 mod invariants;
 mod moves;
-mod moving;
 mod old_clients;
 mod partition;
 mod sasl;

@@ -2,7 +2,7 @@
 //!
 //! A copy is made by a thread of low priority, which never holds the append lock, at `replica.alter.log.dirs.io.max.bytes.per.second`. Producers wait only
 //! while the last piece is copied and the directories change their names. A copy that cannot be written ends the move; a stop leaves it to the next start.
-//! Who moves where is in `replica::moving`. Source: `ReplicaAlterLogDirsThread`.
+//! Who moves where is in `replica::moves`. Source: `ReplicaAlterLogDirsThread`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::env;
 use crate::node::ReplicaNode;
-use crate::replica::moving::Move;
+use crate::replica::moves::Move;
 
 const TARGET: &str = "kafka.server.ReplicaAlterLogDirsManager";
 /// The dynamic broker config that limits all moves together; no limit if it is not set.

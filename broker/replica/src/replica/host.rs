@@ -14,7 +14,7 @@ use milena_storage::env::Clock;
 use tokio::sync::{Notify, watch};
 
 use super::directories::Directory;
-use super::following::Following;
+use super::followed::Following;
 use super::handover::Handovers;
 use super::in_sync_changes::InSyncChanges;
 use super::unreported::Unreported;

@@ -38,9 +38,9 @@ use tokio::sync::{MutexGuard, Notify, watch};
 use uuid::Uuid;
 
 use super::directories::OpenedLog;
-use super::followers::WaitingFollowers;
 use super::host::Host;
 use super::waiters::FetchWaiters;
+use super::waiting_followers::WaitingFollowers;
 use crate::metrics::traffic::{Counted, Meters};
 
 pub use following::LeadersAnswer;

@@ -22,7 +22,7 @@ use super::throttled::Throttled;
 use crate::brokers::Brokers;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::node::ReplicaNode;
-use crate::replica::following::{Followed, Key, key_of};
+use crate::replica::followed::{Followed, Key, key_of};
 use crate::replica::partition::{AppendFailure, LeadersAnswer, Partition, PartitionError, Refusal};
 
 /// Maximum requests in flight: one waits at the leader, and one reports changes meanwhile.

@@ -20,7 +20,7 @@ use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
 use crate::brokers;
-use crate::replica::following::Key;
+use crate::replica::followed::Key;
 
 /// Room for a request without its partitions, and for each partition with its topic.
 const REQUEST_BYTES: usize = 96;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::replica::following::Key;
+use crate::replica::followed::Key;
 
 /// The partitions that wait for their turn.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use milena_controller::ControllerConfig;
 use milena_storage::disk::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, OsDisk, Space};
 use uuid::Uuid;
 
-use super::{StartError, log_dirs, moving, security, warn_of_missing_brokers};
+use super::{StartError, adoption, log_dirs, security, warn_of_missing_brokers};
 use crate::kept_security;
 
 /// Returns the first reason for which a start would fail. Warnings are logged, as at a start.
@@ -21,8 +21,8 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
         tracing::warn!("The log dirs are not checked, since this user may not read {dir}");
         return Ok(());
     }
-    moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if moving::source_at_start(&config, &*disk)?.is_some() {
+    adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
+    if adoption::source_at_start(&config, &*disk)?.is_some() {
         tracing::warn!(
             "A start adopts the directories of Apache Kafka. \"milena storage adopt --dry-run\" checks them"
         );

@@ -68,14 +68,14 @@ pub enum StartError {
         /// The metadata log dir.
         dir: String,
         /// Why, with a remedy.
-        reason: milena_controller::moving::Error,
+        reason: milena_controller::adoption::Error,
     },
     /// Dynamic configs have closed a listener of the file.
     #[error("{0}. {remedy}", remedy = milena_config::stored_listeners::REMEDY)]
     OtherListeners(String),
     /// A move is unfinished.
     #[error("{0}")]
-    Moving(milena_controller::moving::Error),
+    Moving(milena_controller::adoption::Error),
     /// The metadata log lies in a log dir that is not the configured one: starting would make an empty cluster.
     #[error(
         "{found} holds this node's metadata log, but {expected} is configured to (the first of log.dirs, or metadata.log.dir). Was the order of log.dirs changed? Nothing was touched"

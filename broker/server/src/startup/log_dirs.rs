@@ -19,7 +19,7 @@ use milena_storage::{Descriptors, LogDir, LogDirError};
 use uuid::Uuid;
 
 use super::meeting::Meeting;
-use super::{StartError, moving};
+use super::{StartError, adoption};
 
 /// In the metadata log dir of a node that has found partitions without metadata, until its broker has registered. The empty
 /// log that it creates meanwhile must not let its next start begin a new cluster.
@@ -65,7 +65,7 @@ pub(super) async fn open(
     let mut separate_home = (is_home_separate && has_home).then(open_home).transpose()?;
     take_generated_id(config, &dirs);
     let checked = opened
-        .and_then(|()| Ok(moving::tidy(config, &**disk)?))
+        .and_then(|()| Ok(adoption::tidy(config, &**disk)?))
         .and_then(
             |()| if dirs.is_empty() { unusable.pop().map_or(Ok(()), |(_, error)| Err(error.into())) } else { Ok(()) },
         )

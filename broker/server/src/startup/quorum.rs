@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use milena_adoption::kraft;
 use milena_config::{
     Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, parse_initial_controllers,
 };
 use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning};
-use milena_moving::kraft;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 

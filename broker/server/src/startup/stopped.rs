@@ -13,7 +13,7 @@ use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::{Descriptors, LogDir};
 
-use super::{StartError, describe_quorum, log_dirs, metadata_log_dir, moving, security};
+use super::{StartError, adoption, describe_quorum, log_dirs, metadata_log_dir, security};
 use crate::replaced_metadata;
 
 /// The node cannot start while this exists.
@@ -27,7 +27,7 @@ pub struct StoppedNode {
 impl StoppedNode {
     /// Locks the log dirs.
     pub async fn open(mut config: ServerConfig, disk: Arc<dyn Disk>, env: &Env) -> Result<Self, StartError> {
-        moving::check_state(&config, &*disk).map_err(StartError::Moving)?;
+        adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
         let sasl = security::load(&mut config, &*disk)?;
         let found = log_dirs::open(&mut config, &disk, &Descriptors::new(1, 0)).await?;
         let directories = Directories::new(found.dirs, &config.metadata_log_dir, 1, env)?;

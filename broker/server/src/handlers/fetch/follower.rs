@@ -17,8 +17,8 @@ use milena_protocol::fetch_response::{
 use milena_replica::fetch::read::checked;
 use milena_replica::fetch::session::INITIAL_EPOCH;
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::followers::{FollowerSession, Waiting};
 use milena_replica::replica::partition::{Partition, PartitionError};
+use milena_replica::replica::waiting_followers::{FollowerSession, Waiting};
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;

@@ -138,7 +138,7 @@ pub(super) mod tests {
     use super::*;
 
     /// The copy of a voter in a static quorum of the nodes 1 to 3.
-    pub(in crate::moving) fn copy(epoch: i32, end: i64) -> MetadataCopy {
+    pub(in crate::adoption) fn copy(epoch: i32, end: i64) -> MetadataCopy {
         let voters = (1..=3).map(|id| (NodeId::from(id), Endpoints::default())).collect();
         MetadataCopy { epoch, end, votes: true, voters, is_dynamic: false, is_changing: false, brokers: [].into() }
     }

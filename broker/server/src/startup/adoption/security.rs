@@ -1,8 +1,8 @@
 //! Refuses a move if Kafka and Milena would apply the dynamic configs for listeners or TLS differently.
 
+use milena_adoption::Refusal;
 use milena_config::{ServerConfig, is_about_tls, of_listener, stored_listeners};
 use milena_metadata::MetadataImage;
-use milena_moving::Refusal;
 
 /// Kafka stores these keys for a listener and never applies them. Milena applies them.
 const IGNORED_BY_KAFKA: [&str; 3] = ["ssl.client.auth", "ssl.cipher.suites", "ssl.enabled.protocols"];

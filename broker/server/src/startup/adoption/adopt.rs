@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use milena_adoption::{kraft, leave_out, zookeeper};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
-use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
+use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party, found};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, QuorumBeginning};
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::bootstrap_records;
-use milena_moving::{kraft, leave_out, zookeeper};
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 use milena_storage::planted::{self, Bug};
@@ -20,7 +20,7 @@ use super::{ADOPTING, FOUNDING, GONE_NODES, LOG, Source, accept, check_node, gon
 use crate::startup::log_dirs::random_uuid;
 use crate::startup::meeting::{self, Meeting};
 use crate::startup::{bind, security};
-use crate::{guard, kept_security};
+use crate::{kafka_guard, kept_security};
 
 /// Kafka's files in the metadata log dir. They move into Milena's metadata log.
 const KAFKAS_FILES: [&str; 2] = [kraft::DIRECTORY, kraft::BOOTSTRAP];
@@ -236,5 +236,5 @@ pub(in crate::startup) fn tidy(config: &ServerConfig, disk: &dyn Disk) -> io::Re
     }
     disk.sync_dir(&ours)?;
     disk.sync_dir(home)?;
-    guard::remove_file(disk, &home.join(ADOPTING))
+    kafka_guard::remove_file(disk, &home.join(ADOPTING))
 }

@@ -5,13 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_adoption::kraft::{self, ReadError};
+use milena_adoption::{Findings, Refusal, adopt, zookeeper};
 use milena_config::ServerConfig;
-use milena_controller::moving::{Error, Facts, MetadataCopy};
+use milena_controller::adoption::{Error, Facts, MetadataCopy};
 use milena_controller::{Endpoint, Endpoints, METADATA_DIRECTORY, NodeId};
 use milena_metadata::decide::bootstrap_records;
 use milena_metadata::{MetadataImage, Record};
-use milena_moving::kraft::{self, ReadError};
-use milena_moving::{Findings, Refusal, adopt, zookeeper};
 use milena_protocol::{Timestamp, kafka_uuid};
 use milena_storage::disk::Disk;
 use milena_zookeeper::KafkaCluster;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::following::{Key, key_of};
+use super::followed::{Key, key_of};
 use super::partition::Partition;
 
 /// The epoch of a session that has ended. No request of a session has it.

@@ -1,9 +1,9 @@
 //! Reading Kafka's metadata log.
 
+use milena_adoption::kraft::{KraftLog, ReadError};
+use milena_adoption::release::snapshot;
 use milena_metadata::record::RemoveTopicRecord;
 use milena_metadata::{MetadataImage, Record};
-use milena_moving::kraft::{KraftLog, ReadError};
-use milena_moving::release::snapshot;
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::{batches, recompute_crc};
 use milena_protocol::records::BatchBuilder;
@@ -175,7 +175,7 @@ fn changed_bytes_with_a_valid_checksum_never_panic() {
             changed[index] = [0, 0x7f, 0xff, changed[index] ^ 1][index % 4];
             recompute_crc(&mut changed[start..start + size]);
             put(&disk, path, changed);
-            if let Ok(Ok(image)) = read(&disk).map(|log| milena_moving::adopt::image(&log)) {
+            if let Ok(Ok(image)) = read(&disk).map(|log| milena_adoption::adopt::image(&log)) {
                 snapshot(&image, 1, None);
             }
         }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_adoption::{Findings, adopt, release};
 use milena_metadata::record::PartitionRecord;
 use milena_metadata::{MetadataImage, Record};
-use milena_moving::{Findings, adopt, release};
 use milena_protocol::records::BatchBuilder;
 use milena_storage::checkpoint::encode_partition_metadata;
 use milena_storage::{Descriptors, Disk, LogDir, SimDisk};

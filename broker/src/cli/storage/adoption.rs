@@ -4,10 +4,10 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use milena_config::{Loaded, Sources, load};
-use milena_controller::moving::Error;
+use milena_controller::adoption::Error;
 use milena_server::startup::{
     self,
-    moving::{self, GONE_NODES, Rehearsal},
+    adoption::{self, GONE_NODES, Rehearsal},
 };
 use milena_storage::OsDisk;
 
@@ -34,7 +34,7 @@ pub(super) fn adopt(arguments: &Arguments) -> Result<(), String> {
     }
     run(arguments, async |Loaded { config, warnings, .. }| {
         let mut rehearsal =
-            moving::rehearse_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
+            adoption::rehearse_adoption(config.clone(), milena_replica::env::system().clock.now()).await?;
         startup::check_security(config)?;
         rehearsal.findings.warnings.extend(warnings);
         show(&rehearsal, "Milena")
@@ -45,14 +45,14 @@ pub(super) fn release(arguments: &Arguments) -> Result<(), String> {
     run(arguments, async |Loaded { config, .. }| {
         let env = milena_replica::env::system();
         if arguments.dry_run {
-            return show(&moving::rehearse_release(config, &env)?, "Apache Kafka");
+            return show(&adoption::rehearse_release(config, &env)?, "Apache Kafka");
         }
-        if let Some(owner) = moving::owner_below_root(&config) {
+        if let Some(owner) = adoption::owner_below_root(&config) {
             let dir = config.metadata_log_dir.display();
             let remedy = format!("If Milena has run as root, run \"chown -R {owner}\" on the directories first");
             return Err(format!("{dir} belongs to user {owner}. Run this command as that user. {remedy}").into());
         }
-        moving::release(config, Arc::new(OsDisk), env, say).await
+        adoption::release(config, Arc::new(OsDisk), env, say).await
     })
 }
 

@@ -1,12 +1,12 @@
 //! The snapshot that Kafka starts from.
 
+use milena_adoption::kraft::{KraftLog, Voter};
+use milena_adoption::release::{check, oldest_kafka, snapshot};
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::record::{
     AccessControlEntryRecord, AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
 };
 use milena_metadata::{MetadataImage, Record};
-use milena_moving::kraft::{KraftLog, Voter};
-use milena_moving::release::{check, oldest_kafka, snapshot};
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::records;
 use milena_storage::SimDisk;
@@ -35,7 +35,7 @@ fn values(file: &[u8], is_control: bool) -> Vec<Vec<u8>> {
 fn adoption_and_release_change_nothing_but_leaders_and_fencing() {
     for (release, oldest) in GOLDEN.into_iter().zip(["3.3", "3.9", "4.3"]) {
         let kafka = read(&golden(release)).unwrap();
-        let image = milena_moving::adopt::image(&kafka).unwrap();
+        let image = milena_adoption::adopt::image(&kafka).unwrap();
         assert_eq!(check(&image), Default::default());
         assert_eq!(oldest_kafka(&image, kafka.voters.is_some()), oldest);
 

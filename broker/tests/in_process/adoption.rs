@@ -150,7 +150,7 @@ fn is_kafkas(disk: &SimDisk) -> bool {
     assert!(DIRS.iter().all(|dir| !is_guarded(disk, dir)));
     let directories = disk.read_dir(Path::new(HOME)).unwrap().into_iter().filter(|entry| entry.is_dir);
     assert_eq!(directories.map(|entry| entry.name).collect::<Vec<_>>(), ["__cluster_metadata-0"]);
-    assert!(milena_moving::kraft::read(disk, Path::new(HOME)).unwrap().image.topics.by_name(TOPIC).is_some());
+    assert!(milena_adoption::kraft::read(disk, Path::new(HOME)).unwrap().image.topics.by_name(TOPIC).is_some());
     true
 }
 
@@ -168,7 +168,7 @@ fn release_with(adopted: &Cluster, operation: u64, fault: Fault) {
     cluster.disks[0].fail_after(operation, fault);
     cluster.release(restart(operation));
     restart(operation)(&cluster.disks[0]);
-    let snapshots = cluster.disks.iter().map(|disk| milena_moving::kraft::read(disk, Path::new(HOME)).unwrap());
+    let snapshots = cluster.disks.iter().map(|disk| milena_adoption::kraft::read(disk, Path::new(HOME)).unwrap());
     assert!(snapshots.collect::<Vec<_>>().windows(2).all(|pair| pair[0] == pair[1]));
     cluster.check_serves(|_| panic!("no fault is left"));
 }

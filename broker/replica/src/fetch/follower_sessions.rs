@@ -8,7 +8,7 @@ use milena_protocol::fetch_request::{Lane, Replica};
 use parking_lot::Mutex;
 
 use super::session::{INITIAL_EPOCH, next_epoch};
-use crate::replica::followers::FollowerSession;
+use crate::replica::waiting_followers::FollowerSession;
 
 type Sessions = BTreeMap<(i32, Lane), Arc<FollowerSession>>;
 

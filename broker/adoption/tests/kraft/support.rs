@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use milena_adoption::Refusal;
+use milena_adoption::kraft::{self, KraftLog, ReadError};
 use milena_metadata::record::{ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use milena_metadata::{MetadataImage, Record, UNASSIGNED_DIRECTORY};
-use milena_moving::Refusal;
-use milena_moving::kraft::{self, KraftLog, ReadError};
 use milena_storage::{Disk, SimDisk};
 use uuid::Uuid;
 
@@ -93,7 +93,7 @@ pub(crate) fn cluster(level: i16, partition: PartitionRecord, more: &[Record]) -
 }
 
 pub(crate) fn adopt(image: MetadataImage) -> Result<MetadataImage, Vec<Refusal>> {
-    milena_moving::adopt::image(&KraftLog { epoch: 4, end_offset: 100, image, voters: None })
+    milena_adoption::adopt::image(&KraftLog { epoch: 4, end_offset: 100, image, voters: None })
 }
 
 /// Each text contains its part of `expected`.

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_adoption::{Findings, Refusal, kraft, leave_out, release};
 use milena_config::{INITIAL_CONTROLLERS, ServerConfig};
-use milena_controller::moving::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
+use milena_controller::adoption::{Choice, Direction, Error, Facts, MetadataCopy, Mover, Party};
 use milena_controller::{ControllerConfig, METADATA_DIRECTORY, NodeId, Recovery, SET_ASIDE_DIRECTORY};
 use milena_metadata::MetadataImage;
 use milena_metadata::recovery::EPOCH_LEAP;
-use milena_moving::{Findings, Refusal, kraft, leave_out, release};
 use milena_protocol::kafka_uuid;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
 
 use super::dirs::Dirs;
 use super::{ADOPTING, FOUNDING, RELEASING, Rehearsal, Source, accept, gone_nodes, read_mark};
-use crate::guard::RELEASED;
+use crate::kafka_guard::RELEASED;
 use crate::startup::check::ReadOnly;
 use crate::startup::log_dirs::LOST;
 use crate::startup::meeting::{self, Meeting};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use milena_adoption::leave_out;
 use milena_metadata::image::SECURITY_RECORDS;
 use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
 use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
-use milena_moving::leave_out;
 use uuid::Uuid;
 
 use crate::support::{GOLDEN, adopt, assert_says, broker, cluster, config, feature, golden, partition, read, topic};
@@ -14,7 +14,7 @@ use crate::support::{GOLDEN, adopt, assert_says, broker, cluster, config, featur
 fn default_kafkas_are_adopted_and_no_feature_rises() {
     for release in GOLDEN {
         let log = read(&golden(release)).unwrap();
-        let image = milena_moving::adopt::image(&log).unwrap();
+        let image = milena_adoption::adopt::image(&log).unwrap();
         let adopted = image.adopted.as_ref().unwrap();
         assert!(image.is_guarded);
         assert_eq!((adopted.end_offset, adopted.epoch), (log.end_offset, log.epoch));

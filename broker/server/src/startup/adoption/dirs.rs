@@ -5,17 +5,17 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use milena_adoption::Refusal;
 use milena_config::ServerConfig;
 use milena_controller::ControllerConfig;
-use milena_controller::moving::Error;
-use milena_moving::Refusal;
+use milena_controller::adoption::Error;
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 use milena_storage::{Descriptors, LogDir, LogDirError};
 use rustix::fs::{Access, access};
 use uuid::Uuid;
 
-use crate::guard::{self, RELEASED};
+use crate::kafka_guard::{self, RELEASED};
 use crate::startup::log_dirs::{check_copies, check_identity, random_uuid};
 use crate::startup::{describe_quorum, metadata_log_dir};
 
@@ -84,7 +84,7 @@ impl Dirs {
         check_copies(&all)?;
 
         let first_id = all.iter().find_map(|dir| dir.meta_properties()?.directory_id).unwrap_or_else(random_uuid);
-        let unformatted = || guard::meta_beside(first_id, config.node_id, cluster_id.clone());
+        let unformatted = || kafka_guard::meta_beside(first_id, config.node_id, cluster_id.clone());
         let metas = all.iter().map(|dir| dir.meta_properties().cloned().unwrap_or_else(unformatted)).collect();
         Ok(Self { disk: Arc::clone(disk), all, metas, is_home_separate })
     }
@@ -140,7 +140,7 @@ impl Dirs {
     /// Guards every directory.
     pub(super) fn guard(&mut self) -> Result<(), Error> {
         if !self.is_guarded() {
-            guard::remove_file(&*self.disk, &self.path(RELEASED))?;
+            kafka_guard::remove_file(&*self.disk, &self.path(RELEASED))?;
         }
         (0..self.all.len()).try_for_each(|index| self.write(index, true))
     }

@@ -1,6 +1,6 @@
 //! Moves a node's directories from Apache Kafka to Milena, and back (docs/moving.md).
 //!
-//! The controller's `moving` lets the nodes agree. This module has the files. These are in the metadata log dir:
+//! The controller's `adoption` lets the nodes agree. This module has the files. These are in the metadata log dir:
 //!
 //! | guard | file | state |
 //! |---|---|---|
@@ -11,7 +11,7 @@
 //! | yes | `milena-released` | the release is finishing; Milena does not start |
 //! | no | `milena-released` | Kafka's |
 
-mod adoption;
+mod adopt;
 mod dirs;
 mod release;
 mod security;
@@ -21,15 +21,15 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use milena_adoption::{Findings, Refusal, kraft};
 use milena_config::ServerConfig;
-use milena_controller::moving::{Choice, Error};
+use milena_controller::adoption::{Choice, Error};
 use milena_controller::{METADATA_DIRECTORY, SET_ASIDE_DIRECTORY};
 use milena_metadata::MetadataImage;
-use milena_moving::{Findings, Refusal, kraft};
 use milena_storage::disk::Disk;
 use milena_storage::error::DiskError;
 
-pub(super) use adoption::{adopt, tidy};
+pub(super) use adopt::{adopt, tidy};
 pub use dirs::owner_below_root;
 pub use release::rehearse_release;
 pub use release::release;
@@ -84,7 +84,8 @@ pub(super) fn source_at_start(config: &ServerConfig, disk: &dyn Disk) -> io::Res
 pub(super) fn check_state(config: &ServerConfig, disk: &dyn Disk) -> Result<(), Error> {
     let home = &config.metadata_log_dir;
     let has = |name: &str| disk.exists(&home.join(name));
-    if has(RELEASING)? || (has(crate::guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
+    if has(RELEASING)?
+        || (has(crate::kafka_guard::RELEASED)? && dirs::read_meta(disk, home).is_some_and(|it| it.is_guarded))
     {
         let reason = format!("The release of {} to Apache Kafka has begun", home.display());
         let remedy = "Run \"milena storage release\" on all nodes until it ends. Kafka or Milena may start afterwards";
@@ -119,7 +120,7 @@ fn read_mark(disk: &dyn Disk, path: &Path) -> Result<Option<Choice>, DiskError> 
 
 /// Checks this node's log dirs and listeners against Kafka's metadata before an adoption.
 fn check_node(config: &ServerConfig, dirs: &dirs::Dirs, image: &MetadataImage) -> Findings {
-    let mut findings = milena_moving::adopt::check_dirs(image, config.node_id, dirs.log_dirs());
+    let mut findings = milena_adoption::adopt::check_dirs(image, config.node_id, dirs.log_dirs());
     findings.refusals.extend(security::of_adoption(config, image));
     findings
 }

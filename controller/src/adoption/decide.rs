@@ -199,7 +199,7 @@ fn too_few(counted: &[i32], needed: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{moving::note::tests::copy, node::NodeId};
+    use crate::{adoption::note::tests::copy, node::NodeId};
 
     const CHOICE: Digest = 7;
 
