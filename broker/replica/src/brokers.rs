@@ -18,7 +18,7 @@ use crate::replica::Replicas;
 /// How long an answer may take. Markers wait for the disks of the other broker.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The API key of HighWatermarks, a request of our own (`handlers/own.rs`).
+/// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
 
 /// Connections of this broker to others. Each carries one request at a time.

@@ -11,8 +11,8 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::{Partitions, TransactionReply, TransactionRequest};
 
 use super::context::Context;
-use super::errors::fenced_since;
-use super::permission::{OnGroup, OnTransactionalId};
+use super::support::errors::fenced_since;
+use super::support::permission::{OnGroup, OnTransactionalId};
 use crate::coordinators::{Answer, OFFSETS_TOPIC};
 
 /// First version that knows PRODUCER_FENCED.

@@ -15,11 +15,11 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::{Partitions, TransactionReply, TransactionRequest};
 
-use super::ask_coordinator::side_by_side;
 use super::context::Context;
-use super::errors::fenced_since;
-use super::permission::{OnCluster, OnTopic, OnTransactionalId};
-use super::wire::topic_name;
+use super::support::ask_coordinator::side_by_side;
+use super::support::errors::fenced_since;
+use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
+use super::support::wire::topic_name;
 use crate::coordinators::Answer;
 use milena_metadata::decide::is_internal;
 

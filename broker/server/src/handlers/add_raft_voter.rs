@@ -7,9 +7,9 @@ use milena_controller::{Endpoint, Endpoints, NodeId, VoterChange, VoterRequest};
 use milena_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::timeout;
-use super::voters;
+use super::support::permission::OnCluster;
+use super::support::timeouts::timeout;
+use super::support::voters;
 
 pub(super) async fn handle(
     context: &Context<'_>,

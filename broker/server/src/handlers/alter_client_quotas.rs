@@ -9,10 +9,10 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespon
 use milena_metadata::quota::QuotaEntity;
 
 use super::context::Context;
-use super::errors::denial_message;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
-use super::wire::text;
+use super::support::errors::denial_message;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
 use crate::quotas::resolve;
 
 pub(super) async fn handle(

@@ -9,11 +9,11 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_config::{InvalidAlteration, validate_broker_replace};
 
-use super::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
 use super::context::Context;
-use super::permission::{OnCluster, OnGroup, OnTopic};
-use super::timeouts::ADMIN_TIMEOUT;
-use super::wire::text;
+use super::support::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
+use super::support::permission::{OnCluster, OnGroup, OnTopic};
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
 
 type Key = (i8, String);
 

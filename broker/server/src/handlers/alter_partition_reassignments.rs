@@ -8,9 +8,9 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::timeout;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::timeouts::timeout;
+use super::support::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,

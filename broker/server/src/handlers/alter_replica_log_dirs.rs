@@ -15,9 +15,9 @@ use milena_replica::replica::moves::AlterLogDirError;
 use milena_replica::replica::partition::Refusal;
 
 use super::context::Context;
-use super::errors::code_of_refusal;
-use super::permission::OnCluster;
-use super::wire::topic_name;
+use super::support::errors::code_of_refusal;
+use super::support::permission::OnCluster;
+use super::support::wire::topic_name;
 
 pub(super) fn handle(
     context: &Context<'_>,

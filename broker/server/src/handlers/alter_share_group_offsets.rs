@@ -13,8 +13,8 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOff
 use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
 
 use super::context::Context;
-use super::errors::state_message;
-use super::permission::{OnGroup, OnTopic};
+use super::support::errors::state_message;
+use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::StateError;
 
 pub(super) async fn handle(

@@ -9,8 +9,8 @@ use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramC
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
 
 pub(super) async fn handle(
     context: &Context<'_>,

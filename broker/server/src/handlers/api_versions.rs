@@ -13,9 +13,9 @@ use kafka_protocol::protocol::Encodable;
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
 
 use super::context::Context;
-use super::outcome::HasOutcome as _;
-use super::served_on::served_on;
-use super::wire::text;
+use super::support::outcome::HasOutcome as _;
+use super::support::served_on::served_on;
+use super::support::wire::text;
 use super::{APIS, Reply, answer, decode, finish};
 
 pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {

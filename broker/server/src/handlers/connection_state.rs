@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::refusals::Refusals;
+use super::support::refusals::Refusals;
 use crate::metrics::clients::Connected;
 use crate::share::SessionOwner;
 

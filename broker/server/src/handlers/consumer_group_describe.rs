@@ -9,12 +9,12 @@ use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
-use super::errors::HIDDEN_TOPICS;
-use super::permission::{OnGroup, OnTopic};
-use super::repeated_names::TwiceAtMost;
-use super::wire::text;
+use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::errors::HIDDEN_TOPICS;
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::repeated_names::TwiceAtMost;
+use super::support::wire::text;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

@@ -70,7 +70,7 @@ impl Context<'_> {
             id: Arc::from(self.client_id),
             host: Arc::from(format!("/{}", self.connection.peer.ip().to_canonical())),
             version: self.version,
-            requester: super::permission::requester(self),
+            requester: super::support::permission::requester(self),
         }
     }
 
@@ -113,7 +113,7 @@ impl Head {
     pub fn api_name(self) -> &'static str {
         APIS.iter()
             .find(|api| api.key == self.key)
-            .map_or_else(|| super::own::name(self.key).unwrap_or("unknown"), |api| api.name)
+            .map_or_else(|| super::support::own::name(self.key).unwrap_or("unknown"), |api| api.name)
     }
 
     /// Room for the frame's length, then the response header.

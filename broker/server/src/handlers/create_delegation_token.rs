@@ -8,9 +8,9 @@ use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTok
 use milena_protocol::principal::Principal;
 
 use super::context::Context;
-use super::permission::OnUser;
-use super::token_requests::{NO_TIMESTAMP, check_connection, submit};
-use super::wire::text;
+use super::support::permission::OnUser;
+use super::support::token_requests::{NO_TIMESTAMP, check_connection, submit};
+use super::support::wire::text;
 
 const WITH_REQUESTER: i16 = 3;
 

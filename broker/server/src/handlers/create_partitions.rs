@@ -7,11 +7,11 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::context::Context;
-use super::permission::OnTopic;
-use super::repeated_names::{DUPLICATE_NAME, take_denied};
-use super::throttling::submit_mutation;
-use super::timeouts::timeout;
-use super::wire::text;
+use super::support::permission::OnTopic;
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -8,11 +8,11 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
 use super::context::Context;
-use super::permission::{OnCluster, OnTopic};
-use super::repeated_names::{DUPLICATE_NAME, take_denied};
-use super::throttling::submit_mutation;
-use super::timeouts::timeout;
-use super::wire::text;
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::text;
 
 /// First version whose answer describes the new topics.
 const CONFIGS: i16 = 5;

@@ -7,8 +7,9 @@ use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::{Reply, acls, answer};
+use super::support::acls;
+use super::support::permission::OnCluster;
+use super::{Reply, answer};
 
 pub(super) async fn handle(context: &Context<'_>, body: BytesMut, alter: OnCluster) -> Reply {
     match acls::decode_known(context, body, codes) {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::permission::OnGroup;
+use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

@@ -15,9 +15,9 @@ use milena_metadata::image::MetadataImage;
 use tokio::time::{Instant, timeout_at};
 
 use super::context::Context;
-use super::errors::code_of;
-use super::partitions::partition_by_name;
-use super::permission::OnTopic;
+use super::support::errors::code_of;
+use super::support::partitions::partition_by_name;
+use super::support::permission::OnTopic;
 use milena_metadata::decide::is_internal;
 use milena_replica::replica::partition::{Partition, PartitionError, Refusal};
 use milena_storage::Reason;

@@ -13,9 +13,9 @@ use milena_coordinator::group::request::{ShareStateRequest, ShareStateStep};
 use uuid::Uuid;
 
 use super::context::Context;
-use super::errors::{default_message, state_message};
-use super::permission::{OnGroup, OnTopic};
-use super::wire::text;
+use super::support::errors::{default_message, state_message};
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::wire::text;
 use crate::coordinators::StateError;
 
 const NO_OFFSETS: &str = "There is no offset information to delete.";

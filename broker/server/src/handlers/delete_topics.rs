@@ -9,12 +9,12 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use uuid::Uuid;
 
 use super::context::Context;
-use super::errors::{UNKNOWN_TOPIC, denial_message};
-use super::permission::{OnCluster, OnTopic};
-use super::repeated_names::{DUPLICATE_NAME, take_denied};
-use super::throttling::submit_mutation;
-use super::timeouts::timeout;
-use super::wire::{text, topic_name};
+use super::support::errors::{UNKNOWN_TOPIC, denial_message};
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
+use super::support::throttling::submit_mutation;
+use super::support::timeouts::timeout;
+use super::support::wire::{text, topic_name};
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -9,9 +9,10 @@ use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use milena_metadata::acl::{Acl, AclFilter, PatternType, ResourceType};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::wire::text;
-use super::{Reply, acls, answer};
+use super::support::acls;
+use super::support::permission::OnCluster;
+use super::support::wire::text;
+use super::{Reply, answer};
 
 pub(super) fn handle(context: &Context<'_>, body: BytesMut, describe: OnCluster) -> Reply {
     match acls::decode_known(context, body, codes) {

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotas
 use milena_metadata::quota::{QuotaEntity, QuotaKind, QuotaValue};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::wire::text;
 
 /// Match types: one name, the default, or both the default and all names.
 const EXACT: i8 = 0;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
 use super::context::{Context, EndpointType};
-use super::endpoints::{Endpoint, controllers, endpoint, some_alive_broker};
-use super::permission::OnCluster;
-use super::wire::text;
+use super::support::endpoints::{Endpoint, controllers, endpoint, some_alive_broker};
+use super::support::permission::OnCluster;
+use super::support::wire::text;
 
 pub(super) fn handle(
     context: &Context<'_>,

@@ -17,11 +17,11 @@ use milena_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use milena_metadata::topic_config::{ConfigSource, EffectiveConfig};
 use milena_metadata::{client_metrics_config, group_config, topic_config};
 
-use super::config_resources::{BROKER, BROKER_LOGGER, GROUP, OnConfigs, TOPIC};
 use super::context::Context;
-use super::errors::INVALID_REQUEST;
-use super::permission::{OnCluster, OnGroup, OnTopic};
-use super::wire::text;
+use super::support::config_resources::{BROKER, BROKER_LOGGER, GROUP, OnConfigs, TOPIC};
+use super::support::errors::INVALID_REQUEST;
+use super::support::permission::{OnCluster, OnGroup, OnTopic};
+use super::support::wire::text;
 use milena_config::{ConfigEntry, ConfigSynonym, describe_broker, describe_default_broker};
 use milena_metadata::decide::validate_topic_name;
 

@@ -14,9 +14,9 @@ use milena_metadata::delegation_token::DelegationToken;
 use milena_protocol::principal::Principal;
 
 use super::context::Context;
-use super::permission::{OnDelegationToken, OnUser};
-use super::token_requests::check_connection;
-use super::wire::text;
+use super::support::permission::{OnDelegationToken, OnUser};
+use super::support::token_requests::check_connection;
+use super::support::wire::text;
 
 pub(super) fn handle(
     context: &Context<'_>,

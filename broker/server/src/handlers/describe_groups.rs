@@ -9,10 +9,10 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
-use super::permission::OnGroup;
-use super::repeated_names::TwiceAtMost;
+use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::permission::OnGroup;
+use super::support::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
 
 /// First version that can ask for authorized operations.

@@ -17,8 +17,8 @@ use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::Partition;
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::wire::text;
 use super::{Reply, answer};
 
 /// A replica, with its topic.

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
-use super::errors::{UNKNOWN_TOPIC, denial_message};
-use super::partitions::partition_by_name;
-use super::permission::OnTopic;
-use super::wire::text;
+use super::support::errors::{UNKNOWN_TOPIC, denial_message};
+use super::support::partitions::partition_by_name;
+use super::support::permission::OnTopic;
+use super::support::wire::text;
 use milena_metadata::decide::validate_topic_name;
 
 pub(super) async fn handle(

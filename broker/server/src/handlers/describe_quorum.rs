@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::errors::{UNKNOWN_TOPIC, denial_message};
-use super::permission::OnCluster;
-use super::wire::{text, topic_name};
+use super::support::errors::{UNKNOWN_TOPIC, denial_message};
+use super::support::permission::OnCluster;
+use super::support::wire::{text, topic_name};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Without a leader for so long, the answer is what this node knows.

@@ -19,11 +19,11 @@ use milena_protocol::messages::share_offsets::{
 };
 use uuid::Uuid;
 
-use super::ask_coordinator::side_by_side;
 use super::context::Context;
-use super::errors::default_message;
-use super::permission::{OnGroup, OnTopic};
-use super::repeated_names::TwiceAtMost;
+use super::support::ask_coordinator::side_by_side;
+use super::support::errors::default_message;
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::repeated_names::TwiceAtMost;
 use crate::node::Node;
 
 /// A start offset, a count or a lag that is not known.

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, Describ
 use milena_metadata::image::{MetadataImage, PartitionRegistration};
 
 use super::context::Context;
-use super::endpoints::endpoint;
-use super::permission::OnTopic;
-use super::wire::{broker_ids, topic_name};
+use super::support::endpoints::endpoint;
+use super::support::permission::OnTopic;
+use super::support::wire::{broker_ids, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 pub(super) fn handle(

@@ -9,10 +9,10 @@ use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId};
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
-use super::ask_coordinator::side_by_side;
 use super::context::Context;
-use super::permission::{OnTopic, OnTransactionalId};
-use super::repeated_names::TwiceAtMost;
+use super::support::ask_coordinator::side_by_side;
+use super::support::permission::{OnTopic, OnTransactionalId};
+use super::support::repeated_names::TwiceAtMost;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

@@ -13,8 +13,8 @@ use milena_metadata::image::ScramImage;
 use milena_metadata::scram::ScramMechanism;
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::wire::text;
 
 const TWICE: &str = "Cannot describe SCRAM credentials for the same user twice in a single request";
 const UNKNOWN: &str = "Attempt to describe a user credential that does not exist";

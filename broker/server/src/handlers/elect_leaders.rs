@@ -6,8 +6,8 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::timeout;
+use super::support::permission::OnCluster;
+use super::support::timeouts::timeout;
 
 pub(super) async fn handle(
     context: &Context<'_>,

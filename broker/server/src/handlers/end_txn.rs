@@ -10,10 +10,10 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::TransactionRequest;
 use milena_protocol::control_record::TransactionResult;
 
-use super::ask_coordinator::ask_for_producer;
 use super::context::Context;
-use super::errors::fenced_since;
-use super::permission::OnTransactionalId;
+use super::support::ask_coordinator::ask_for_producer;
+use super::support::errors::fenced_since;
+use super::support::permission::OnTransactionalId;
 use crate::coordinators::Answer;
 
 /// First version that knows PRODUCER_FENCED.

@@ -30,10 +30,10 @@ use milena_replica::fetch::session::{
 use milena_replica::replica::partition::{Isolation, Partition};
 
 use super::context::Context;
-use super::errors::code_of;
-use super::outcome::HasOutcome as _;
-use super::permission::{OnCluster, OnTopic};
-use super::throttling::ConsumerQuotas;
+use super::support::errors::code_of;
+use super::support::outcome::HasOutcome as _;
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::throttling::ConsumerQuotas;
 use super::{Reply, undecodable};
 
 /// First version whose clients may read from followers.

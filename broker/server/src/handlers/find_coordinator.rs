@@ -12,9 +12,9 @@ use milena_coordinator::share_state::SharePartitionKey;
 use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
-use super::endpoints::{Endpoint, endpoint};
-use super::errors::{INVALID_REQUEST, denial_message};
-use super::permission::{OnCluster, OnGroup, OnTransactionalId};
+use super::support::endpoints::{Endpoint, endpoint};
+use super::support::errors::{INVALID_REQUEST, denial_message};
+use super::support::permission::{OnCluster, OnGroup, OnTransactionalId};
 use crate::coordinators::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
 const GROUP: i8 = 0;

@@ -7,7 +7,7 @@ use milena_protocol::compression::Codec;
 use milena_protocol::kafka_uuid;
 
 use super::context::Context;
-use super::wire::text;
+use super::support::wire::text;
 
 /// In the order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];

@@ -11,12 +11,12 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use kafka_protocol::protocol::StrBytes;
 use milena_config::{AlterOperation, Alteration, InvalidAlteration, validate_broker_alter};
 
-use super::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
 use super::context::{Context, EndpointType};
-use super::errors::INVALID_REQUEST;
-use super::permission::{OnCluster, OnGroup, OnTopic};
-use super::timeouts::ADMIN_TIMEOUT;
-use super::wire::text;
+use super::support::config_resources::{BROKER, BROKER_LOGGER, OnConfigs, altered_broker, in_order, this_node};
+use super::support::errors::INVALID_REQUEST;
+use super::support::permission::{OnCluster, OnGroup, OnTopic};
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
 
 type Key = (i8, String);
 type Refusal = (ResponseError, String);

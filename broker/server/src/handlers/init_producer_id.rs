@@ -11,10 +11,10 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::transaction::request::TransactionRequest;
 
-use super::ask_coordinator::ask_for_producer;
 use super::context::Context;
-use super::errors::fenced_since;
-use super::permission::{OnCluster, OnTopic, OnTransactionalId};
+use super::support::ask_coordinator::ask_for_producer;
+use super::support::errors::fenced_since;
+use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
 use crate::coordinators::Answer;
 
 /// First version that knows PRODUCER_FENCED.

@@ -9,9 +9,9 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::permission::OnGroup;
+use super::support::ask_coordinator::ask_group;
+use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
 /// "No protocol" is null from this version on, and empty before.

@@ -5,9 +5,9 @@
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::permission::OnGroup;
+use super::support::ask_coordinator::ask_group;
+use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use milena_metadata::image::ConfigResourceType;
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::wire::text;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
 use super::context::Context;
-use super::permission::{OnCluster, OnGroup};
+use super::support::permission::{OnCluster, OnGroup};
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

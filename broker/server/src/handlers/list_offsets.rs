@@ -27,10 +27,10 @@ use milena_share::PartitionId;
 use tokio::time::timeout;
 
 use super::context::Context;
-use super::errors::code_of;
-use super::outcome::HasOutcome as _;
-use super::partitions::partition_by_name;
-use super::permission::OnTopic;
+use super::support::errors::code_of;
+use super::support::outcome::HasOutcome as _;
+use super::support::partitions::partition_by_name;
+use super::support::permission::OnTopic;
 use super::{Reply, encode_with};
 
 const LATEST: i64 = -1;

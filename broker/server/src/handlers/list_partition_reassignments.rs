@@ -10,9 +10,9 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,

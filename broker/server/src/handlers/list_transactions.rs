@@ -11,8 +11,8 @@ use milena_coordinator::transaction::request::{TransactionFilter, TransactionRep
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::context::Context;
-use super::permission::OnTransactionalId;
-use super::wire::text;
+use super::support::permission::OnTransactionalId;
+use super::support::wire::text;
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

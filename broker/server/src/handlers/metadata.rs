@@ -20,10 +20,10 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
-use super::endpoints::{endpoint, some_alive_broker};
-use super::permission::{OnCluster, OnTopic};
-use super::throttling::mutation_payer;
-use super::wire::{text, topic_name};
+use super::support::endpoints::{endpoint, some_alive_broker};
+use super::support::permission::{OnCluster, OnTopic};
+use super::support::throttling::mutation_payer;
+use super::support::wire::{text, topic_name};
 use milena_metadata::decide::{is_internal, validate_topic_name};
 
 /// Authorized operations that were not asked for.

@@ -16,10 +16,10 @@ use milena_protocol::legacy::offset_commit;
 use milena_protocol::messages;
 use uuid::Uuid;
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::permission::{OnGroup, OnTopic};
-use super::wire::topic_name;
+use super::support::ask_coordinator::ask_group;
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::wire::topic_name;
 use super::{Reply, answer_later, undecodable};
 use crate::coordinators::Answer;
 

@@ -6,10 +6,10 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::partitions::take_refused;
-use super::permission::{OnGroup, OnTopic};
+use super::support::ask_coordinator::ask_group;
+use super::support::partitions::take_refused;
+use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
 pub(super) async fn handle(

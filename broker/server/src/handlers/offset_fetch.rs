@@ -18,12 +18,13 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::messages;
 use uuid::Uuid;
 
-use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
-use super::permission::{OnGroup, OnTopic};
-use super::repeated_names::TwiceAtMost;
-use super::wire::topic_name;
-use super::{Reply, answer_later, at_floor, librdkafka};
+use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::librdkafka;
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::repeated_names::TwiceAtMost;
+use super::support::wire::topic_name;
+use super::{Reply, answer_later, at_floor};
 use crate::coordinators::Answer;
 
 /// First version with an error for the whole group, and with null for all topics.

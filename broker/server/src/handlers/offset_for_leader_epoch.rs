@@ -10,9 +10,9 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 use milena_metadata::image::MetadataImage;
 
 use super::context::Context;
-use super::errors::code_of;
-use super::partitions::partition_by_name;
-use super::permission::{OnCluster, OnTopic};
+use super::support::errors::code_of;
+use super::support::partitions::partition_by_name;
+use super::support::permission::{OnCluster, OnTopic};
 
 pub(super) fn handle(
     context: &Context<'_>,

@@ -33,12 +33,12 @@ use uuid::Uuid;
 
 use self::transaction::{Admissions, Batch};
 use super::context::{Context, Head};
-use super::endpoints::{Endpoint, advertised, current_leader};
-use super::errors::code_of;
-use super::partitions::hosted;
-use super::permission::{OnTopic, OnTransactionalId};
-use super::refusals::topic_key;
-use super::wire::text;
+use super::support::endpoints::{Endpoint, advertised, current_leader};
+use super::support::errors::code_of;
+use super::support::partitions::hosted;
+use super::support::permission::{OnTopic, OnTransactionalId};
+use super::support::refusals::topic_key;
+use super::support::wire::text;
 use super::{Reply, encode};
 use crate::node::Node;
 use milena_metadata::decide::is_internal;
@@ -265,7 +265,7 @@ fn last_of_each(partitions: Vec<ProducePartition>) -> Vec<ProducePartition> {
     kept
 }
 
-/// Appends, and treats a batch behind a refused one as [`refusals`](super::refusals) says.
+/// Appends, and treats a batch behind a refused one as [`refusals`](super::support::refusals) says.
 async fn append_in_order(
     context: &Context<'_>,
     topic_key: Uuid,

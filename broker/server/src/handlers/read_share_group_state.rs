@@ -8,8 +8,8 @@ use kafka_protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateRe
 use milena_coordinator::share_state::StateRequest;
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::share_coordinator::{Row, ask_share_coordinator};
+use super::support::permission::OnCluster;
+use super::support::share_coordinator::{Row, ask_share_coordinator};
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -9,8 +9,8 @@ use milena_protocol::messages::share_state::{
 };
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::share_coordinator::{Row, ask_share_coordinator};
+use super::support::permission::OnCluster;
+use super::support::share_coordinator::{Row, ask_share_coordinator};
 
 pub(super) async fn handle(
     context: &Context<'_>,

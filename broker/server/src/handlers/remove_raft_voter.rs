@@ -6,9 +6,9 @@ use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use milena_controller::{NodeId, VoterChange, VoterRequest};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
-use super::voters;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::voters;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 use super::context::Context;
-use super::token_requests::{NO_TIMESTAMP, submit};
+use super::support::token_requests::{NO_TIMESTAMP, submit};
 
 pub(super) async fn handle(
     context: &Context<'_>,

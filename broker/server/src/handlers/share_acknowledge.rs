@@ -7,9 +7,9 @@ use milena_protocol::messages::share_fetch::{
 };
 use milena_share::FINAL_EPOCH;
 
-use super::acknowledgements::{Acknowledged, Leaders, member};
 use super::context::Context;
-use super::permission::{OnGroup, OnTopic};
+use super::support::acknowledgements::{Acknowledged, Leaders, member};
+use super::support::permission::{OnGroup, OnTopic};
 
 pub(super) async fn handle(
     context: &Context<'_>,

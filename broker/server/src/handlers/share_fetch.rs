@@ -14,12 +14,12 @@ use milena_protocol::messages::share_fetch::{FetchedPartition, FetchedTopic, Sha
 use milena_replica::fetch::read::Wait;
 use milena_share::{Ask, FINAL_EPOCH, Member, PartitionId, ShareConfig};
 
-use super::acknowledgements::{Acknowledged, Leaders, check_partition, member};
 use super::context::Context;
-use super::errors::code_of;
-use super::outcome::HasOutcome as _;
-use super::permission::{OnGroup, OnTopic};
-use super::throttling::ConsumerQuotas;
+use super::support::acknowledgements::{Acknowledged, Leaders, check_partition, member};
+use super::support::errors::code_of;
+use super::support::outcome::HasOutcome as _;
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::throttling::ConsumerQuotas;
 use super::{Reply, decode};
 use crate::coordinators::StateError;
 use crate::share::{Delivered, Failure, Fetch};

@@ -9,12 +9,12 @@ use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
-use super::errors::{HIDDEN_TOPICS, default_message};
-use super::permission::{OnGroup, OnTopic};
-use super::repeated_names::TwiceAtMost;
-use super::wire::text;
+use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::errors::{HIDDEN_TOPICS, default_message};
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::repeated_names::TwiceAtMost;
+use super::support::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -6,9 +6,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::permission::{OnGroup, OnTopic};
+use super::support::ask_coordinator::ask_group;
+use super::support::permission::{OnGroup, OnTopic};
 use crate::coordinators::Answer;
 
 /// The length of a UUID with hyphens.

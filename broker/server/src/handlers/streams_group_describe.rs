@@ -10,10 +10,10 @@ use milena_protocol::messages::streams_group::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 
-use super::ask_coordinator::{ask_group, side_by_side};
 use super::context::Context;
-use super::permission::{OnGroup, OnTopic};
-use super::repeated_names::TwiceAtMost;
+use super::support::ask_coordinator::{ask_group, side_by_side};
+use super::support::permission::{OnGroup, OnTopic};
+use super::support::repeated_names::TwiceAtMost;
 
 const HIDDEN_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
 

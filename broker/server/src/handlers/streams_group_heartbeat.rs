@@ -17,12 +17,12 @@ use milena_protocol::messages::streams_group::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::errors::default_message;
-use super::permission::{OnCluster, OnGroup, OnTopic};
-use super::throttling::mutation_payer;
-use super::wire::{text, topic_name};
+use super::support::ask_coordinator::ask_group;
+use super::support::errors::default_message;
+use super::support::permission::{OnCluster, OnGroup, OnTopic};
+use super::support::throttling::mutation_payer;
+use super::support::wire::{text, topic_name};
 use crate::node::Node;
 
 /// The code of the status MISSING_INTERNAL_TOPICS.

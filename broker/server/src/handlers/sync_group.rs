@@ -7,9 +7,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 
-use super::ask_coordinator::ask_group;
 use super::context::Context;
-use super::permission::OnGroup;
+use super::support::ask_coordinator::ask_group;
+use super::support::permission::OnGroup;
 use crate::coordinators::Answer;
 
 /// First version that must name the protocol and its type.

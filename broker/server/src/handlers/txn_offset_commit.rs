@@ -21,8 +21,8 @@ use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 
 use super::context::Context;
-use super::partitions::{partition_by_name, take_refused};
-use super::permission::{OnGroup, OnTopic, OnTransactionalId};
+use super::support::partitions::{partition_by_name, take_refused};
+use super::support::permission::{OnGroup, OnTopic, OnTransactionalId};
 use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
 
 /// Clients before this version break on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).

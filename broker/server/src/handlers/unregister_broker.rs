@@ -3,9 +3,9 @@
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
-use super::wire::text;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::wire::text;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -6,8 +6,8 @@
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::context::Context;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -10,10 +10,10 @@ use kafka_protocol::messages::{BrokerId, UpdateRaftVoterRequest, UpdateRaftVoter
 use milena_controller::{Endpoint, Endpoints, NodeId, QuorumStatus, VoterChange, VoterRequest};
 
 use super::context::Context;
-use super::endpoints::controllers;
-use super::permission::OnCluster;
-use super::timeouts::ADMIN_TIMEOUT;
-use super::voters;
+use super::support::endpoints::controllers;
+use super::support::permission::OnCluster;
+use super::support::timeouts::ADMIN_TIMEOUT;
+use super::support::voters;
 
 pub(super) async fn handle(
     context: &Context<'_>,

@@ -11,7 +11,7 @@ use milena_protocol::messages::write_txn_markers::{
 };
 
 use super::context::Context;
-use super::permission::OnCluster;
+use super::support::permission::OnCluster;
 use crate::coordinators::Marker;
 
 pub(super) async fn handle(

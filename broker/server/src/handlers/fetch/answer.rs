@@ -13,7 +13,7 @@ use milena_replica::metrics::traffic::Counted;
 use milena_replica::replica::partition::{Fetched, Found, PartitionError};
 use uuid::Uuid;
 
-use super::super::endpoints::{current_leader, endpoint};
+use super::super::support::endpoints::{current_leader, endpoint};
 use super::{Context, code_of, converted, topic_of};
 
 const NODE_ENDPOINTS: i16 = 16;

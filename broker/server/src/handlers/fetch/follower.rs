@@ -24,8 +24,8 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::super::context::Context;
-use super::super::errors::{code_of, code_of_refusal};
-use super::super::outcome::{HasOutcome as _, Outcome};
+use super::super::support::errors::{code_of, code_of_refusal};
+use super::super::support::outcome::{HasOutcome as _, Outcome};
 use super::{Reply, respond};
 use crate::node::Node;
 

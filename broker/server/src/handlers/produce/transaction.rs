@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::super::context::Context;
-use super::super::partitions::hosted;
+use super::super::support::partitions::hosted;
 use super::{Refusal, refusal_of};
 use crate::coordinators::TransactionSupport;
 

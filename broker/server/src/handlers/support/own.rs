@@ -17,16 +17,17 @@ use milena_replica::brokers::HIGH_WATERMARKS;
 use milena_replica::metrics::traffic::Counted;
 use uuid::Uuid;
 
-use super::context::Context;
 use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
-use super::{Reply, encode_with, throttling};
+use super::throttling;
+use crate::handlers::context::Context;
+use crate::handlers::{Reply, encode_with};
 
 /// Key, version and correlation id.
 const BEFORE_CLIENT_ID: usize = 8;
 const CONNECTIONS_MAX: usize = 1000;
 
 /// The name of the request with this key.
-pub(super) fn name(key: i16) -> Option<&'static str> {
+pub(crate) fn name(key: i16) -> Option<&'static str> {
     match key {
         activity::KEY => Some("DescribeActivity"),
         HIGH_WATERMARKS => Some("HighWatermarks"),
@@ -34,7 +35,7 @@ pub(super) fn name(key: i16) -> Option<&'static str> {
     }
 }
 
-pub(super) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
+pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
     let Some((client_id, body)) = client_id_and_body(&frame) else {
         return Reply::Close(format!("invalid header of {}", context.api_name()));
     };

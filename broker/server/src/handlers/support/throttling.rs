@@ -16,13 +16,13 @@ use milena_metadata::quota::{Quota, QuotaClient, QuotaKind};
 use milena_protocol::principal::Principal;
 use milena_storage::env::Clock;
 
-use super::Reply;
-use super::context::Context;
 use super::permission::OnCluster;
 use super::throttle_time::with_throttle_time;
+use crate::handlers::Reply;
+use crate::handlers::context::Context;
 
 /// Runs the handler of a request of `request_bytes`, and throttles its client if need be.
-pub(super) async fn charge(context: &Context<'_>, request_bytes: usize, handler: impl Future<Output = Reply>) -> Reply {
+pub(crate) async fn charge(context: &Context<'_>, request_bytes: usize, handler: impl Future<Output = Reply>) -> Reply {
     if is_exempt(context) {
         return handler.await;
     }
@@ -60,25 +60,25 @@ fn is_exempt(context: &Context<'_>) -> bool {
 }
 
 /// The quotas of the consumer that sent a Fetch or a ShareFetch.
-pub(super) struct ConsumerQuotas {
+pub(crate) struct ConsumerQuotas {
     bytes: Option<Quota>,
     time: Option<Quota>,
 }
 
 impl ConsumerQuotas {
     /// `None` if the consumer has no quota.
-    pub(super) fn of(context: &Context<'_>) -> Option<Self> {
+    pub(crate) fn of(context: &Context<'_>) -> Option<Self> {
         let (bytes, time) = (quota(context, QuotaKind::Fetch), quota(context, QuotaKind::Request));
         (bytes.is_some() || time.is_some()).then_some(Self { bytes, time })
     }
 
     /// An answer with more bytes would always be throttled.
-    pub(super) fn bytes_max(&self, context: &Context<'_>) -> i32 {
+    pub(crate) fn bytes_max(&self, context: &Context<'_>) -> i32 {
         self.bytes.as_ref().map_or(i32::MAX, |quota| context.node.quotas.fetch_bytes_max(quota))
     }
 
     /// Runs `read` and charges its time and its `size`. Returns the throttle time in milliseconds if the records must not be sent.
-    pub(super) async fn charge<T>(
+    pub(crate) async fn charge<T>(
         self,
         context: &Context<'_>,
         read: impl Future<Output = T>,
@@ -100,7 +100,7 @@ impl ConsumerQuotas {
 }
 
 /// Submits an operation that creates or deletes partitions. The active controller charges it to the client.
-pub(super) async fn submit_mutation<R: Clone>(
+pub(crate) async fn submit_mutation<R: Clone>(
     context: &Context<'_>,
     call: impl Into<Call<R>>,
     timeout: Duration,
@@ -112,7 +112,7 @@ pub(super) async fn submit_mutation<R: Clone>(
 }
 
 /// The client, if it has a `controller_mutation_rate`.
-pub(super) fn mutation_payer(context: &Context<'_>) -> Option<QuotaClient> {
+pub(crate) fn mutation_payer(context: &Context<'_>) -> Option<QuotaClient> {
     quota(context, QuotaKind::ControllerMutation).map(|_| client(context))
 }
 

@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::ResponseError;
 
 /// Kafka's error message for a topic that a request names twice.
-pub(super) const DUPLICATE_NAME: &str = "Duplicate topic name.";
+pub(crate) const DUPLICATE_NAME: &str = "Duplicate topic name.";
 
 /// Accepts each name twice at most.
 ///
 /// Kafka answers a name as often as a request repeats it. The answer can be a million times as large as the name, so that
 /// a small request could use up all memory. Kafka's own clients never repeat a name.
-pub(super) struct TwiceAtMost<T>(BTreeSet<(T, bool)>);
+pub(crate) struct TwiceAtMost<T>(BTreeSet<(T, bool)>);
 
 impl<T: Clone + Ord> TwiceAtMost<T> {
     /// No name has been accepted yet.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(BTreeSet::new())
     }
 
     /// Whether this is the first or the second time that `name` comes.
-    pub(super) fn lets_pass(&mut self, name: T) -> bool {
+    pub(crate) fn lets_pass(&mut self, name: T) -> bool {
         self.0.insert((name.clone(), false)) || self.0.insert((name, true))
     }
 
     /// Removes every name that comes for the third time or later.
-    pub(super) fn of(mut names: Vec<T>) -> Vec<T> {
+    pub(crate) fn of(mut names: Vec<T>) -> Vec<T> {
         let mut named = Self::new();
         names.retain(|name| named.lets_pass(name.clone()));
         names
@@ -34,7 +34,7 @@ impl<T: Clone + Ord> TwiceAtMost<T> {
 
 /// Removes the topics that fail `check` from a request to the controller, and returns one error for each. For a topic that is
 /// named twice this is `InvalidRequest`: Kafka looks for duplicates before it checks permissions.
-pub(super) fn take_denied<T, K: Ord>(
+pub(crate) fn take_denied<T, K: Ord>(
     topics: &mut Vec<T>,
     key: impl Fn(&T) -> K,
     check: impl Fn(&K) -> Result<(), ResponseError>,

@@ -12,16 +12,16 @@ use super::wire::text;
 use crate::coordinators::StateError;
 
 /// Kafka's error message for UNKNOWN_TOPIC_OR_PARTITION.
-pub(super) const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
+pub(crate) const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
 /// Kafka's error message for INVALID_REQUEST.
-pub(super) const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
+pub(crate) const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
 
 /// Kafka's error message for a group whose assigned topics the client may not see.
-pub(super) const HIDDEN_TOPICS: &str =
+pub(crate) const HIDDEN_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// Kafka's standard message, for the APIs of share groups and streams groups that send it.
-pub(super) fn default_message(error: ResponseError) -> Option<Arc<str>> {
+pub(crate) fn default_message(error: ResponseError) -> Option<Arc<str>> {
     let message = match error {
         ResponseError::TopicAuthorizationFailed | ResponseError::GroupAuthorizationFailed => denial_message(error),
         ResponseError::UnknownServerError => "The server experienced an unexpected error when processing the request.",
@@ -37,12 +37,12 @@ pub(super) fn default_message(error: ResponseError) -> Option<Arc<str>> {
 }
 
 /// The message of a failure, or else the standard one.
-pub(super) fn state_message(failure: &StateError) -> Option<StrBytes> {
+pub(crate) fn state_message(failure: &StateError) -> Option<StrBytes> {
     failure.message.clone().or_else(|| default_message(failure.error)).as_deref().map(text)
 }
 
 /// Kafka's error message for the error of a failed permission check.
-pub(super) fn denial_message(error: ResponseError) -> &'static str {
+pub(crate) fn denial_message(error: ResponseError) -> &'static str {
     match error {
         ResponseError::TopicAuthorizationFailed => "Topic authorization failed.",
         ResponseError::GroupAuthorizationFailed => "Group authorization failed.",
@@ -53,7 +53,7 @@ pub(super) fn denial_message(error: ResponseError) -> &'static str {
 }
 
 /// The error code for a request that a partition refuses. Logs the error if storage failed.
-pub(super) fn code_of(error: &PartitionError) -> ResponseError {
+pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
     match error {
         PartitionError::Refused(refusal) => code_of_refusal(*refusal),
         // Never OFFSET_OUT_OF_RANGE, at which a consumer would skip records. The download has logged its failure.
@@ -72,7 +72,7 @@ pub(super) fn code_of(error: &PartitionError) -> ResponseError {
     }
 }
 
-pub(super) fn code_of_refusal(refusal: Refusal) -> ResponseError {
+pub(crate) fn code_of_refusal(refusal: Refusal) -> ResponseError {
     match refusal {
         Refusal::NotLeader => ResponseError::NotLeaderOrFollower,
         Refusal::Deleted => ResponseError::UnknownTopicOrPartition,
@@ -87,7 +87,7 @@ pub(super) fn code_of_refusal(refusal: Refusal) -> ResponseError {
 }
 
 /// Replaces PRODUCER_FENCED by INVALID_PRODUCER_EPOCH for clients below `first_version`, which do not know it.
-pub(super) fn fenced_since(version: i16, first_version: i16, error: ResponseError) -> ResponseError {
+pub(crate) fn fenced_since(version: i16, first_version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced if version < first_version => ResponseError::InvalidProducerEpoch,
         error => error,

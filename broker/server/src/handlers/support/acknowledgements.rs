@@ -10,20 +10,20 @@ use milena_metadata::image::MetadataImage;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, LeaderIdAndEpoch, NodeEndpoint, RequestedTopic};
 use milena_share::{Member, PartitionId, ShareConfig, are_well_formed};
 
-use super::context::Context;
 use super::endpoints::{current_leader, endpoint};
 use super::errors::UNKNOWN_TOPIC;
 use super::permission::{OnGroup, OnTopic};
+use crate::handlers::context::Context;
 use crate::share::Stored;
 
 /// The longest member id: a UUID in its usual form.
 const MEMBER_ID_MAX: usize = 36;
 
 /// An error code and its message.
-pub(super) type Verdict = (i16, Option<Arc<str>>);
+pub(crate) type Verdict = (i16, Option<Arc<str>>);
 
 /// The sender of a request, if share groups are served and it may read its group.
-pub(super) fn member(
+pub(crate) fn member(
     context: &Context<'_>,
     read: OnGroup,
     group: Option<Arc<str>>,
@@ -39,7 +39,7 @@ pub(super) fn member(
 }
 
 /// Checks that the partition exists, and that the member may read it.
-pub(super) fn check_partition(
+pub(crate) fn check_partition(
     context: &Context<'_>,
     image: &MetadataImage,
     read: OnTopic,
@@ -52,11 +52,11 @@ pub(super) fn check_partition(
 
 /// Acknowledgements that the windows have taken or refused. Their answer waits for the share coordinator.
 #[derive(Default)]
-pub(super) struct Acknowledged(BTreeMap<PartitionId, Result<Stored, Verdict>>);
+pub(crate) struct Acknowledged(BTreeMap<PartitionId, Result<Stored, Verdict>>);
 
 impl Acknowledged {
     /// Hands the acknowledgements of a request to the windows. Of a partition that it names twice, the last ones count.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         context: &Context<'_>,
         read: OnTopic,
         member: &Member,
@@ -95,7 +95,7 @@ impl Acknowledged {
     }
 
     /// Waits until each partition's acknowledgements are stored or have failed.
-    pub(super) async fn verdicts(self) -> BTreeMap<PartitionId, Verdict> {
+    pub(crate) async fn verdicts(self) -> BTreeMap<PartitionId, Verdict> {
         let mut verdicts = BTreeMap::new();
         for (partition, outcome) in self.0 {
             let verdict = match outcome {
@@ -116,11 +116,11 @@ impl Acknowledged {
 
 /// The leaders that an answer names to a member that has asked the wrong broker (KIP-951).
 #[derive(Default)]
-pub(super) struct Leaders(BTreeSet<i32>);
+pub(crate) struct Leaders(BTreeSet<i32>);
 
 impl Leaders {
     /// The field `current_leader` of a partition with this error. Without such an error Kafka sends zeros.
-    pub(super) fn name(
+    pub(crate) fn name(
         &mut self,
         context: &Context<'_>,
         (topic_id, index): PartitionId,
@@ -135,7 +135,7 @@ impl Leaders {
     }
 
     /// The addresses of the named leaders.
-    pub(super) fn endpoints(self, context: &Context<'_>) -> Vec<NodeEndpoint> {
+    pub(crate) fn endpoints(self, context: &Context<'_>) -> Vec<NodeEndpoint> {
         let image = context.node.image();
         let brokers = self.0.into_iter().filter_map(|id| endpoint(context, image.brokers.get(id)?));
         brokers

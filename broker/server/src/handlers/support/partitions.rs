@@ -7,16 +7,16 @@ use milena_metadata::image::MetadataImage;
 use milena_replica::replica::partition::Partition;
 use uuid::Uuid;
 
-use super::context::Context;
 use super::errors::code_of_refusal;
 use super::permission::OnTopic;
+use crate::handlers::context::Context;
 
 /// This broker's replica of a partition, by topic name.
 ///
 /// # Errors
 /// `UnknownTopicOrPartition` if the metadata has no such partition, `NotLeaderOrFollower` if this broker has no replica of
 /// it, `KafkaStorageError` if its log dir is offline.
-pub(super) fn partition_by_name(
+pub(crate) fn partition_by_name(
     context: &Context<'_>,
     image: &MetadataImage,
     topic: &str,
@@ -30,12 +30,12 @@ pub(super) fn partition_by_name(
 }
 
 /// This broker's replica of a partition that the metadata has. Errors as in [`partition_by_name`].
-pub(super) fn hosted(context: &Context<'_>, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, ResponseError> {
+pub(crate) fn hosted(context: &Context<'_>, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, ResponseError> {
     context.node.replicas.get(topic_id, partition).map_err(code_of_refusal)
 }
 
 /// Removes the partitions of a topic that the client may not use or that do not exist. Returns their numbers and their error.
-pub(super) fn take_refused<P>(
+pub(crate) fn take_refused<P>(
     context: &Context<'_>,
     permission: OnTopic,
     image: &MetadataImage,

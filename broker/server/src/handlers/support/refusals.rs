@@ -26,7 +26,7 @@ const PARTITIONS_MAX: usize = 4096;
 /// Identifies a topic as a request names it, whether it exists or not: by its id, or by a hash of its name.
 ///
 /// A collision would only make a producer send a batch again.
-pub(super) fn topic_key(name: &str, id: Uuid) -> Uuid {
+pub(crate) fn topic_key(name: &str, id: Uuid) -> Uuid {
     if !id.is_nil() {
         return id;
     }
@@ -36,11 +36,11 @@ pub(super) fn topic_key(name: &str, id: Uuid) -> Uuid {
 }
 
 /// The producer id and base sequence of a batch; `None` if its producer is not idempotent.
-pub(super) type Sequence = Option<(ProducerId, i32)>;
+pub(crate) type Sequence = Option<(ProducerId, i32)>;
 
 /// Remembers the last retriable Produce error of each partition on one connection.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(crate) struct Refusals {
     last: BTreeMap<(Uuid, i32), (i16, Duration)>,
     /// The producers whose batch with sequence number 0 was among the refused.
     without_first: BTreeMap<(Uuid, i32), ProducerId>,
@@ -49,7 +49,7 @@ pub(super) struct Refusals {
 
 impl Refusals {
     /// Returns an error code if this producer's batch with sequence 0 was refused and has not been sent again.
-    pub(super) fn overtaking(
+    pub(crate) fn overtaking(
         &mut self,
         partition: (Uuid, i32),
         sequence: Sequence,
@@ -64,7 +64,7 @@ impl Refusals {
     }
 
     /// Remembers a Produce error, and returns the code to send. `now` is the monotonic clock.
-    pub(super) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
+    pub(crate) fn code(&mut self, partition: (Uuid, i32), sequence: Sequence, code: i16, now: Duration) -> i16 {
         if now >= self.next_sweep {
             self.last.retain(|_, (_, until)| now < *until);
             self.without_first.retain(|partition, _| self.last.contains_key(partition));

@@ -5,17 +5,17 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use milena_metadata::decide::Call;
 
-use super::context::Context;
 use super::permission::OnCluster;
 use super::timeouts::ADMIN_TIMEOUT;
 use super::wire::text;
-use super::{Reply, decode, undecodable};
+use crate::handlers::context::Context;
+use crate::handlers::{Reply, decode, undecodable};
 
 /// The code UNKNOWN of resource types, pattern types, operations and permission types.
 const UNKNOWN: i8 = 0;
 
 /// Decodes a request. Kafka closes the connection if one of its `codes` is UNKNOWN.
-pub(super) fn decode_known<T: Decodable>(
+pub(crate) fn decode_known<T: Decodable>(
     context: &Context<'_>,
     body: BytesMut,
     codes: impl Fn(&T) -> Vec<[i8; 4]>,
@@ -28,7 +28,7 @@ pub(super) fn decode_known<T: Decodable>(
 }
 
 /// Has the controller change ACLs. An error is the code and the message for every row of the answer.
-pub(super) async fn change<R: Clone>(
+pub(crate) async fn change<R: Clone>(
     context: &Context<'_>,
     call: impl Into<Call<R>>,
     alter: OnCluster,

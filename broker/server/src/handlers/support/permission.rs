@@ -17,27 +17,27 @@ use milena_metadata::authorizer::{Action, Authorizer, Requester, Rule, operation
 use milena_metadata::image::MetadataImage;
 use milena_metrics::activity::{Denied, RefusalKind};
 
-use super::context::Context;
+use crate::handlers::context::Context;
 
 /// The permission for an operation on resources of one type.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct On<R> {
+pub(crate) struct On<R> {
     operation: AclOperation,
     resource: PhantomData<R>,
 }
 
 /// The permission for an operation on the cluster, which has no name to supply.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OnCluster(On<Cluster>);
+pub(crate) struct OnCluster(On<Cluster>);
 
-pub(super) type OnTopic = On<Topic>;
-pub(super) type OnGroup = On<Group>;
-pub(super) type OnTransactionalId = On<TransactionalId>;
-pub(super) type OnDelegationToken = On<DelegationToken>;
-pub(super) type OnUser = On<User>;
+pub(crate) type OnTopic = On<Topic>;
+pub(crate) type OnGroup = On<Group>;
+pub(crate) type OnTransactionalId = On<TransactionalId>;
+pub(crate) type OnDelegationToken = On<DelegationToken>;
+pub(crate) type OnUser = On<User>;
 
 /// A type of resource.
-pub(super) trait Resource: Copy {
+pub(crate) trait Resource: Copy {
     const TYPE: ResourceType;
     /// The error for a denied operation.
     const DENIED: ResponseError;
@@ -46,7 +46,7 @@ pub(super) trait Resource: Copy {
 macro_rules! resources {
     ($($name:ident: $denied:ident;)*) => {$(
         #[derive(Debug, Clone, Copy)]
-        pub(super) enum $name {}
+        pub(crate) enum $name {}
 
         impl Resource for $name {
             const TYPE: ResourceType = ResourceType::$name;
@@ -66,12 +66,12 @@ resources! {
 
 impl<R: Resource> On<R> {
     /// For `apis!` only: handlers get their permissions as arguments.
-    pub(super) const fn listed(operation: AclOperation) -> Self {
+    pub(crate) const fn listed(operation: AclOperation) -> Self {
         Self { operation, resource: PhantomData }
     }
 
     /// Decides about a resource that the request names, and logs the decision.
-    pub(super) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
+    pub(crate) fn check(self, context: &Context<'_>, name: &str) -> Result<(), ResponseError> {
         let node = context.node;
         let Some(authorizer) = &node.config.authorizer else { return Ok(()) };
         let (image, action) = (current_image(context, authorizer), self.action(context));
@@ -91,7 +91,7 @@ impl<R: Resource> On<R> {
 
     /// Decides without a log line: to filter a list, or where another permission would do as well.
     #[must_use]
-    pub(super) fn allows(self, context: &Context<'_>, name: &str) -> bool {
+    pub(crate) fn allows(self, context: &Context<'_>, name: &str) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
         current_image(context, authorizer)
             .is_some_and(|image| authorizer.decide(&image, self.action(context), name).allows())
@@ -99,13 +99,13 @@ impl<R: Resource> On<R> {
 
     /// Whether the operation is allowed on at least one resource.
     #[must_use]
-    pub(super) fn allows_any(self, context: &Context<'_>) -> bool {
+    pub(crate) fn allows_any(self, context: &Context<'_>) -> bool {
         let Some(authorizer) = &context.node.config.authorizer else { return true };
         current_image(context, authorizer).is_some_and(|image| authorizer.allows_any(&image, self.action(context)))
     }
 
     /// All operations that the client may do on a resource, as a bit set of their codes (KIP-430).
-    pub(super) fn authorized_operations(context: &Context<'_>, name: &str) -> i32 {
+    pub(crate) fn authorized_operations(context: &Context<'_>, name: &str) -> i32 {
         let allowed = operations_of(R::TYPE).iter().filter(|operation| Self::listed(**operation).allows(context, name));
         allowed.fold(0, |bits, operation| bits | 1 << operation.id())
     }
@@ -118,23 +118,23 @@ impl<R: Resource> On<R> {
 
 impl OnCluster {
     /// See [`On::listed`].
-    pub(super) const fn listed(operation: AclOperation) -> Self {
+    pub(crate) const fn listed(operation: AclOperation) -> Self {
         Self(On::listed(operation))
     }
 
     /// See [`On::check`].
-    pub(super) fn check(self, context: &Context<'_>) -> Result<(), ResponseError> {
+    pub(crate) fn check(self, context: &Context<'_>) -> Result<(), ResponseError> {
         self.0.check(context, CLUSTER_NAME)
     }
 
     /// See [`On::allows`].
     #[must_use]
-    pub(super) fn allows(self, context: &Context<'_>) -> bool {
+    pub(crate) fn allows(self, context: &Context<'_>) -> bool {
         self.0.allows(context, CLUSTER_NAME)
     }
 
     /// As [`Self::check`], with the error code and the message of the APIs that name the missing permission.
-    pub(super) fn require(self, context: &Context<'_>) -> Result<(), (i16, Option<StrBytes>)> {
+    pub(crate) fn require(self, context: &Context<'_>) -> Result<(), (i16, Option<StrBytes>)> {
         self.check(context).map_err(|error| {
             let message = format!("Request {} needs {} permission.", context.api_name(), self.0.operation);
             (error.code(), Some(StrBytes::from_string(message)))
@@ -142,7 +142,7 @@ impl OnCluster {
     }
 
     /// See [`On::authorized_operations`]. The set is empty for a client without this permission.
-    pub(super) fn authorized_operations(self, context: &Context<'_>) -> i32 {
+    pub(crate) fn authorized_operations(self, context: &Context<'_>) -> i32 {
         self.check(context).map_or(0, |()| On::<Cluster>::authorized_operations(context, CLUSTER_NAME))
     }
 }
@@ -154,7 +154,7 @@ fn current_image(context: &Context<'_>, authorizer: &Authorizer) -> Option<Arc<M
 }
 
 /// The client, for a coordinator that decides later which topics it may see. `None` without an authorizer.
-pub(super) fn requester(context: &Context<'_>) -> Option<Requester> {
+pub(crate) fn requester(context: &Context<'_>) -> Option<Requester> {
     let authorizer = Arc::clone(context.node.config.authorizer.as_ref()?);
     Some(Requester { authorizer, principal: context.connection.principal.clone(), host: context.connection.peer.ip() })
 }

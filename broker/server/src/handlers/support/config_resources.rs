@@ -5,31 +5,31 @@ use std::collections::{BTreeMap, VecDeque};
 use kafka_protocol::ResponseError;
 use milena_config::BrokerScope;
 
-use super::context::{Context, EndpointType};
 use super::errors::denial_message;
 use super::permission::{OnCluster, OnGroup, OnTopic};
+use crate::handlers::context::{Context, EndpointType};
 
 /// `ConfigResource.Type.TOPIC`
-pub(super) const TOPIC: i8 = 2;
+pub(crate) const TOPIC: i8 = 2;
 /// `ConfigResource.Type.BROKER`
-pub(super) const BROKER: i8 = 4;
+pub(crate) const BROKER: i8 = 4;
 /// `ConfigResource.Type.BROKER_LOGGER`
-pub(super) const BROKER_LOGGER: i8 = 8;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 /// `ConfigResource.Type.GROUP`
-pub(super) const GROUP: i8 = 32;
+pub(crate) const GROUP: i8 = 32;
 
 /// The permissions to describe, or to alter, each type of resource.
 #[derive(Clone, Copy)]
-pub(super) struct OnConfigs {
-    pub(super) topic: OnTopic,
-    pub(super) group: OnGroup,
+pub(crate) struct OnConfigs {
+    pub(crate) topic: OnTopic,
+    pub(crate) group: OnGroup,
     /// For brokers, loggers and client metrics.
-    pub(super) cluster: OnCluster,
+    pub(crate) cluster: OnCluster,
 }
 
 impl OnConfigs {
     /// Checks the permission for a resource.
-    pub(super) fn check(
+    pub(crate) fn check(
         self,
         context: &Context<'_>,
         resource_type: i8,
@@ -48,7 +48,7 @@ impl OnConfigs {
 ///
 /// # Errors
 /// `InvalidRequest` if the name is no node id. A broker's listener takes only the id of this broker.
-pub(super) fn altered_broker(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
+pub(crate) fn altered_broker(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
     if context.connection.endpoint_type == EndpointType::Broker {
         return this_node(context, name);
     }
@@ -62,7 +62,7 @@ pub(super) fn altered_broker(context: &Context<'_>, name: &str) -> Result<Broker
 }
 
 /// Checks that a resource name is empty or the id of this node.
-pub(super) fn this_node(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
+pub(crate) fn this_node(context: &Context<'_>, name: &str) -> Result<BrokerScope, (ResponseError, String)> {
     if name.is_empty() {
         return Ok(BrokerScope::ClusterDefault);
     }
@@ -77,7 +77,7 @@ pub(super) fn this_node(context: &Context<'_>, name: &str) -> Result<BrokerScope
 }
 
 /// Sorts the rows of an answer into the order of the request's resources. A resource may be named more than once.
-pub(super) fn in_order<K: Ord, R>(order: &[K], rows: Vec<(K, R)>) -> Vec<R> {
+pub(crate) fn in_order<K: Ord, R>(order: &[K], rows: Vec<(K, R)>) -> Vec<R> {
     let mut by_key: BTreeMap<K, VecDeque<R>> = BTreeMap::new();
     for (key, row) in rows {
         by_key.entry(key).or_default().push_back(row);

@@ -11,14 +11,14 @@ use milena_coordinator::share_state::{SharePartitionKey, StateError, StateReply,
 use uuid::Uuid;
 
 use super::ask_coordinator::side_by_side;
-use super::context::Context;
+use crate::handlers::context::Context;
 
 /// The answer for one partition.
-pub(super) struct Row {
-    pub(super) partition: i32,
-    pub(super) error_code: i16,
-    pub(super) error_message: Option<Arc<str>>,
-    pub(super) reply: StateReply,
+pub(crate) struct Row {
+    pub(crate) partition: i32,
+    pub(crate) error_code: i16,
+    pub(crate) error_message: Option<Arc<str>>,
+    pub(crate) reply: StateReply,
 }
 
 impl Row {
@@ -31,17 +31,17 @@ impl Row {
     }
 
     /// The error message for the messages of the `kafka-protocol` crate.
-    pub(super) fn message(&self) -> Option<StrBytes> {
+    pub(crate) fn message(&self) -> Option<StrBytes> {
         self.error_message.as_deref().map(|message| StrBytes::from_string(message.to_owned()))
     }
 }
 
 /// The partitions of a request, by topic.
-pub(super) type Topics = Vec<(Uuid, Vec<(i32, StateRequest)>)>;
+pub(crate) type Topics = Vec<(Uuid, Vec<(i32, StateRequest)>)>;
 
 /// Answers each partition once; its last row counts. As in Kafka, the answer is empty if the group's id is, or if a topic has no
 /// partitions.
-pub(super) async fn ask_share_coordinator(
+pub(crate) async fn ask_share_coordinator(
     context: &Context<'_>,
     allowed: Result<(), ResponseError>,
     group: &str,

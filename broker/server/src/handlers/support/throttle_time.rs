@@ -5,14 +5,14 @@ use milena_protocol::api;
 use milena_protocol::schema::{self, Field, Type};
 use milena_protocol::wire::{Encoding, Reader, WireError};
 
-use super::Reply;
-use super::context::Head;
+use crate::handlers::Reply;
+use crate::handlers::context::Head;
 
 /// The length of the frame, and the correlation id.
 const HEADER_BYTES: usize = 8;
 
 /// The same reply with this throttle time, if its version has the field.
-pub(super) fn with_throttle_time(reply: Reply, head: Head, time_ms: i32) -> Reply {
+pub(crate) fn with_throttle_time(reply: Reply, head: Head, time_ms: i32) -> Reply {
     match reply {
         Reply::Answer(frame, outcome) => {
             let mut frame = BytesMut::from(frame);
@@ -68,8 +68,8 @@ mod tests {
     };
     use kafka_protocol::protocol::{Encodable, Message};
 
-    use super::super::{HasOutcome, encode};
     use super::*;
+    use crate::handlers::{HasOutcome, encode};
 
     fn check<T: Encodable + HasOutcome + Message>(key: ApiKey, answer: impl Fn(i32) -> T) {
         for version in 0..=T::VERSIONS.max {

@@ -8,14 +8,14 @@ use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_coordinator::transaction::request::{TransactionReply, TransactionRequest};
 
-use super::context::Context;
 use crate::coordinators::{Answer, Coordinators};
+use crate::handlers::context::Context;
 
 /// So many rows of a request wait together for the replicas of their coordinators. Each takes kilobytes meanwhile.
 const SIDE_BY_SIDE: usize = 500;
 
 /// Answers the groups or transactions of a request in their order. They share their waits for replicas.
-pub(super) async fn side_by_side<T, F: Future>(rows: Vec<T>, answer: impl Fn(T) -> F) -> Vec<F::Output> {
+pub(crate) async fn side_by_side<T, F: Future>(rows: Vec<T>, answer: impl Fn(T) -> F) -> Vec<F::Output> {
     let (mut answers, mut rest) = (Vec::with_capacity(rows.len()), rows.into_iter());
     while rest.len() > 0 {
         answers.extend(join_all(rest.by_ref().take(SIDE_BY_SIDE).map(&answer)).await);
@@ -24,7 +24,7 @@ pub(super) async fn side_by_side<T, F: Future>(rows: Vec<T>, answer: impl Fn(T) 
 }
 
 /// Sends a request to the coordinator of a group. `refused` makes the answer if this broker has no such coordinator.
-pub(super) async fn ask_group<T: Send + 'static>(
+pub(crate) async fn ask_group<T: Send + 'static>(
     context: &Context<'_>,
     group: &str,
     request: GroupRequest,
@@ -40,7 +40,7 @@ pub(super) async fn ask_group<T: Send + 'static>(
 
 /// Sends a request to the coordinator of a transaction and returns the producer id and epoch to use from now on. If the
 /// coordinator needs a new producer id, takes one and asks again.
-pub(super) async fn ask_for_producer(
+pub(crate) async fn ask_for_producer(
     context: &Context<'_>,
     transactional_id: &str,
     request: TransactionRequest,

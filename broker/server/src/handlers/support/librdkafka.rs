@@ -18,7 +18,7 @@ const UNSTABLE_OFFSETS: i16 = 7;
 /// Returns the error to give every partition of an OffsetFetch whose group is refused with `group_error`.
 ///
 /// `software` is the client's name and version (KIP-511).
-pub(super) fn offset_fetch_partition_error(
+pub(crate) fn offset_fetch_partition_error(
     software: [&str; 2],
     version: i16,
     group_error: i16,

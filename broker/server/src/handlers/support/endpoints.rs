@@ -10,21 +10,21 @@ use milena_metadata::image::{BrokerRegistration, MetadataImage};
 use milena_protocol::LeaderEpoch;
 use uuid::Uuid;
 
-use super::context::Context;
 use super::wire::text;
+use crate::handlers::context::Context;
 use crate::node::Node;
 
 /// A broker as clients of one listener see it.
-pub(super) struct Endpoint {
-    pub(super) id: BrokerId,
-    pub(super) host: StrBytes,
-    pub(super) port: i32,
-    pub(super) rack: Option<StrBytes>,
+pub(crate) struct Endpoint {
+    pub(crate) id: BrokerId,
+    pub(crate) host: StrBytes,
+    pub(crate) port: i32,
+    pub(crate) rack: Option<StrBytes>,
 }
 
 /// Who leads a partition, and its leader epoch. A client that is sent away goes there at once (KIP-951). The replica here hears of another leader before
 /// the metadata that requests see has it.
-pub(super) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Option<(i32, LeaderEpoch)> {
+pub(crate) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Option<(i32, LeaderEpoch)> {
     let known_here = node.replicas.get(topic_id, partition).ok().and_then(|partition| {
         let published = partition.published();
         Some((published.leader(node.id)?, published.leader_epoch))
@@ -37,14 +37,14 @@ pub(super) fn current_leader(node: &Node, topic_id: Uuid, partition: i32) -> Opt
 }
 
 /// Host and port of a broker for clients of this request's listener; `None` if the broker has no such listener.
-pub(super) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Option<Endpoint> {
+pub(crate) fn endpoint(context: &Context<'_>, broker: &BrokerRegistration) -> Option<Endpoint> {
     let is_as_reached = broker.id == context.node.id && advertises_as_reached(context);
     let reached = is_as_reached.then(|| context.connection.local.ip());
     advertised(context.node, &context.connection.listener, broker, reached)
 }
 
 /// The same without a request. `reached` replaces the registered host. A dynamic `advertised.listeners` outranks both.
-pub(super) fn advertised(
+pub(crate) fn advertised(
     node: &Node,
     listener: &str,
     broker: &BrokerRegistration,
@@ -61,7 +61,7 @@ pub(super) fn advertised(
 }
 
 /// The controllers: the voters, and the observers with that role that this node has talked to. The leader knows all.
-pub(super) fn controllers(context: &Context<'_>) -> Vec<Endpoint> {
+pub(crate) fn controllers(context: &Context<'_>) -> Vec<Endpoint> {
     let quorum = context.node.controller.quorum();
     let mut all = voters(context, &quorum);
     for observer in quorum.observers.iter().filter_map(|observer| endpoint_of_controller(context, observer)) {
@@ -115,7 +115,7 @@ fn advertises_as_reached(context: &Context<'_>) -> bool {
 }
 
 /// The broker to name as the controller: any that is alive, as in Kafka, so that admin requests spread; -1 if none is.
-pub(super) fn some_alive_broker(image: &MetadataImage, correlation_id: i32) -> BrokerId {
+pub(crate) fn some_alive_broker(image: &MetadataImage, correlation_id: i32) -> BrokerId {
     let count = image.brokers.alive().count();
     let chosen = image.brokers.alive().nth(correlation_id.unsigned_abs() as usize % count.max(1));
     BrokerId(chosen.map_or(-1, |broker| broker.id))

@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use super::context::EndpointType;
-use super::{APIS, Api};
+use crate::handlers::context::EndpointType;
+use crate::handlers::{APIS, Api};
 
 /// The APIs of `ControllerApis` that are no business between nodes.
 const ON_CONTROLLERS: [ApiKey; 29] = [
@@ -39,7 +39,7 @@ const ON_CONTROLLERS: [ApiKey; 29] = [
 ];
 
 /// What is served on listeners of this type.
-pub(super) fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
+pub(crate) fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(move |api| match endpoint_type {
         EndpointType::Broker => api.key != ApiKey::UpdateRaftVoter as i16,
         EndpointType::Controller => ON_CONTROLLERS.iter().any(|key| *key as i16 == api.key),

@@ -6,18 +6,18 @@ use milena_protocol::fetch_response::FetchResponse;
 
 /// The messages of the `kafka-protocol` crate, and our own where it lacks a version.
 mod messages {
-    pub(super) use kafka_protocol::messages::*;
-    pub(super) use milena_protocol::messages::add_raft_voter::AddRaftVoterResponse;
-    pub(super) use milena_protocol::messages::describe_log_dirs::DescribeLogDirsResponse;
-    pub(super) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
-    pub(super) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
-    pub(super) use milena_protocol::messages::share_state::{
+    pub(crate) use kafka_protocol::messages::*;
+    pub(crate) use milena_protocol::messages::add_raft_voter::AddRaftVoterResponse;
+    pub(crate) use milena_protocol::messages::describe_log_dirs::DescribeLogDirsResponse;
+    pub(crate) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
+    pub(crate) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
+    pub(crate) use milena_protocol::messages::share_state::{
         ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
     };
-    pub(super) use milena_protocol::messages::streams_group::{
+    pub(crate) use milena_protocol::messages::streams_group::{
         StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
     };
-    pub(super) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
+    pub(crate) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 
 /// How a request ended. It allocates only if there is an error.
@@ -50,7 +50,7 @@ impl FromIterator<i16> for Outcome {
 }
 
 /// A response with error codes.
-pub(super) trait HasOutcome {
+pub(crate) trait HasOutcome {
     fn outcome(&self) -> Outcome;
 }
 

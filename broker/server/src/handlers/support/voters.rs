@@ -8,13 +8,13 @@ use milena_controller::{ChangeVoterError, VoterRefusalKind, VoterRequest};
 use milena_replica::node::code_of;
 use tokio::time::Instant;
 
-use super::context::Context;
 use super::errors::denial_message;
 use super::permission::OnCluster;
 use super::wire::text;
+use crate::handlers::context::Context;
 
 /// Has the leader of the quorum change a voter. The code is 0 if it did.
-pub(super) async fn change(
+pub(crate) async fn change(
     context: &Context<'_>,
     request: VoterRequest,
     timeout: Duration,

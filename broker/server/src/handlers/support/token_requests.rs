@@ -4,14 +4,14 @@ use kafka_protocol::ResponseError;
 use milena_metadata::decide::Call;
 use milena_protocol::principal::Principal;
 
-use super::context::Context;
 use super::timeouts::ADMIN_TIMEOUT;
+use crate::handlers::context::Context;
 
 /// The times in an answer with an error.
-pub(super) const NO_TIMESTAMP: i64 = -1;
+pub(crate) const NO_TIMESTAMP: i64 = -1;
 
 /// The peer must have authenticated, and not by a token: a token must not outlive its limit by making another one.
-pub(super) fn check_connection(context: &Context<'_>) -> Result<(), ResponseError> {
+pub(crate) fn check_connection(context: &Context<'_>) -> Result<(), ResponseError> {
     if context.connection.by_token || context.connection.principal == Principal::anonymous() {
         return Err(ResponseError::DelegationTokenRequestNotAllowed);
     }
@@ -19,7 +19,7 @@ pub(super) fn check_connection(context: &Context<'_>) -> Result<(), ResponseErro
 }
 
 /// Checks the connection, and has the controller decide the request of its principal.
-pub(super) async fn submit<T, R: Clone>(context: &Context<'_>, version: i16, request: T) -> Result<R, ResponseError>
+pub(crate) async fn submit<T, R: Clone>(context: &Context<'_>, version: i16, request: T) -> Result<R, ResponseError>
 where
     (i16, T, Principal): Into<Call<R>>,
 {

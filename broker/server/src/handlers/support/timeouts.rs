@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 /// A request's timeout; `None` if it is zero or negative: Kafka then answers REQUEST_TIMED_OUT and does nothing.
-pub(super) fn timeout(timeout_ms: i32) -> Option<Duration> {
+pub(crate) fn timeout(timeout_ms: i32) -> Option<Duration> {
     (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms as u64))
 }
 
 /// For requests without a timeout field: the default of `request.timeout.ms`.
-pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);

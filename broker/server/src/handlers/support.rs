@@ -1,0 +1,23 @@
+//! What several handlers share.
+
+pub(super) mod acknowledgements;
+pub(super) mod acls;
+pub(super) mod ask_coordinator;
+pub(super) mod config_resources;
+pub(super) mod endpoints;
+pub(super) mod errors;
+pub(super) mod librdkafka;
+pub(super) mod outcome;
+pub(super) mod own;
+pub(super) mod partitions;
+pub(super) mod permission;
+pub(super) mod refusals;
+pub(super) mod repeated_names;
+pub(super) mod served_on;
+pub(super) mod share_coordinator;
+pub(super) mod throttle_time;
+pub(super) mod throttling;
+pub(super) mod timeouts;
+pub(super) mod token_requests;
+pub(super) mod voters;
+pub(super) mod wire;
