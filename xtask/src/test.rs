@@ -142,6 +142,8 @@ pub(crate) fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
     install_debian_packages()?;
     gate.check(FORMAT, &mut format());
     gate.check("format of broker/fuzz", format().current_dir(workspace().join("broker/fuzz")));
+    let mut lock_file = cargo(["update", "--quiet", "--workspace", "--locked"]);
+    gate.check("lock file of broker/fuzz", lock_file.current_dir(workspace().join("broker/fuzz")));
     gate.count("a user's build has no planted bug", !has_planted_bugs()?);
 
     let mut tools = Command::new(std::env::current_exe()?);

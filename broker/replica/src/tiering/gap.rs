@@ -1,4 +1,4 @@
-//! A leader whose log starts behind the end of the tier, because an operator has removed segments that were not uploaded.
+//! A leader whose log starts after the end of the tier, because an operator has removed segments that were not uploaded.
 //!
 //! The tier is never given up for that. The offsets between come from another replica, or become an empty batch.
 
