@@ -30,6 +30,7 @@ use super::record::{TransactionLogValue, TransactionRecord};
 use super::request::{TransactionEffect, TransactionReply};
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
+use super::timers::has_timed_out;
 use super::transition::{LAST_EPOCH, Transaction};
 use super::{EPOCH_BUMP_VERSION, TransactionShard, TransactionSoft, refuse};
 use crate::shard::{Moment, Outcome, ProducerIdAndEpoch};
@@ -188,17 +189,6 @@ impl TransactionShard {
         let records = vec![TransactionRecord { transactional_id, value: Some(value) }];
         Outcome { reply, records, effects, ..Outcome::default() }
     }
-}
-
-/// Whether an ongoing transaction has taken too long. `i32::MAX` is no limit.
-///
-/// A start that lies as far in the future counts too. After a clock was set back, or a coordinator with another clock took
-/// over, the transaction would otherwise hold up `read_committed` consumers for the whole difference.
-pub(super) fn has_timed_out(transaction: &Transaction, wall: Timestamp) -> bool {
-    let TransactionLogValue { transaction_start_timestamp_ms, transaction_timeout_ms, .. } = transaction.value;
-    transaction.state == TransactionState::Ongoing
-        && transaction_timeout_ms != i32::MAX
-        && wall.abs_diff(transaction_start_timestamp_ms) > transaction_timeout_ms.max(0) as u64
 }
 
 /// What EndTxn comes to, if it is not refused.

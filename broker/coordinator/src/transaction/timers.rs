@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use milena_protocol::Timestamp;
 
-use super::end_transaction::has_timed_out;
-use super::record::TransactionRecord;
+use super::record::{TransactionLogValue, TransactionRecord};
 use super::request::TransactionEffect;
 use super::settings::TransactionSettings;
 use super::state::TransactionState;
@@ -26,6 +25,17 @@ const ABORTED_AT_ONCE: usize = 1000;
 const ABORTS_GO_ON_MS: Millis = 100;
 
 type ByTime = BTreeSet<(Timestamp, Arc<str>)>;
+
+/// Whether an ongoing transaction has taken too long. `i32::MAX` is no limit.
+///
+/// A start that lies as far in the future counts too. After a clock was set back, or a coordinator with another clock took
+/// over, the transaction would otherwise hold up `read_committed` consumers for the whole difference.
+pub(super) fn has_timed_out(transaction: &Transaction, wall: Timestamp) -> bool {
+    let TransactionLogValue { transaction_start_timestamp_ms, transaction_timeout_ms, .. } = transaction.value;
+    transaction.state == TransactionState::Ongoing
+        && transaction_timeout_ms != i32::MAX
+        && wall.abs_diff(transaction_start_timestamp_ms) > transaction_timeout_ms.max(0) as u64
+}
 
 /// Which transactions age, in the order in which they do.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,6 @@
-//! Reads of records for consumers and followers: long polls, cold reads, old formats, sessions and the limits of replication.
+//! Reads of records: a consumer's long poll ([`read`]), cold reads, old formats, sessions and the limits of replication.
+//!
+//! A follower's request waits in the server's `handlers/fetch/follower`.
 
 pub mod convert;
 pub mod follower_sessions;
