@@ -109,7 +109,7 @@ impl Runs {
                 add("broker CPU", "µs/message", broker_cpu * 1e6 / run.messages);
                 // What Milena's users get on stable storage, Kafka's get from memory unless they ask.
                 if matches!((workload.id, contender), ("W24", Contender::Milena) | ("W8", Contender::KafkaWarm)) {
-                    let what = Metric { workload: "W24", name: "ack p99, Kafka's by default (W8)", unit: "µs" };
+                    let what = Metric { workload: "W24/W8", name: "ack p99, Kafka's by default (W8)", unit: "µs" };
                     self.report.add(contender, round, what, percentile(&run.latencies_us, 0.99));
                 }
             }
