@@ -174,11 +174,11 @@ fn first_retention(growth: &mut Growth<'_>) -> Outcome {
         sleep(WINDOW);
         let seconds = measure::cpu_of(broker.pid())?.saturating_sub(cpu_before).as_secs_f64();
         cpu.push((id, vec![seconds * 1e3 / f64::from(PARTITIONS)]));
-        read.push((id, vec![(measure::bytes_read_by(broker.pid())? - read_before) / f64::from(PARTITIONS)]));
+        read.push((id, vec![(measure::bytes_read_by(broker.pid())? - read_before) / 1e3 / f64::from(PARTITIONS)]));
         broker.kill()?;
     }
     growth.record("broker CPU", "ms/partition", &cpu);
-    growth.record("read", "bytes/partition", &read);
+    growth.record("read", "KB/partition", &read);
     Ok(())
 }
 
