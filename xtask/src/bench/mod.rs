@@ -56,7 +56,7 @@ use session::Session;
 const IDLE_ID: &str = "W17";
 const START_ID: &str = "W18";
 
-/// The set from which `docs/performance.md` is made. Its runs are smaller, so that two rounds take a quarter of an hour.
+/// The main workloads of `docs/performance.md`. Their runs are smaller, so that two rounds take a quarter of an hour.
 const PAGE: (&str, &str) =
     ("page", "W1 W4 W6 W8 W14 W17 W18 W40 W40/java W41 W41/java W42 W42/10000 W43 W44 W45/lz4 W45/zstd W46 W47");
 /// The name and the workloads of each set.

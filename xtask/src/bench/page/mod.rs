@@ -5,12 +5,12 @@
 mod chart;
 mod rows;
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::report::short;
+use super::{growth, report::short};
 use crate::shell::{Outcome, say, workspace};
 use rows::{CHARTS, Row, TABLE};
 
@@ -18,15 +18,22 @@ const PAGE: &str = "docs/performance.md";
 const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
+const COLUMNS: &str = "| id | | | Milena | Kafka | Milena / Kafka | run |\n|---|---|---|--:|--:|--:|--:|";
 /// The share of a core that the JIT compilers of a warm Kafka take at most.
 const WARM_COMPILERS_PERCENT_MAX: f64 = 10.0;
 
 /// One or more runs of the benchmark.
 #[derive(Default, Deserialize)]
 struct Results {
-    /// The conditions of each run.
-    runs: Vec<Value>,
+    runs: Vec<Run>,
     figures: Vec<Figure>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Run {
+    /// The workloads that no later run has replaced.
+    workloads: BTreeSet<String>,
+    conditions: Value,
 }
 
 /// One metric of one workload.
@@ -83,14 +90,20 @@ fn generated() -> Outcome<Vec<(String, String)>> {
 }
 
 impl Results {
-    /// Adds the JSON of a run. It replaces the workloads that it has.
+    /// Adds the JSON of a run. It replaces the workloads that it has. A run with no workload left is dropped.
     fn add(&mut self, run: &Value) -> Outcome {
         let rows = run["results"].as_array().ok_or("this is no JSON of `cargo xtask bench`")?;
         let mut conditions = run["conditions"].clone();
         conditions.as_object_mut().ok_or("the run has no conditions")?.remove("calibrations");
-        self.runs.push(conditions);
 
-        self.figures.retain(|figure| rows.iter().all(|row| row["workload"] != *figure.workload));
+        let workloads: BTreeSet<String> = rows.iter().map(|row| text(&row["workload"])).collect();
+        self.figures.retain(|figure| !workloads.contains(&figure.workload));
+        for earlier in &mut self.runs {
+            earlier.workloads.retain(|id| !workloads.contains(id));
+        }
+        self.runs.retain(|earlier| !earlier.workloads.is_empty());
+
+        self.runs.push(Run { workloads, conditions });
         self.figures.extend(rows.iter().map(|row| Figure {
             workload: text(&row["workload"]),
             metric: text(&row["metric"]),
@@ -103,26 +116,28 @@ impl Results {
 
     /// One line for each run and each figure.
     fn json(&self) -> Outcome<String> {
-        let runs: Vec<_> = self.runs.iter().map(Value::to_string).collect();
+        let runs = self.runs.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
         let figures = self.figures.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
         Ok(format!("{{\"runs\":[\n{}\n],\"figures\":[\n{}\n]}}\n", runs.join(",\n"), figures.join(",\n")))
     }
 
     fn find(&self, row: &Row) -> Option<&Figure> {
-        self.figures.iter().find(|it| it.workload == row.workload && (&*it.metric, &*it.unit) == row.metric)
+        self.figures.iter().find(|figure| figure.is_in(row))
     }
 
     /// Whether Kafka was warm and not overloaded in a workload. On three nodes, the share of its JIT compilers must show that.
+    /// The workloads of `growth` start a new JVM, and do not check that it becomes warm.
     fn is_fair(&self, workload: &str) -> bool {
         let figures = || self.figures.iter().filter(|figure| figure.workload == workload);
         let compilers = figures().find(|figure| figure.metric == "JIT compilers").and_then(|it| it.kafka?.median());
         let has_one_node = figures().all(|figure| figure.metric != "CPU of all brokers");
         let is_warm = compilers.map_or(has_one_node, |percent| percent <= WARM_COMPILERS_PERCENT_MAX);
-        is_warm && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
+        let has_new_jvm = growth::ALL.iter().any(|(id, ..)| workload.starts_with(*id));
+        is_warm && !has_new_jvm && !figures().any(|figure| matches!(figure.kafka, Some(Cell::Overloaded)))
     }
 
     fn is_smoke_run(&self) -> bool {
-        self.runs.iter().any(|run| run["quick"] == true)
+        self.runs.iter().any(|run| run.conditions["quick"] == true)
     }
 
     fn markdown(&self) -> String {
@@ -130,24 +145,29 @@ impl Results {
         if self.is_smoke_run() {
             lines.push("**These figures come from a smoke run and mean nothing.**\n".to_owned());
         }
-        lines.extend(self.runs.iter().map(describe));
+        lines.extend(self.runs.iter().enumerate().map(|(index, run)| describe(index + 1, &run.conditions)));
 
-        lines.push("\n| id | | | Milena | Kafka | Milena / Kafka |\n|---|---|---|--:|--:|--:|".to_owned());
-        for (row, figure) in TABLE.iter().filter_map(|row| Some((row, self.find(row)?))) {
+        for row in TABLE {
+            if row.workload.is_empty() {
+                lines.push(format!("\n### {}\n\n{COLUMNS}", row.label));
+            }
+            let Some(figure) = self.find(row) else { continue };
             let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| cell.map(Cell::text).unwrap_or_default());
             let medians = figure.medians().filter(|(_, kafka)| *kafka > 0.0 && self.is_fair(row.workload));
             let ratio = medians.map(|(milena, kafka)| short(milena / kafka));
             let (id, label, unit, ratio) = (row.workload, row.label, &figure.unit, ratio.unwrap_or_default());
-            lines.push(format!("| {id} | {label} | {}, {unit} | {milena} | {kafka} | {ratio} |", figure.metric));
+            let run = self.runs.iter().take_while(|run| !run.workloads.contains(id)).count() + 1;
+            let metric = &figure.metric;
+            lines.push(format!("| {id} | {label} | {metric}, {unit} | {milena} | {kafka} | {ratio} | {run} |"));
         }
 
         lines.push("\n## Where Kafka wins\n".to_owned());
         let wins: Vec<_> = self.figures.iter().filter_map(Figure::win_of_kafka).collect();
         if wins.is_empty() {
-            lines.push("Kafka has the better median in no figure of [this run](performance/run.json).".to_owned());
+            lines.push("Kafka has the better median in no figure of [the runs](performance/run.json).".to_owned());
         } else {
             lines
-                .push("Kafka has the better median in these figures of [this run](performance/run.json):\n".to_owned());
+                .push("Kafka has the better median in these figures of [the runs](performance/run.json):\n".to_owned());
         }
         lines.extend(wins);
         lines.join("\n") + "\n\n"
@@ -155,12 +175,16 @@ impl Results {
 }
 
 impl Figure {
+    fn is_in(&self, row: &Row) -> bool {
+        self.workload == row.workload && (&*self.metric, &*self.unit) == row.metric
+    }
+
     /// Those of Milena and Kafka, if both have one.
     fn medians(&self) -> Option<(f64, f64)> {
         Some((self.milena?.median()?, self.kafka?.median()?))
     }
 
-    /// A line of the list, if Kafka is better.
+    /// A line of the list, if Kafka is better. It does not repeat the values of a table.
     fn win_of_kafka(&self) -> Option<String> {
         let (milena, kafka) = (self.milena?, self.kafka?);
         let is_win = match (milena.median(), kafka.median()?) {
@@ -170,7 +194,9 @@ impl Figure {
             (Some(milena), kafka) => kafka < milena,
         };
         let Self { workload, metric, unit, .. } = self;
-        is_win.then(|| format!("* {workload}, {metric}, {unit}: Kafka {}, Milena {}", kafka.text(), milena.text()))
+        let values = format!("Kafka {}, Milena {}", kafka.text(), milena.text());
+        let values = if TABLE.iter().any(|row| self.is_in(row)) { "see above" } else { values.as_str() };
+        is_win.then(|| format!("* {workload}, {metric}, {unit}: {values}"))
     }
 }
 
@@ -203,18 +229,18 @@ impl Cell {
     }
 }
 
-/// A line about the commit and the machine of a run.
-fn describe(run: &Value) -> String {
-    let [command, commit, date, processor, kernel, java, librdkafka] =
-        ["command", "commit", "date", "processor", "kernel", "java", "librdkafka"].map(|key| text(&run[key]));
+/// A line about the commit and the machine of a run. A run whose JSON was not kept has its `machine` in words, and may
+/// lack the commit and the date.
+fn describe(number: usize, run: &Value) -> String {
+    let [command, processor, kernel, librdkafka] =
+        ["command", "processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
+    let commit = run["commit"].as_str().map(|it| format!(" at commit `{it}`")).unwrap_or_default();
+    let [date, java] = ["date", "java"].map(|key| run[key].as_str().map(|it| format!(", {it}")).unwrap_or_default());
     let kilobytes: f64 = text(&run["memory"]).trim_end_matches(" kB").parse().unwrap_or(0.0);
     let (cores, gigabytes, kernel) =
         (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
-    let java = if java.is_empty() { java } else { format!(", {java}") };
-    format!(
-        "* `{command}` at commit `{commit}`, {date}: {cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, \
-         librdkafka {librdkafka}{java}."
-    )
+    let detected = format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}");
+    format!("{number}. `{command}`{commit}{date}: {}{java}.", run["machine"].as_str().unwrap_or(&detected))
 }
 
 fn text(value: &Value) -> String {
@@ -247,6 +273,16 @@ mod tests {
         assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0 })), [true; 2]);
         assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0 })), [false; 2]);
         assert_eq!(is_compared(&json!({ "overloaded": true })), [false; 2]);
+    }
+
+    #[test]
+    fn a_run_stays_until_all_its_workloads_are_replaced() {
+        let mut results = Results::default();
+        for (ids, runs) in [(["W1", "W3"], 1), (["W1", "W4"], 2), (["W3", "W4"], 2)] {
+            let rows = ids.map(|id| json!({ "workload": id }));
+            results.add(&json!({ "conditions": {}, "results": rows })).unwrap();
+            assert_eq!(results.runs.len(), runs);
+        }
     }
 
     #[test]

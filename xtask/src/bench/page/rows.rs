@@ -26,6 +26,8 @@ const REQUEST: (&str, &str) = ("broker CPU", "µs/request");
 const TRANSACTION: (&str, &str) = ("broker CPU", "µs/transaction");
 const MEMORY: (&str, &str) = ("memory", "MB resident");
 const START: (&str, &str) = ("exec to first Metadata answer", "ms");
+const JOIN: (&str, &str) = ("stable after a join", "ms");
+const LEAVE: (&str, &str) = ("stable after a leave", "ms");
 
 pub(super) const CHARTS: [Chart; 2] = [
     Chart {
@@ -56,7 +58,8 @@ pub(super) const CHARTS: [Chart; 2] = [
 ];
 
 pub(super) const TABLE: &[Row] = &[
-    row("W40", CORE, "**Three nodes**, 100 partitions, 2,000 records/s"),
+    heading("Three nodes"),
+    row("W40", CORE, "100 partitions, 2,000 records/s"),
     row("W40", P99, ""),
     row("W40", ("outside the kernel", "% of their CPU"), ""),
     row("W40/low", CORE, "200 records/s"),
@@ -77,28 +80,93 @@ pub(super) const TABLE: &[Row] = &[
     row("W45/zstd/low", CORE, "zstd, 2,000 records/s"),
     row("W42", CORE, "idle, 104 partitions"),
     row("W42/10000", CORE, "idle, 10,000 partitions"),
-    row("W1", GIGABYTE, "**One node**, large batches, records of 1 KB"),
+    row("W20", ("CPU of all brokers", "s/GB"), "large batches"),
+    heading("One node"),
+    row("W1", GIGABYTE, "large batches, records of 1 KB"),
+    row("W1/16", GIGABYTE, "16 partitions"),
     row("W44", GIGABYTE, "records of 100 bytes"),
+    row("W3", REQUEST, "batches of 16 KB"),
     row("W4", REQUEST, "one record a request"),
     row("W6", GIGABYTE, "a consumer, from the page cache"),
     row("W43", GIGABYTE, "from the device"),
+    row("W-TLS", GIGABYTE, "a producer over TLS"),
+    row("W-TLS/fetch", GIGABYTE, "a consumer over TLS"),
     row("W8", ("ack p50", "µs"), "1,000 records/s"),
     row("W8", ("ack p99", "µs"), ""),
+    row("W24", ("ack p50", "µs"), "the same with `flush.messages=1`"),
+    row("W24", ("ack p99", "µs"), ""),
+    row("W24", ("broker CPU", "µs/message"), ""),
     row("W47", ("p99 alone", "µs"), "to a consumer, and a reader from the device"),
     row("W47", ("p99 beside the reader", "µs"), ""),
     row("W14", TRANSACTION, "transactions"),
     row("W14", ("commit p50", "ms"), ""),
+    row("W14/10", TRANSACTION, "ten transactions a second"),
+    row("W14/10", ("commit p50", "ms"), ""),
+    row("W14/10", ("commit p99", "ms"), ""),
     row("W17", MEMORY, "no load"),
     row("W18", START, "start"),
-    row("W50/100", RECORD, "**Ten times the size**: 100 partitions"),
+    heading("Groups"),
+    row("W22/1", JOIN, "classic, 1 member"),
+    row("W22/100", JOIN, "classic, 100 members"),
+    row("W22/100", ("broker CPU", "ms/rebalance"), ""),
+    row("W22/848/1", JOIN, "KIP-848, 1 member"),
+    row("W22/848/1", LEAVE, ""),
+    row("W22/848/10", LEAVE, "KIP-848, 10 members"),
+    row("W22/848/100", JOIN, "KIP-848, 100 members"),
+    row("W22/848/100", ("broker CPU", "ms/rebalance"), ""),
+    row("W36", ("broker CPU", "µs/record"), "a share group"),
+    row("W36", ("records", "per second"), ""),
+    heading("Ten times the size"),
+    row("W30/20", ("broker CPU, first read", "s/GB"), "a consumer after a restart, 20 partitions"),
+    row("W30/20", ("broker CPU, later reads", "s/GB"), ""),
+    row("W30/200", ("broker CPU, first read", "s/GB"), "200 partitions"),
+    row("W30/200", ("broker CPU, later reads", "s/GB"), ""),
+    row("W30/1000", ("broker CPU, first read", "s/GB"), "1,000 partitions"),
+    row("W30/1000", ("broker CPU, later reads", "s/GB"), ""),
+    row("W31/10000", ("CPU of all brokers", "ms/transaction"), "transactions beside 10,000 old producers"),
+    row("W31/100000", ("CPU of all brokers", "ms/transaction"), "100,000 old producers"),
+    row("W32/10", ("broker CPU", "ms/partition"), "first check of retention, 10 segments"),
+    row("W32/10", ("read", "KB/partition"), ""),
+    row("W32/100", ("broker CPU", "ms/partition"), "100 segments"),
+    row("W32/100", ("read", "KB/partition"), ""),
+    row("W33/1000", ("broker CPU", "ms/topic"), "creating a topic beside 1,000 topics"),
+    row("W33/10000", ("broker CPU", "ms/topic"), "10,000 topics"),
+    row("W34/1", ("memory with the groups", "MB resident"), "20,000 groups, first wave"),
+    row("W34/1", ("memory after they expired", "MB resident"), ""),
+    row("W34/10", ("memory with the groups", "MB resident"), "tenth wave"),
+    row("W34/10", ("memory after they expired", "MB resident"), ""),
+    row("W50/100", RECORD, "a fixed rate, 100 partitions"),
     row("W50/1000", GROWTH, "1,000 partitions"),
     row("W50/java/1000", GROWTH, "1,000 partitions with Java clients"),
     row("W51/1000", GROWTH, "1,000 connections"),
     row("W52/100", GROWTH, "100 groups"),
-    row("W53/1", THROUGHPUT, "**Replication at 50 ms**, one partition"),
+    heading("Replication at 50 ms"),
+    row("W53/1", THROUGHPUT, "one partition"),
     row("W53/16", THROUGHPUT, "16 partitions"),
     row("W53/16/fetchers", THROUGHPUT, "16 partitions, `num.replica.fetchers=4`"),
+    heading("Tiered storage"),
+    row("W60", GIGABYTE, "uploads"),
+    row("W60", ("added memory", "MB anonymous"), ""),
+    row("W61", ("p99, alone", "µs"), "a light load"),
+    row("W61", ("p99, beside uploads", "µs"), ""),
+    row("W61", ("uploads", "MB/s"), ""),
+    row("W62", ("first record", "ms"), "a consumer of the tier"),
+    row("W62", THROUGHPUT, ""),
+    row("W63/10", ("from the start to the first offset", "ms"), "10 tiered segments"),
+    row("W63/10", ("idle", "MB anonymous"), ""),
+    row("W63/100", ("from the start to the first offset", "ms"), "100 tiered segments"),
+    row("W63/100", ("idle", "MB anonymous"), ""),
+    heading("Metrics and console"),
+    row("W35", ("broker CPU, with gzip", "ms/scrape"), "10,000 partitions and 1,000 groups"),
+    row("W35", ("list of topics", "ms/page"), ""),
+    row("W35", ("idle, after a scrape and a page", "MB resident"), "no topics"),
+    row("W35", ("idle, after a scrape and a page", "MB anonymous"), ""),
 ];
+
+/// Begins a new table. This row has no workload.
+const fn heading(label: &'static str) -> Row {
+    row("", ("", ""), label)
+}
 
 const fn row(workload: &'static str, metric: (&'static str, &'static str), label: &'static str) -> Row {
     Row { workload, metric, label }
