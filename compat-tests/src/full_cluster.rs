@@ -85,7 +85,12 @@ fn expire(nodes: &mut Nodes<'_>) -> Outcome {
 
 fn live(nodes: &mut Nodes<'_>, segment_bytes: &str, cure: Cure) -> Outcome {
     let random = &mut SmallRng::from_os_rng();
-    nodes.create_topic_with(BULK, PARTITIONS, &[("segment.bytes", segment_bytes)])?;
+    nodes.create_topic_with(BULK, PARTITIONS + 1, &[("segment.bytes", segment_bytes)])?;
+    // Retention removes no segment with records above the high watermark, and that stands still while one broker is left. Each
+    // of the other partitions can end with such records, so the last one gets only records that all replicas have.
+    for _ in 0..4 {
+        write_when_there_is_room(nodes, BULK, PARTITIONS)?;
+    }
     nodes.create_topic(records::TOPIC, PARTITIONS)?;
     let clients = Clients::Records(Records::start(&nodes.bootstrap(), None, random)?);
     with_leaders(nodes, || fill(nodes))?;
@@ -94,10 +99,7 @@ fn live(nodes: &mut Nodes<'_>, segment_bytes: &str, cure: Cure) -> Outcome {
     nodes.until_whole(&[records::TOPIC])?;
     until("a topic can be created", || nodes.create_topic("afterwards", 1))?;
     for _ in 0..2 * ROOM_MIB {
-        until("there is room", || match write(nodes, "afterwards", 0, 1 << 19, -1)? {
-            0 => Ok(()),
-            code => Err(format!("error {code}").into()),
-        })?;
+        write_when_there_is_room(nodes, "afterwards", 0)?;
     }
     nodes.until_whole(&["afterwards"])?;
 
@@ -157,6 +159,14 @@ fn with_leaders(nodes: &Nodes<'_>, work: impl FnOnce() -> Outcome + Send) -> Out
         }
         without_leader.map_or(Ok(()), |row| Err(format!("a partition had no leader: {row:?}")))?;
         working.join().map_err(|_| "the work has panicked")?
+    })
+}
+
+/// Writes half a MiB with `acks=all`.
+fn write_when_there_is_room(nodes: &Nodes<'_>, topic: &str, partition: i32) -> Outcome {
+    until("there is room", || match write(nodes, topic, partition, 1 << 19, -1)? {
+        0 => Ok(()),
+        code => Err(format!("error {code}").into()),
     })
 }
 
