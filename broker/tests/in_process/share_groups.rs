@@ -63,9 +63,13 @@ fn prepare_several(client: &mut Client, count: i32) -> Uuid {
     prepare_state(client, count)
 }
 
-fn prepare_state(client: &mut Client, count: i32) -> Uuid {
+fn first_topic_id(client: &mut Client) -> Uuid {
     client.send(ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(None));
-    let topic_id = client.receive::<MetadataResponse>(ApiKey::Metadata, 12).topics[0].topic_id;
+    client.receive::<MetadataResponse>(ApiKey::Metadata, 12).topics[0].topic_id
+}
+
+fn prepare_state(client: &mut Client, count: i32) -> Uuid {
+    let topic_id = first_topic_id(client);
     initialize(client, topic_id, count, 1, -1);
     topic_id
 }
@@ -159,6 +163,25 @@ async fn the_first_records_of_a_group_come_again_from_the_next_leader() {
 
     let again = with_broker(dir.path(), move |address| Member::connect(address, "second", topic_id).fetch(0)).await;
     assert!(matches!(again[..], [(1, 1, _)]), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_skips_no_record_where_no_state_is_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = "group.share.persister.class.name=org.apache.kafka.server.share.persister.NoOpStatePersister";
+    with_keys(dir.path(), keys, |address| {
+        let mut client = Client::connect(address);
+        client.create_topic("jobs", 1, &[]);
+        let topic_id = first_topic_id(&mut client);
+        let mut first = Member::connect(address, "first", topic_id);
+        assert_eq!(first.fetch(0), []);
+        client.append("jobs", b"one");
+        assert_eq!(first.fetch(1), [(0, 0, 1)]);
+
+        client.append("jobs", b"two");
+        assert_eq!(Member::connect(address, "second", topic_id).fetch(0), [(1, 1, 1)]);
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

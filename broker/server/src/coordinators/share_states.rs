@@ -39,7 +39,7 @@ const CREATION_PAUSE: Duration = Duration::from_secs(1);
 pub struct ShareStates {
     broker_id: i32,
     /// If not, every call succeeds and finds no state, as with Kafka's `NoOpStatePersister`.
-    is_stored: bool,
+    pub(crate) is_stored: bool,
     local: Arc<Runtime<ShareStateShard>>,
     remote: Arc<Batches<StateSender>>,
     replicas: Arc<Replicas>,

@@ -343,8 +343,9 @@ impl SharePartition {
             }
         };
         let (reset, state) = (shares.config(&self.key.group).auto_offset_reset, &mut *self.state.lock());
+        // If nothing is stored, the window is the only state there is.
         let is_current = state.unstored_choice.is_none_or(|choice| choice == reset)
-            && origin(&stored).continues(confirmed, last_sent);
+            && (!shares.states.is_stored || origin(&stored).continues(confirmed, last_sent));
         if is_current {
             (state.is_doubted, state.used_at) = (false, shares.now());
             self.waiters.wake_all();
