@@ -5,7 +5,7 @@
   <artifactId>kafka-tests</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
-  <properties><kafka>4.3.1</kafka><log4j>2.25.3</log4j></properties>
+  <properties><kafka>4.4.0</kafka><log4j>2.25.3</log4j></properties>
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId>
@@ -79,11 +79,13 @@
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka-clients-integration-tests</artifactId>
-      <version>${kafka}</version><classifier>test</classifier>
+      <version>4.3.1</version><classifier>test</classifier>
+      <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka-streams-integration-tests</artifactId>
-      <version>${kafka}</version><classifier>test</classifier>
+      <version>4.3.1</version><classifier>test</classifier>
+      <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
 
     <!-- A test jar does not name its dependencies. -->

@@ -36,7 +36,7 @@ pub(crate) fn compile(program: &str, class_path: &str, into: &Path) -> Outcome<P
 /// Starts a program of `compat-tests/java` with Kafka's own client, in a JVM that ends with this process. The directory holds its
 /// classes.
 pub(crate) fn start_beside(tools: &Tools, program: &str, arguments: &[String]) -> Outcome<(Daemon, TempDir)> {
-    let (classes, jars) = (tempfile::tempdir()?, tools.kafka_class_path(Release::V4_3_1));
+    let (classes, jars) = (tempfile::tempdir()?, tools.kafka_class_path(Release::V4_4_0));
     compile(program, &jars, classes.path())?;
     let mut java = Command::new("setpriv");
     java.args(["--pdeathsig", "KILL", "--", "java"]).args(SHORT_LIVED_JVM).arg("-Dlog4j2.level=OFF");
@@ -64,7 +64,7 @@ impl SharedJvm {
     /// Compiles and starts it.
     pub(crate) fn start(tools: &Tools) -> Outcome<Self> {
         let classes = tempfile::tempdir()?;
-        let jars = tools.kafka_class_path(Release::V4_3_1);
+        let jars = tools.kafka_class_path(Release::V4_4_0);
         compile("SharedJvm", &jars, classes.path())?;
         let mut java = Command::new("java");
         java.args(SHORT_LIVED_JVM).arg("-Dlog4j2.level=OFF");

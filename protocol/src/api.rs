@@ -1,7 +1,7 @@
-//! Which versions of which APIs Apache Kafka 4.3.1 serves on a broker's listener, and the headers they need.
+//! Which versions of which APIs Apache Kafka 4.4.0 serves on a broker's listener, and the headers they need.
 //!
 //! This is Kafka's table, not ours: what this broker serves is decided by its own handlers and bounded by this.
-//! Source: `common/message/*Request.json` of kafka-clients 4.3.1 and `org.apache.kafka.common.protocol.ApiKeys`.
+//! Source: `common/message/*Request.json` of kafka-clients 4.4.0 and `org.apache.kafka.common.protocol.ApiKeys`.
 //! InitProducerId stops at 5: its version 6 is marked unstable and not advertised.
 
 use std::ops::RangeInclusive;
@@ -19,9 +19,9 @@ pub struct Api {
     pub key: i16,
     /// Its name in Kafka's documentation.
     pub name: &'static str,
-    /// Lowest version that Kafka 4.3.1 serves.
+    /// Lowest version that Kafka 4.4.0 serves.
     pub min: i16,
-    /// Highest version that Kafka 4.3.1 advertises.
+    /// Highest version that Kafka 4.4.0 advertises.
     pub max: i16,
     /// First version with compact strings and tagged fields.
     pub flexible_from: i16,
@@ -32,7 +32,7 @@ const fn api(key: i16, name: &'static str, min: i16, max: i16, flexible_from: i1
 }
 
 /// Every API on a broker's listener, by key.
-pub const APIS: [Api; 77] = [
+pub const APIS: [Api; 79] = [
     api(0, "Produce", 3, 13, 9),
     api(1, "Fetch", 4, 18, 12),
     api(2, "ListOffsets", 1, 11, 6),
@@ -47,7 +47,7 @@ pub const APIS: [Api; 77] = [
     api(15, "DescribeGroups", 0, 6, 5),
     api(16, "ListGroups", 0, 5, 3),
     api(17, "SaslHandshake", 0, 1, NEVER),
-    api(18, "ApiVersions", 0, 4, 3),
+    api(18, "ApiVersions", 0, 5, 3),
     api(19, "CreateTopics", 2, 7, 5),
     api(20, "DeleteTopics", 1, 6, 4),
     api(21, "DeleteRecords", 0, 2, 2),
@@ -57,7 +57,7 @@ pub const APIS: [Api; 77] = [
     api(25, "AddOffsetsToTxn", 0, 4, 3),
     api(26, "EndTxn", 0, 5, 3),
     api(27, "WriteTxnMarkers", 1, 2, 1),
-    api(28, "TxnOffsetCommit", 0, 5, 3),
+    api(28, "TxnOffsetCommit", 0, 6, 3),
     api(29, "DescribeAcls", 1, 3, 2),
     api(30, "CreateAcls", 1, 3, 2),
     api(31, "DeleteAcls", 1, 3, 2),
@@ -71,7 +71,7 @@ pub const APIS: [Api; 77] = [
     api(39, "RenewDelegationToken", 1, 2, 2),
     api(40, "ExpireDelegationToken", 1, 2, 2),
     api(41, "DescribeDelegationToken", 1, 3, 2),
-    api(42, "DeleteGroups", 0, 2, 2),
+    api(42, "DeleteGroups", 0, 3, 2),
     api(43, "ElectLeaders", 0, 2, 2),
     api(44, "IncrementalAlterConfigs", 0, 1, 1),
     api(45, "AlterPartitionReassignments", 0, 1, 0),
@@ -105,11 +105,13 @@ pub const APIS: [Api; 77] = [
     api(85, "WriteShareGroupState", 0, 1, 0),
     api(86, "DeleteShareGroupState", 0, 0, 0),
     api(87, "ReadShareGroupStateSummary", 0, 1, 0),
-    api(88, "StreamsGroupHeartbeat", 0, 0, 0),
-    api(89, "StreamsGroupDescribe", 0, 0, 0),
+    api(88, "StreamsGroupHeartbeat", 0, 1, 0),
+    api(89, "StreamsGroupDescribe", 0, 1, 0),
     api(90, "DescribeShareGroupOffsets", 0, 1, 0),
     api(91, "AlterShareGroupOffsets", 0, 0, 0),
     api(92, "DeleteShareGroupOffsets", 0, 0, 0),
+    api(93, "StreamsGroupTopologyDescriptionUpdate", 0, 0, 0),
+    api(94, "UnregisterController", 0, 0, 0),
 ];
 
 /// What a controllers' listener has beside these, as far as this release serves it.
@@ -137,12 +139,12 @@ pub const fn key_of(name: &str) -> i16 {
     ON_CONTROLLERS[0].key
 }
 
-/// The versions of an API that Kafka 4.3.1 serves; `None` for a key that no client may use.
+/// The versions of an API that Kafka 4.4.0 serves; `None` for a key that no client may use.
 pub fn valid_versions(key: i16) -> Option<RangeInclusive<i16>> {
     find(key).map(|api| api.min..=api.max)
 }
 
-/// The highest version of an API that Kafka 4.3.1 advertises.
+/// The highest version of an API that Kafka 4.4.0 advertises.
 pub fn latest_version(key: i16) -> Option<i16> {
     find(key).map(|api| api.max)
 }

@@ -1,7 +1,7 @@
 //! What Kafka's messages look like, version by version: the table that `cargo xtask schema` makes from Kafka's jars.
 //!
 //! The table (`schema/table.txt`) holds every request, response, header, metadata record and coordinator record of
-//! Apache Kafka 4.3.1, and of the clients' messages also the versions that 4.0 removed (from 3.9.1). It is text, read
+//! Apache Kafka 4.4.0, and of the clients' messages also the versions that 4.0 removed (from 3.9.1). It is text, read
 //! lazily: the heads of all messages at the first question, a message's fields when that message is first used.
 //!
 //! ```text
@@ -11,7 +11,7 @@
 //!     Name string 0-12 entity=topicName ignorable
 //! ```
 //!
-//! `versions` are all that this table knows, `current` those that 4.3.1 itself serves, where they differ. A range is
+//! `versions` are all that this table knows, `current` those that 4.4.0 itself serves, where they differ. A range is
 //! `3`, `3-5` or `3+` (to the newest). `tag=0@12+` is a tagged field. A default is only written where it is not the
 //! zero of its type. `inflexible` keeps the old encoding in flexible versions.
 //!
@@ -87,7 +87,7 @@ pub struct Message {
     pub key: Option<i16>,
     /// All versions in the table.
     pub versions: Versions,
-    /// Those that Kafka 4.3.1 serves.
+    /// Those that Kafka 4.4.0 serves.
     pub current_versions: Versions,
     /// Those with compact lengths and tagged fields.
     pub flexible: Option<Versions>,

@@ -1,6 +1,6 @@
 //! `cargo xtask schema`: writes `protocol/src/schema/table.txt` from the message JSON inside Kafka's jars.
 //!
-//! The table holds every request, response, header, record and coordinator message of Apache Kafka 4.3.1, and for the
+//! The table holds every request, response, header, record and coordinator message of Apache Kafka 4.4.0, and for the
 //! clients' messages also the versions that 4.0 removed (KIP-896), taken from the JSON of 3.9.1. It is committed, so a
 //! build needs neither jars nor Java. The grammar is documented where it is parsed, in `protocol/src/schema.rs`.
 //!
@@ -22,7 +22,7 @@ use crate::tools::Tools;
 use message::Message;
 
 /// The release whose messages are the specification.
-const CURRENT: &str = "4.3.1";
+const CURRENT: &str = "4.4.0";
 /// The last release that still had the versions removed by KIP-896.
 const LAST_WITH_OLD_VERSIONS: &str = "3.9.1";
 
@@ -52,7 +52,7 @@ fn table(tools: &Path) -> Result<String, Box<dyn Error>> {
 
     let mut messages = Vec::new();
     for (name, message) in current {
-        // A message that 4.3.1 keeps without any valid version was spoken between brokers and ZooKeeper's controller.
+        // A message that 4.4.0 keeps without any valid version was spoken between brokers and ZooKeeper's controller.
         let Some(versions) = message.versions else { continue };
         let merged = match old.remove(&name) {
             Some(old) => merge::merge(&old, &message)?,

@@ -22,15 +22,17 @@ use std::{
 use crate::shell::{Outcome, is_installed, output_of, run, say, workspace};
 
 /// The release of Apache Kafka that is the reference.
-const KAFKA_VERSION: &str = "4.3.1";
+const KAFKA_VERSION: &str = "4.4.0";
 /// The newest Kafka that still serves what clients before 2.1 ask for: the reference of those versions.
 const KAFKA_3_VERSION: &str = "3.9.1";
 /// Further Kafkas whose directories `cargo xtask moving` adopts. The gate does not need them.
 const OLDER_KAFKAS: [&str; 2] = ["2.8.2", "3.3.2"];
+/// The newest file connectors that the tests could get from Maven. They run in a later Connect, too.
+const FILE_CONNECTORS_VERSION: &str = "4.3.1";
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";
 /// The Java clients that must work.
-const JAVA_CLIENTS: [&str; 8] = ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.8.2", "3.9.1", KAFKA_VERSION, "4.4.0"];
+const JAVA_CLIENTS: [&str; 8] = ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.8.2", "3.9.1", "4.3.1", KAFKA_VERSION];
 const SLF4J_VERSION: &str = "1.7.36";
 /// The newest log4j-slf4j-impl fits the slf4j-api 1.7 that Kafka's jars pull in.
 const LOG4J_VERSION: &str = "2.25.3";
@@ -158,7 +160,7 @@ impl Tools {
         let artifacts = [
             ("org.apache.kafka", "kafka-streams", KAFKA_VERSION),
             ("org.rocksdb", "rocksdbjni", ROCKSDB_VERSION),
-            ("org.apache.kafka", "connect-file", KAFKA_VERSION),
+            ("org.apache.kafka", "connect-file", FILE_CONNECTORS_VERSION),
         ];
         self.copy_jars(
             &format!("kafka-apps-{KAFKA_VERSION}"),

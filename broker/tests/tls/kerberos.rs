@@ -92,7 +92,7 @@ fn clients_and_tools_are_the_users_of_their_tickets() {
     let mut java = Command::new("java");
     // With the system's hosts, Java would ask for the service `kafka/localhost`.
     java.args(["-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=/dev/null", "-cp"])
-        .arg(tools().join("kafka-4.3.1/libs/*"));
+        .arg(tools().join("kafka-4.4.0/libs/*"));
     java.args(["org.apache.kafka.tools.TopicCommand", "--create", "--topic", "t"]);
     run(java, &kdc, at, &ann).unwrap();
     kdc.kinit("Ann", "1h");

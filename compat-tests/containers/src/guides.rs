@@ -13,7 +13,7 @@ const WORKSTATION: &str = r#"
 export JDK=$(dirname "$(dirname "$(realpath "$(type -P java)")")")
 export JDK_CONFIG=$(dirname "$(realpath "$JDK"/conf/net.properties)")
 export COMPOSE_FILE=docker-compose.yml:$FILES/stand-ins.yaml
-export CLASSPATH="$MILENA_TOOLS/kafka-clients-4.3.1/libs/*" PATH=$MILENA_TOOLS/kafka-python-3.0.12/bin:$PATH
+export CLASSPATH="$MILENA_TOOLS/kafka-clients-4.4.0/libs/*" PATH=$MILENA_TOOLS/kafka-python-3.0.12/bin:$PATH
 cd checkout
 bash -e ../guide.sh 2>&1"#;
 

@@ -5,14 +5,14 @@ use std::fs;
 use super::{Cluster, Config, Program, Release, SOURCES, TIER_DIR, Tools, node::Node};
 use crate::Outcome;
 
-/// Where the broker of 3.9.1 logs to; that of 4.3.1 needs a level only.
+/// Where the broker of 3.9.1 logs to; that of 4.4.0 needs a level only.
 const LOG4J_1: &str = "log4j.rootLogger=INFO, stdout\n\
                        log4j.appender.stdout=org.apache.log4j.ConsoleAppender\n\
                        log4j.appender.stdout.layout=org.apache.log4j.PatternLayout\n\
                        log4j.appender.stdout.layout.ConversionPattern=[%d] %p %m (%c)%n\n";
 
 /// The jar with the only store for tiered storage that Kafka has.
-const LOCAL_TIERED_STORAGE: &str = "kafka-tests-4.3.1/libs/kafka-storage-4.3.1-test.jar";
+const LOCAL_TIERED_STORAGE: &str = "kafka-tests-4.4.0/libs/kafka-storage-4.4.0-test.jar";
 
 /// Lets a Kafka before 4 log to its standard output.
 pub(crate) fn write_log4j_file(node: &Node) -> Outcome {

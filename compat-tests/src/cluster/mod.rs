@@ -35,7 +35,7 @@ const TIER_DIR: &str = "rsm.config.dir";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Release {
     /// Today's, for what it serves.
-    V4_3_1,
+    V4_4_0,
     /// The last that serves what Kafka 4 removed (KIP-896).
     V3_9_1,
     /// The oldest with KRaft that Milena adopts.
@@ -47,7 +47,7 @@ pub(crate) enum Release {
 impl Release {
     pub(crate) fn version(self) -> &'static str {
         match self {
-            Self::V4_3_1 => "4.3.1",
+            Self::V4_4_0 => "4.4.0",
             Self::V3_9_1 => "3.9.1",
             Self::V3_3_2 => "3.3.2",
             Self::V2_8_2 => "2.8.2",
@@ -78,7 +78,7 @@ impl Kind {
     /// The name in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Kafka(Release::V4_3_1) => "Apache Kafka 4.3.1",
+            Self::Kafka(Release::V4_4_0) => "Apache Kafka 4.4.0",
             Self::Kafka(Release::V3_9_1) => "Apache Kafka 3.9.1",
             Self::Kafka(Release::V3_3_2) => "Apache Kafka 3.3.2",
             Self::Kafka(Release::V2_8_2) => "Apache Kafka 2.8.2",
@@ -185,9 +185,9 @@ impl Tools {
         format!("{}/kafka-{}/libs/*", self.dir.display(), release.version())
     }
 
-    /// A Java class path with the applications that come with Kafka 4.3.1: Streams and Connect's file connectors.
+    /// A Java class path with the applications that come with Kafka 4.4.0: Streams and Connect's file connectors.
     pub(crate) fn apps_class_path(&self) -> String {
-        format!("{}/kafka-apps-4.3.1/libs/*:{}", self.dir.display(), self.kafka_class_path(Release::V4_3_1))
+        format!("{}/kafka-apps-4.4.0/libs/*:{}", self.dir.display(), self.kafka_class_path(Release::V4_4_0))
     }
 
     /// The directory with the jars of one release of Kafka's Java client.

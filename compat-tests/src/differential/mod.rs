@@ -53,7 +53,7 @@ pub(crate) struct Options {
 
 /// Runs the rounds. Returns whether all answers were equal.
 pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
-    let own_kafka = options.kafka.is_none().then(|| start(Kind::Kafka(Release::V4_3_1), tools)).transpose()?;
+    let own_kafka = options.kafka.is_none().then(|| start(Kind::Kafka(Release::V4_4_0), tools)).transpose()?;
     let kafka = own_kafka.as_ref().map(|kafka| kafka.bootstrap()).or_else(|| options.kafka.clone()).unwrap_or_default();
     if options.keep_kafka {
         print_line(&format!("--kafka {kafka}"));

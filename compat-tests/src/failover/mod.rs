@@ -109,7 +109,7 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome {
             let (program, rounds) = match contender {
                 Contender::Milena => (Program::milena(tools), options.rounds),
                 Contender::Kafka => {
-                    (Program::kafka(tools, Release::V4_3_1), options.kafka_rounds.unwrap_or(options.rounds))
+                    (Program::kafka(tools, Release::V4_4_0), options.kafka_rounds.unwrap_or(options.rounds))
                 }
             };
             if rounds > 0 && options.only.is_none_or(|only| only == contender) {

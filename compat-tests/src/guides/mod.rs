@@ -70,7 +70,7 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
 
 /// Two scripts of Apache Kafka's distribution, for its jars.
 fn install_kafka_scripts(tools: &Tools, bin: &Path) -> Outcome {
-    let kafka = Program::kafka(tools, Release::V4_3_1);
+    let kafka = Program::kafka(tools, Release::V4_4_0);
     fs::create_dir(bin)?;
     for (name, words) in [("kafka-server-start.sh", kafka.broker()), ("kafka-storage.sh", kafka.storage())] {
         fs::write(bin.join(name), format!("#!/bin/sh\nexec '{}' \"$@\"\n", words.join("' '")))?;

@@ -67,7 +67,7 @@ impl Clients {
             create_topic(site, topic, &format!("--partitions {PARTITIONS}"))?;
         }
         let bootstrap = site.bootstrap();
-        let protocol = if site.layout.release == Release::V4_3_1 { "consumer" } else { "classic" };
+        let protocol = if site.layout.release == Release::V4_4_0 { "consumer" } else { "classic" };
         let arguments = [bootstrap.clone(), site.bootstrap_with_scram(), protocol.to_owned()];
         let java = java::start_beside(&site.tools, "MovingClients", &arguments)?;
 

@@ -14,7 +14,7 @@ use clap::Args;
 use crate::{
     Outcome,
     cluster::{
-        Release::{V2_8_2, V3_3_2, V3_9_1, V4_3_1},
+        Release::{V2_8_2, V3_3_2, V3_9_1, V4_4_0},
         Tools,
     },
     planted, side_by_side,
@@ -59,7 +59,7 @@ const THREE: &[&str] = &[BOTH; 3];
 const BROKERS: &[&str] = &["broker"; 3];
 const APART: &[&str] = &["controller", "broker", "broker"];
 
-const USUAL: Layout = Layout { release: V4_3_1, quorum: Fixed, roles: THREE, settings: "" };
+const USUAL: Layout = Layout { release: V4_4_0, quorum: Fixed, roles: THREE, settings: "" };
 const MANY_DIRS: &str = "log.dirs=(dir)/data/a,(dir)/data/b\nmetadata.log.dir=(dir)/data/metadata\n";
 /// A short metadata log, and share groups on one node.
 const TRIMMED: &str = "metadata.log.segment.ms=2000\n\

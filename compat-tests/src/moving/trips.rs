@@ -96,7 +96,7 @@ pub(super) fn from_zookeeper(site: &mut Site) -> Outcome {
         site.stop(all)?;
         kafka_does_not_start(site, all)?;
         site.release(all, "release")?;
-        site.layout.release = Release::V4_3_1;
+        site.layout.release = Release::V4_4_0;
         all.iter().try_for_each(|id| change_file_to_kraft(site, *id))
     })?;
     trip.finish()

@@ -129,7 +129,7 @@ fn moved_in<'a>(
     configs: &[(&str, &str)],
     fill: impl Fn(&Context<'_>, Topic<'_>) -> Outcome,
 ) -> Outcome<Topic<'a>> {
-    let mut kafka = ApacheKafka::create(context.tools, Release::V4_3_1, &[])?;
+    let mut kafka = ApacheKafka::create(context.tools, Release::V4_4_0, &[])?;
     kafka.start()?;
     {
         let mut none = None;

@@ -86,7 +86,7 @@ const fn shared(name: &'static str, run: fn(&mut Context<'_>) -> Outcome) -> Sce
 /// A scenario on a shared cluster with these settings.
 #[track_caller]
 const fn with(name: &'static str, config: Config, run: fn(&mut Context<'_>) -> Outcome) -> Scenario {
-    let (reference, on_three_nodes) = (Release::V4_3_1, Placement::ByRole);
+    let (reference, on_three_nodes) = (Release::V4_4_0, Placement::ByRole);
     Scenario { name, config, reference, alone: false, on_three_nodes, errors: &[], run, place: Location::caller() }
 }
 

@@ -49,7 +49,7 @@ impl Program {
 
     /// The Apache Kafka of the compatibility tests.
     pub(crate) fn kafka(tools: &Path, options: &'static [&'static str]) -> Outcome<Self> {
-        let libs = tools.join("kafka-4.3.1/libs");
+        let libs = tools.join("kafka-4.4.0/libs");
         if !libs.is_dir() {
             return Err(format!("no Apache Kafka in {}: run `cargo xtask tools` first", libs.display()).into());
         }

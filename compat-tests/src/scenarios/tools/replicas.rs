@@ -127,7 +127,7 @@ fn plan_option(context: &Context<'_>, topic: &str, fields: &str) -> Outcome<Stri
 /// Kafka's tool compares the checksums of all replicas and never ends. Records all but its reports of the way there.
 fn verify_replicas(context: &mut Context<'_>) -> Outcome {
     let mut java = Command::new("java");
-    java.args(SHORT_LIVED_JVM).args(["-Dlog4j2.level=OFF", "-cp", &context.tools.kafka_class_path(Release::V4_3_1)]);
+    java.args(SHORT_LIVED_JVM).args(["-Dlog4j2.level=OFF", "-cp", &context.tools.kafka_class_path(Release::V4_4_0)]);
     java.args([VERIFICATION, "--broker-list", &context.cluster.bootstrap()]);
     let mut tool = Daemon::start(java.args("--topics-include copied --time -2 --report-interval-ms 1".split(' ')))?;
     let is_at_the_end = |line: &str| line.contains("at offset 30 ");
