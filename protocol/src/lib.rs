@@ -12,6 +12,7 @@ mod bytes_at;
 pub mod compression;
 pub mod control_record;
 pub mod coordinator_key;
+pub mod errors;
 pub mod fetch_request;
 pub mod fetch_response;
 pub mod file_range;

@@ -1,8 +1,9 @@
 //! Errors as Kafka's Java clients show them: a class and a message.
 
-use std::{fmt, sync::LazyLock};
+use std::fmt;
 
 use kafka_protocol::protocol::StrBytes;
+use milena_protocol::errors;
 
 /// What went wrong with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,26 +16,6 @@ pub struct Error {
     pub message: String,
     /// Whether the same request may succeed a moment later.
     pub is_retriable: bool,
-}
-
-/// A line of `org.apache.kafka.common.protocol.Errors`.
-struct Known {
-    code: i16,
-    is_retriable: bool,
-    class: &'static str,
-    message: &'static str,
-}
-
-static KNOWN: LazyLock<Vec<Known>> = LazyLock::new(|| include_str!("errors.txt").lines().filter_map(known).collect());
-
-fn known(line: &'static str) -> Option<Known> {
-    let mut fields = line.split('\t');
-    Some(Known {
-        code: fields.next()?.parse().ok()?,
-        is_retriable: fields.next()? == "retry",
-        class: fields.next()?,
-        message: fields.next()?,
-    })
 }
 
 /// Codes that tools compare with.
@@ -68,8 +49,7 @@ pub mod code {
 impl Error {
     /// The error of this code with the broker's message, or Kafka's usual one.
     pub fn new(code: i16, message: Option<&str>) -> Self {
-        // Newer brokers know more codes; clients take them for the first one.
-        let known = KNOWN.iter().find(|known| known.code == code).unwrap_or(&KNOWN[0]);
+        let known = errors::of_code(code);
         let package = if known.class.contains('.') { "" } else { "org.apache.kafka.common.errors." };
         Self {
             code: Some(code),
@@ -149,10 +129,5 @@ mod tests {
     #[test]
     fn a_code_of_a_newer_broker_is_an_unknown_error() {
         assert_eq!(Error::new(9999, None).class, "org.apache.kafka.common.errors.UnknownServerException");
-    }
-
-    #[test]
-    fn every_line_of_the_table_is_read() {
-        assert_eq!(KNOWN.len(), include_str!("errors.txt").lines().count());
     }
 }

@@ -102,7 +102,7 @@ impl From<ResponseError> for StateError {
                 "The leader epoch in the request is older than the epoch on the broker."
             }
             ResponseError::FencedStateEpoch => {
-                "The share coordinator rejected the request because the share-group state epoch did not match."
+                "The coordinator rejected the request because the state epoch did not match."
             }
             _ => return Self { error, message: None },
         };

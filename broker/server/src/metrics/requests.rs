@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use milena_metrics::{Histogram, Meter};
 use milena_protocol::api;
@@ -72,15 +71,4 @@ impl Answered {
         }
         self.durations.add(took);
     }
-}
-
-/// Kafka's name of an error code, such as `NOT_LEADER_OR_FOLLOWER`.
-pub fn error_name(code: i16) -> String {
-    let Some(error) = ResponseError::try_from_code(code) else { return "NONE".to_owned() };
-    let mut name = String::new();
-    for letter in format!("{error:?}").chars() {
-        name.extend((letter.is_uppercase() && !name.is_empty()).then_some('_'));
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use milena_metrics::activity::RefusalKind;
 use milena_protocol::api;
+use milena_protocol::errors::name as error_name;
 
 use crate::handlers::Outcome;
 use crate::metrics::Counters;
 use crate::metrics::clients::Connected;
-use crate::metrics::requests::error_name;
 
 /// The errors that a client's owner must cure. They count as refusals.
 const REFUSED: [ResponseError; 16] = [

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use milena_metrics::{Rates, Value, table};
+use milena_protocol::errors::name as error_name;
 use milena_server::metrics::clients::REFUSAL_KINDS;
-use milena_server::metrics::requests::error_name;
 use milena_server::node::Node;
 
 use super::Out;
@@ -26,7 +26,7 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, sampled: &Sampled) {
         for (code, rates) in
             [(0, answered.without_error.rates())].into_iter().chain(errors).filter(|(_, it)| it.count > 0)
         {
-            out.put(&table::ERRORS, &[api, &error_name(code)], rates);
+            out.put(&table::ERRORS, &[api, error_name(code)], rates);
         }
     }
     for metric in [&table::REQUEST_TIME, &table::REQUEST_DURATION] {
