@@ -15,6 +15,7 @@ use milena_protocol::kafka_protocol::ResponseError;
 use milena_protocol::kafka_protocol::messages::{
     ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
+use milena_protocol::messages::api_versions::{ApiVersionsRequest, response_version};
 use milena_protocol::principal::Principal;
 
 use crate::frames::{self, AUTHENTICATE, HANDSHAKE};
@@ -120,9 +121,9 @@ impl ServerExchange {
         let Ok(head) = RequestHead::parse(&mut frame) else { return malformed() };
         match (state, head.api_key) {
             (State::VersionsOrHandshake, API_VERSIONS) => {
-                // A client that is too new asks again in a lower version.
-                self.state =
-                    if frames::has_known_version(&head) { State::Handshake } else { State::VersionsOrHandshake };
+                // A client may ask again after an error, for example in a lower version.
+                let is_answered = is_valid_api_versions(&head, &frame);
+                self.state = if is_answered { State::Handshake } else { State::VersionsOrHandshake };
                 ServerStep::ApiVersions
             }
             (_, API_VERSIONS | HANDSHAKE | AUTHENTICATE) if !frames::has_known_version(&head) => malformed(),
@@ -255,12 +256,20 @@ impl ServerExchange {
     }
 }
 
+fn is_valid_api_versions(head: &RequestHead, body: &Bytes) -> bool {
+    frames::has_known_version(head)
+        && ApiVersionsRequest::from_body(body, head.api_version).is_ok_and(|request| request.is_valid(head.api_version))
+}
+
 /// The answer to a request that belongs before the mechanism's messages.
 fn illegal_state(head: &RequestHead) -> Option<Bytes> {
     let code = ResponseError::IllegalSaslState.code();
     match head.api_key {
         HANDSHAKE => Some(frames::answer(head, &SaslHandshakeResponse::default().with_error_code(code))),
-        API_VERSIONS => Some(frames::answer(head, &ApiVersionsResponse::default().with_error_code(code))),
+        API_VERSIONS => {
+            let head = RequestHead { api_version: response_version(head.api_version), ..head.clone() };
+            Some(frames::answer(&head, &ApiVersionsResponse::default().with_error_code(code)))
+        }
         _ => None,
     }
 }

@@ -1,19 +1,20 @@
-//! ApiVersions (key 18) and what a connection survives: versions 0-4, any other answered as KIP-511 says.
+//! ApiVersions (key 18) and what a connection survives: versions 0-5, any other answered as KIP-511 says.
 
-use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use serde_json::json;
 
 use super::{Scenario, shared};
 use crate::{
     Outcome,
     context::Context,
-    raw::{Answer, Connection, text},
+    raw::{Answer, Connection, fields::Body, requests::metadata, text},
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("api_versions/versions", versions),
     shared("api_versions/unknown-versions", unknown_versions),
     shared("api_versions/software-names", software_names),
+    shared("api_versions/cluster-and-node", cluster_and_node),
     shared("connection/frames", frames),
 ];
 
@@ -26,11 +27,49 @@ fn versions(context: &mut Context<'_>) -> Outcome {
     for version in 0..=4 {
         context.ask(format!("v{version}"), &mut connection, version, &named("compat", "1.0"))?;
     }
+    context.record("v5", call_expecting(&mut connection, None, -1)?.to_json());
+    Ok(())
+}
+
+/// Version 5, which the message structs do not know. Its answer has the bytes of version 4.
+pub(super) fn call_expecting(
+    connection: &mut Connection,
+    cluster_id: Option<&str>,
+    node_id: i32,
+) -> Outcome<Answer<ApiVersionsResponse>> {
+    let body = Body::default().text(Some("compat")).text(Some("1.0")).text(cluster_id).i32(node_id).end();
+    connection.send_body(18, 5, 2, &body.0)?;
+    connection.receive::<ApiVersionsRequest>(4)
+}
+
+/// A client says which cluster and node it expects (KIP-1242).
+fn cluster_and_node(context: &mut Context<'_>) -> Outcome {
+    let address = context.cluster.addresses().remove(0);
+    let known = context.demand(9, &metadata(&[]))?;
+    let broker = known.brokers.iter().find(|broker| address.ends_with(&format!(":{}", broker.port)));
+    let (cluster, node) = (known.cluster_id.as_deref(), broker.ok_or("no broker has this port")?.node_id.0);
+    for (listener, address) in [("broker", address), ("controller", context.cluster.controller())] {
+        let mut connection = Connection::open(&address)?;
+        for (step, cluster_id, node_id) in [
+            ("neither", None, -1),
+            ("other-cluster", Some("other"), node),
+            ("empty-cluster", Some(""), node),
+            ("other-node", cluster, node + 100),
+            ("negative-node", cluster, -2),
+            ("only-cluster", cluster, -1),
+            ("only-node", None, node),
+            ("both", cluster, node),
+        ] {
+            let response = call_expecting(&mut connection, cluster_id, node_id)?.response().ok_or("no answer")?;
+            let seen = json!({"error_code": response.error_code, "has_apis": !response.api_keys.is_empty()});
+            context.record(format!("{listener}:{step}"), seen);
+        }
+    }
     Ok(())
 }
 
 fn unknown_versions(context: &mut Context<'_>) -> Outcome {
-    for (step, version) in [("v5", 5), ("v99", 99), ("v-1", -1), ("max", i16::MAX)] {
+    for (step, version) in [("v6", 6), ("v99", 99), ("v-1", -1), ("max", i16::MAX)] {
         let mut connection = context.connect()?;
         // The body of a version that nobody knows may be anything.
         connection.send_body(18, version, 2, &[2, b'a', 2, b'1', 0])?;

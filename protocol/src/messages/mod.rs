@@ -4,6 +4,7 @@
 //! Bodies must have passed the guard. Fetch and Produce are not here: their codecs are written by hand, for speed.
 
 pub mod add_raft_voter;
+pub mod api_versions;
 pub mod describe_log_dirs;
 pub mod flexible;
 pub mod offset_commit;

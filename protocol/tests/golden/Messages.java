@@ -41,5 +41,13 @@ public class Messages {
                 .setTopics(List.of(new OffsetFetchRequestData.OffsetFetchRequestTopics()
                     .setTopicId(new org.apache.kafka.common.Uuid(5, 6)).setPartitionIndexes(List.of(0, 8)))),
             new OffsetFetchRequestData.OffsetFetchRequestGroup().setGroupId("all").setMemberId(null).setTopics(null))), 10);
+        print("api-versions-5", new ApiVersionsRequestData().setClientSoftwareName("a").setClientSoftwareVersion("1")
+            .setClusterId("c").setNodeId(7), 5);
+        print("txn-offset-commit-6", new TxnOffsetCommitRequestData().setTransactionalId("t").setGroupId("g").setProducerId(4711)
+            .setProducerEpoch((short) 2).setGenerationIdOrMemberEpoch(7).setMemberId("m").setGroupInstanceId("i")
+            .setTopics(List.of(new TxnOffsetCommitRequestData.TxnOffsetCommitRequestTopic()
+                .setTopicId(new org.apache.kafka.common.Uuid(5, 6)).setPartitions(List.of(
+                    new TxnOffsetCommitRequestData.TxnOffsetCommitRequestPartition().setPartitionIndex(3).setCommittedOffset(42)
+                        .setCommittedLeaderEpoch(1).setCommittedMetadata("x"))))), 6);
     }
 }

@@ -116,6 +116,32 @@ fn every_mechanism_finds_the_user() {
     assert_eq!(exchange(server(&[]), SCRAM, "username='a=b,c' password=pencil").unwrap().principal.name(), "a=b,c");
 }
 
+/// An ApiVersions request of version 5 that names no cluster.
+fn api_versions_5(node_id: i32) -> Bytes {
+    let start = [0_u8, 18, 0, 5, 0, 0, 0, 7, 0, 0, 0, 2, b'a', 2, b'1', 0];
+    [&start[..], &node_id.to_be_bytes()[..], &[0_u8][..]].concat().into()
+}
+
+#[test]
+fn api_versions_may_be_repeated_only_after_an_error() {
+    let mut exchange = server(&[]);
+    for node_id in [1, -1] {
+        assert!(matches!(exchange.receive(api_versions_5(node_id), &KNOWN, NOW_MS), ServerStep::ApiVersions));
+    }
+    assert!(matches!(exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS), ServerStep::Failed { .. }));
+}
+
+#[test]
+fn the_newest_api_versions_is_refused_after_the_handshake() {
+    let mut exchange = server(&[]);
+    let (_, handshake) = ClientExchange::start(&login(Mechanism::Plain, ALICE), "", Opening::Handshake, NOW_MS);
+    assert!(matches!(exchange.receive(handshake, &KNOWN, NOW_MS), ServerStep::Send(_)));
+    let ServerStep::Failed { answer: Some(answer), .. } = exchange.receive(api_versions_5(-1), &KNOWN, NOW_MS) else {
+        panic!("no answer")
+    };
+    assert_eq!(&answer[..], [0, 0, 0, 7, 0, 34, 1, 0, 0, 0, 0, 0]);
+}
+
 #[test]
 fn a_wrong_password_and_an_unknown_user_get_the_same_error() {
     for mechanism in [Mechanism::Plain, SCRAM] {

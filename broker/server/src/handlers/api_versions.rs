@@ -1,33 +1,45 @@
 //! ApiVersions (key 18): what is served, from the same table that dispatches; supported and finalized features.
 //!
-//! Versions 0-4: v3 flexible with client software name (KIP-511) and features (KIP-584), v4 says features whose
-//! lowest level is 0 (KAFKA-17492). The response header is always v0, so that a client can read it before it knows
-//! anything. Any other version is answered in v0 with UNSUPPORTED_VERSION and this API's own range.
+//! Versions 0-5: v3 flexible with client software name (KIP-511) and features (KIP-584), v4 says features whose
+//! lowest level is 0 (KAFKA-17492), v5 checks the cluster and the node that the client expects (KIP-1242). The response header
+//! is always v0, so that a client can read it before it knows anything. Any other version is answered in v0 with
+//! UNSUPPORTED_VERSION and this API's own range.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::Encodable;
 
 use milena_metadata::image::{KRAFT_VERSION, SUPPORTED_FEATURES};
+use milena_protocol::messages::api_versions::{ApiVersionsRequest, response_version};
 
-use super::context::Context;
+use super::context::{Context, EndpointType, Head};
 use super::support::outcome::HasOutcome as _;
 use super::support::served_on::served_on;
 use super::support::wire::text;
-use super::{APIS, Reply, answer, decode, finish};
+use super::{APIS, Reply, encode, finish, undecodable};
 
 pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
-    let request: ApiVersionsRequest = match decode(context, body) {
-        Ok(request) => request,
-        Err(reply) => return reply,
-    };
-    if context.version >= 3
-        && !(is_software_word(&request.client_software_name) && is_software_word(&request.client_software_version))
-    {
-        return answer(context, &ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code()));
+    match ApiVersionsRequest::from_body(&body.freeze(), context.version) {
+        Ok(request) => {
+            let head = Head { version: response_version(context.version), ..context.head() };
+            encode(head, &respond(context, &request))
+        }
+        Err(error) => undecodable(context, &error),
     }
+}
+
+fn respond(context: &Context<'_>, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+    if !request.is_valid(context.version) {
+        return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
+    }
+    // As in Kafka, only a broker checks, and only after the login. Clients ask again then.
+    let is_checked = context.connection.endpoint_type == EndpointType::Broker && !context.is_before_login();
+    if is_checked && request.is_misrouted(&context.node.cluster_id, context.node.id) {
+        return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
+    }
+
     let image = context.node.image();
     let mut response = ApiVersionsResponse::default().with_api_keys(served(context));
     if context.version >= 3 {
@@ -52,7 +64,7 @@ pub(super) fn handle(context: &Context<'_>, body: BytesMut) -> Reply {
         }
         response.finalized_features_epoch = image.offset;
     }
-    answer(context, &response)
+    response
 }
 
 /// The answer to a version that is not served.
@@ -83,37 +95,13 @@ fn served(context: &Context<'_>) -> Vec<ApiVersion> {
         .collect()
 }
 
-/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`
-fn is_software_word(word: &str) -> bool {
-    let bytes = word.as_bytes();
-    let is_end = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
-    is_end(bytes.first())
-        && is_end(bytes.last())
-        && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn knows_kafkas_pattern_of_software_names() {
-        for (word, valid) in [
-            ("librdkafka", true),
-            ("a", true),
-            ("4.3.1", true),
-            ("", false),
-            ("-a", false),
-            ("a.", false),
-            ("a b", false),
-        ] {
-            assert_eq!(is_software_word(word), valid, "{word:?}");
-        }
-    }
-
-    #[test]
     fn an_unsupported_version_is_answered_in_sixteen_bytes() {
         let Reply::Answer(bytes, _) = unsupported_version(7) else { panic!("an answer") };
-        assert_eq!(&bytes[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+        assert_eq!(&bytes[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     }
 }

@@ -86,6 +86,12 @@ impl Context<'_> {
         }
     }
 
+    /// Whether the listener has SASL, and the peer has not authenticated yet.
+    pub(super) fn is_before_login(&self) -> bool {
+        self.node.sasl.server(&self.connection.listener).is_some()
+            && self.connection.principal == Principal::anonymous()
+    }
+
     /// The API's name, for log lines.
     pub fn api_name(&self) -> &'static str {
         self.head().api_name()

@@ -208,7 +208,7 @@ apis! {
     DescribeGroups 0..=6 => describe_groups (message later) [Describe OnGroup];
     ListGroups 0..=5 => list_groups (message later) [Describe OnCluster, Describe OnGroup];
     SaslHandshake 0..=1 => sasl_handshake (message) [];
-    ApiVersions 0..=4 => api_versions (raw) [];
+    ApiVersions 0..=5 => api_versions (raw) [];
     CreateTopics 0..=7 => create_topics (message async) [Create OnCluster, Create OnTopic, DescribeConfigs OnTopic];
     DeleteTopics 0..=6 => delete_topics (message async) [Delete OnCluster, Describe OnTopic, Delete OnTopic];
     DeleteRecords 0..=2 => delete_records (message async) [Delete OnTopic];

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use serde_json::{Value, json};
 
-use self::Sent::{Bare, Handshake, Message, Metadata, Versions};
+use self::Sent::{Bare, Expecting, Handshake, Message, Metadata, Versions};
 use super::{SASL_LISTENERS, clients::create_users_and_topic, log_in, open_listener};
 use crate::{
     Outcome,
     context::Context,
     raw::{Connection, requests::metadata, text},
-    scenarios::{Scenario, with},
+    scenarios::{Scenario, api_versions::call_expecting, with},
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -28,6 +28,8 @@ const ALICE: Sent<'_> = Message(2, "\0alice\0pencil");
 #[derive(Clone, Copy)]
 enum Sent<'a> {
     Versions(i16),
+    /// Version 5 of `ApiVersions`, with a cluster id and a node id.
+    Expecting(Option<&'a str>, i32),
     Handshake(i16, &'a str),
     Message(i16, &'a str),
     Bare(&'a str),
@@ -38,6 +40,10 @@ fn send(connection: &mut Connection, sent: Sent<'_>) -> Outcome<Value> {
     Ok(match sent {
         Versions(version) => {
             let mut answer = connection.call_like(version, 0, &ApiVersionsRequest::default())?.to_json();
+            answer.get_mut("error_code").map(Value::take).unwrap_or(answer)
+        }
+        Expecting(cluster_id, node_id) => {
+            let mut answer = call_expecting(connection, cluster_id, node_id)?.to_json();
             answer.get_mut("error_code").map(Value::take).unwrap_or(answer)
         }
         Handshake(version, mechanism) => {
@@ -74,6 +80,10 @@ fn order(context: &mut Context<'_>) -> Outcome {
         ("usual", &[Versions(0), PLAIN, ALICE]),
         ("versions-twice", &[Versions(0), Versions(0)]),
         ("versions-after-handshake", &[PLAIN, Versions(0), ALICE]),
+        ("versions-5-after-handshake", &[PLAIN, Expecting(None, -1), ALICE]),
+        ("versions-after-an-unknown-one", &[Versions(99), Expecting(None, -1), PLAIN, ALICE]),
+        ("versions-after-an-invalid-one", &[Expecting(None, 1), Versions(0), PLAIN, ALICE]),
+        ("other-cluster", &[Expecting(Some("other"), 1), PLAIN, ALICE, Expecting(Some("other"), 1)]),
         ("handshake-twice", &[PLAIN, PLAIN, ALICE]),
         ("message-first", &[ALICE]),
         ("bare-message-first", &[Bare("\0alice\0pencil")]),

@@ -13,7 +13,6 @@ use kafka_protocol::messages::ApiKey;
 use milena_metadata::acl::AclOperation;
 use milena_metadata::decide::Call;
 use milena_metadata::quota::{Quota, QuotaClient, QuotaKind};
-use milena_protocol::principal::Principal;
 use milena_storage::env::Clock;
 
 use super::permission::OnCluster;
@@ -46,15 +45,12 @@ pub(crate) async fn charge(context: &Context<'_>, request_bytes: usize, handler:
 }
 
 fn is_exempt(context: &Context<'_>) -> bool {
-    let connection = context.connection;
     match ApiKey::try_from(context.key) {
         // These handlers charge consumers themselves.
         Ok(ApiKey::Fetch | ApiKey::ShareFetch) => true,
         Ok(ApiKey::WriteTxnMarkers) => OnCluster::listed(AclOperation::ClusterAction).allows(context),
         // It comes before the login, when the user is not known yet.
-        Ok(ApiKey::ApiVersions) => {
-            context.node.sasl.server(&connection.listener).is_some() && connection.principal == Principal::anonymous()
-        }
+        Ok(ApiKey::ApiVersions) => context.is_before_login(),
         _ => false,
     }
 }
