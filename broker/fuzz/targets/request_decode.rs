@@ -80,8 +80,11 @@ fn request(key: i16, version: i16, body: &[u8]) {
     };
     match key {
         0 => _ = ProduceRequest::decode(BytesMut::from(&bytes[..]), version),
+        18 => _ = messages::api_versions::ApiVersionsRequest::from_body(&bytes, version),
         27 => _ = messages::write_txn_markers::WriteTxnMarkersRequest::decode(&mut bytes.clone(), version),
+        28 => _ = messages::txn_offset_commit::TxnOffsetCommitRequest::decode(&mut bytes.clone(), version),
         35 => _ = messages::describe_log_dirs::DescribeLogDirsRequest::decode(&mut bytes.clone(), version),
+        42 => _ = messages::delete_groups::DeleteGroupsRequest::decode(&mut bytes.clone(), version),
         80 => _ = messages::add_raft_voter::AddRaftVoterRequest::decode(&mut bytes.clone(), version),
         _ => {}
     }

@@ -13,7 +13,7 @@ use crate::{
     Outcome,
     raw::{
         text,
-        transactions::{Producer, add_offsets, add_partitions, commit_in, end, go_on, init},
+        transactions::{Producer, add_offsets, add_partitions, by_topic_id, commit_in, end, go_on, init},
     },
 };
 
@@ -97,17 +97,21 @@ impl<B: Brokers> Workload<B> {
             self.brokers.ask(version, |names| add_offsets(&sender.named(names), &names.group(group)))?;
         }
 
-        let version = if sender.adds_by_writing() { 5 } else { self.random.random_range(0..=4) };
+        let version = self.random.random_range(if sender.adds_by_writing() { 5..=6 } else { 0..=4 });
         let place = self.some_places(1)[0];
         let (offset, leader_epoch, metadata) = self.some_commit(place);
-        let asked = self.brokers.ask(version, |names| {
+        let make = |names: &Names| {
             let (group, topic) = (names.group(group), names.topic(place.topic).name);
             let mut request = commit_in(&sender.named(names), &group, topic, place.partition, offset);
             let row = &mut request.topics[0].partitions[0];
             (row.committed_leader_epoch, row.committed_metadata) = (leader_epoch, metadata.as_deref().map(text));
             request
-        });
-        asked.map(drop)
+        };
+        if version < 6 {
+            self.brokers.ask(version, make).map(drop)
+        } else {
+            self.brokers.ask(version, |names| by_topic_id(&make(names), &[names.topic(place.topic)])).map(drop)
+        }
     }
 
     /// Ends the transaction, and sometimes does so again as if the answer was lost.

@@ -432,7 +432,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::{
-        add_raft_voter, describe_log_dirs, share_fetch, share_offsets, share_state, streams_group, write_txn_markers,
+        add_raft_voter, delete_groups, describe_log_dirs, share_fetch, share_offsets, share_state, streams_group,
+        txn_offset_commit, write_txn_markers,
     };
     use super::*;
     use crate::schema::sample::{self, Sample, SiteKind};
@@ -491,6 +492,8 @@ mod tests {
     #[test]
     fn every_message_writes_back_the_samples_of_kafkas_schema() {
         check::<write_txn_markers::WriteTxnMarkersRequest>();
+        check::<txn_offset_commit::TxnOffsetCommitRequest>();
+        check::<delete_groups::DeleteGroupsRequest>();
         check::<describe_log_dirs::DescribeLogDirsRequest>();
         check::<add_raft_voter::AddRaftVoterRequest>();
         check::<share_fetch::ShareFetchRequest>();

@@ -5,6 +5,7 @@
 
 pub mod add_raft_voter;
 pub mod api_versions;
+pub mod delete_groups;
 pub mod describe_log_dirs;
 pub mod flexible;
 pub mod offset_commit;
@@ -13,6 +14,7 @@ pub mod share_fetch;
 pub mod share_offsets;
 pub mod share_state;
 pub mod streams_group;
+pub mod txn_offset_commit;
 pub mod write_txn_markers;
 
 pub use crate::legacy::LegacyError;

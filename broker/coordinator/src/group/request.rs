@@ -18,11 +18,12 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use milena_protocol::messages::streams_group::{
     DescribedGroup as DescribedStreamsGroup, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
+use milena_protocol::messages::txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use milena_protocol::{Offset, Timestamp};
 use uuid::Uuid;
 
@@ -67,6 +68,7 @@ pub enum GroupRequest {
         /// When each offset was committed, in their order: v1 has that. Empty in other versions; -1 for now.
         commit_timestamps: Vec<Timestamp>,
     },
+    /// Every topic has its name and its id.
     TxnOffsetCommit {
         client: Client,
         request: TxnOffsetCommitRequest,

@@ -1,13 +1,13 @@
 //! DeleteGroups (key 42): groups without members, with their offsets (KIP-229).
 //!
-//! Versions 0-2: v2 flexible. Source: `KafkaApis.handleDeleteGroupsRequest`.
+//! Versions 0-3: v2 flexible, v3 error messages. Kafka has a message, and GROUP_DELETION_FAILED, only for a failure of its plug-in
+//! for topology descriptions, which Milena lacks. Source: `KafkaApis.handleDeleteGroupsRequest`.
 
 use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
+use milena_protocol::messages::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::context::Context;
 use super::support::permission::OnGroup;
@@ -35,9 +35,9 @@ pub(super) async fn handle(
     let mut results = Vec::with_capacity(asked_for.len());
     for (group, reply) in asked_for {
         let error_code = finish(context, &group, reply).await.map_or_else(|error| error.code(), |()| 0);
-        results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(error_code));
+        results.push(DeletableGroupResult { group_id: group, error_code, error_message: None });
     }
-    Answer::Now(DeleteGroupsResponse::default().with_results(results))
+    Answer::Now(DeleteGroupsResponse { throttle_time_ms: 0, results })
 }
 
 async fn ask(context: &Context<'_>, group: &str) -> Answer<Result<GroupReply, ResponseError>> {

@@ -217,7 +217,7 @@ apis! {
     AddOffsetsToTxn 0..=4 => add_offsets_to_txn (message later) [Write OnTransactionalId, Read OnGroup];
     EndTxn 0..=5 => end_txn (message later) [Write OnTransactionalId];
     WriteTxnMarkers 0..=2 => write_txn_markers (message async) [Alter OnCluster, ClusterAction OnCluster];
-    TxnOffsetCommit 0..=5 => txn_offset_commit (message later) [Write OnTransactionalId, Read OnGroup, Read OnTopic];
+    TxnOffsetCommit 0..=6 => txn_offset_commit (message later) [Write OnTransactionalId, Read OnGroup, Read OnTopic];
     OffsetForLeaderEpoch 0..=4 => offset_for_leader_epoch (message) [ClusterAction OnCluster, Describe OnTopic];
     DescribeAcls 0..=3 => describe_acls (raw) [Describe OnCluster];
     CreateAcls 0..=3 => create_acls (raw async) [Alter OnCluster];
@@ -232,7 +232,7 @@ apis! {
     RenewDelegationToken 0..=2 => renew_delegation_token (message async) [];
     ExpireDelegationToken 0..=2 => expire_delegation_token (message async) [];
     DescribeDelegationToken 0..=3 => describe_delegation_token (message) [Describe OnDelegationToken, DescribeTokens OnUser];
-    DeleteGroups 0..=2 => delete_groups (message later) [Delete OnGroup];
+    DeleteGroups 0..=3 => delete_groups (message later) [Delete OnGroup];
     ElectLeaders 0..=2 => elect_leaders (message async) [Alter OnCluster];
     IncrementalAlterConfigs 0..=1 => incremental_alter_configs (message async) [AlterConfigs OnTopic, AlterConfigs OnGroup, AlterConfigs OnCluster, ClusterAction OnCluster];
     AlterPartitionReassignments 0..=1 => alter_partition_reassignments (message async) [Alter OnCluster];

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::context::Context;
 use super::support::ask_coordinator::ask_group;
+use super::support::partitions::allowed_topic;
 use super::support::permission::{OnGroup, OnTopic};
 use super::support::wire::topic_name;
 use super::{Reply, answer_later, undecodable};
@@ -104,14 +105,8 @@ fn check(
     mut topic: OffsetCommitRequestTopic,
     read: OnTopic,
 ) -> (Option<OffsetCommitRequestTopic>, Option<OffsetCommitResponseTopic>) {
-    let by_id = context.version >= TOPIC_IDS;
-    let found = if by_id { image.topics.by_id(topic.topic_id) } else { image.topics.by_name(&topic.name) };
-    let allowed = match found {
-        None if by_id => Err(ResponseError::UnknownTopicId),
-        None => read.check(context, &topic.name).and(Err(ResponseError::UnknownTopicOrPartition)),
-        Some(found) => read.check(context, &found.name).map(|()| found),
-    };
-    let found = match allowed {
+    let id = (context.version >= TOPIC_IDS).then_some(topic.topic_id);
+    let found = match allowed_topic(context, read, image, id, &topic.name) {
         Ok(found) => found,
         Err(error) => return (None, row_per_partition(&[topic])(error).pop()),
     };

@@ -1,34 +1,36 @@
 //! TxnOffsetCommit (key 28): offsets that count when the transaction is committed.
 //!
-//! Versions 0-5: v2 leader epoch, v3 flexible, group metadata (KIP-447), v4 TRANSACTION_ABORTABLE, v5 adds the group's partition of
+//! Versions 0-6: v2 leader epoch, v3 flexible, group metadata (KIP-447), v4 TRANSACTION_ABORTABLE, v5 adds the group's partition of
 //! `__consumer_offsets` to the transaction (KIP-890); older clients have done that by AddOffsetsToTxn, which is verified.
+//! v6 names topics by their ids (KIP-1319).
 //! Source: `KafkaApis.handleTxnOffsetCommitRequest`, `CoordinatorPartitionWriter.maybeStartTransactionVerification`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
-use kafka_protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use kafka_protocol::messages::{TopicName, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_coordinator::transaction::request::Partitions;
 use milena_metadata::image::MetadataImage;
+use milena_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponseTopic,
+};
 use milena_protocol::types::NO_SEQUENCE;
 use milena_replica::replica::partition::AppendFailure;
 use milena_storage::{AppendOrigin, TransactionalWriter};
 
 use super::context::Context;
-use super::support::partitions::{partition_by_name, take_refused};
+use super::support::partitions::{allowed_topic, partition_by_name};
 use super::support::permission::{OnGroup, OnTopic, OnTransactionalId};
+use super::support::wire::text;
 use crate::coordinators::{Answer, OFFSETS_TOPIC, TransactionSupport};
 
 /// Clients before this version break on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const KNOWS_LOADING: i16 = 2;
 const ABORTABLE: i16 = 4;
 const ADDS_PARTITION: i16 = 5;
+const TOPIC_IDS: i16 = 6;
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -39,54 +41,94 @@ pub(super) async fn handle(
 ) -> Answer<TxnOffsetCommitResponse> {
     let allowed = write.check(context, &request.transactional_id);
     if let Err(error) = allowed.and_then(|()| read_group.check(context, &request.group_id)) {
-        return Answer::Now(each(&request.topics)(error));
+        return Answer::Now(request.response(error.code()));
     }
     let image = context.node.image();
-    let mut refused = Vec::new();
-    let mut known = Vec::with_capacity(request.topics.len());
-    for mut topic in std::mem::take(&mut request.topics) {
-        let (indexes, error) =
-            take_refused(context, read_topic, &image, &topic.name, &mut topic.partitions, |row| row.partition_index);
-        if !indexes.is_empty() {
-            refused.push(rows(topic.name.clone(), indexes, error));
-        }
-        known.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
-    }
-    if known.is_empty() {
-        return Answer::Now(TxnOffsetCommitResponse::default().with_topics(refused));
-    }
-    request.topics = known;
+    let refused = take_refused(context, read_topic, &image, &mut request.topics);
     let version = context.version;
-    let finish = move |mut response: TxnOffsetCommitResponse| {
-        for row in refused {
-            match response.topics.iter_mut().find(|topic| topic.name == row.name) {
-                Some(topic) => topic.partitions.extend(row.partitions),
-                None => response.topics.push(row),
-            }
-        }
-        for row in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+    let finish = move |response: TxnOffsetCommitResponse| {
+        let mut topics = merge(refused, response.topics);
+        for row in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             if version < KNOWS_LOADING && row.error_code == ResponseError::CoordinatorLoadInProgress.code() {
                 row.error_code = ResponseError::CoordinatorNotAvailable.code();
             }
         }
-        response
+        TxnOffsetCommitResponse { throttle_time_ms: 0, topics }
     };
-    let all = each(&request.topics);
+    if request.topics.is_empty() {
+        return Answer::Now(finish(TxnOffsetCommitResponse::default()));
+    }
     if request.group_id.is_empty() {
-        return Answer::Now(finish(all(ResponseError::InvalidGroupId)));
+        return Answer::Now(finish(request.response(ResponseError::InvalidGroupId.code())));
     }
     let origin = match admit(context, &image, &request).await {
         Ok(origin) => origin,
-        Err(error) => return Answer::Now(finish(all(error))),
+        Err(error) => return Answer::Now(finish(request.response(error.code()))),
     };
-    let group = request.group_id.clone();
+
+    let (group, mut failed) = (request.group_id.clone(), request.response(0));
     let asked = GroupRequest::TxnOffsetCommit { client: context.client(), request };
     let reply = context.node.coordinators.groups.ask_as(&group, asked, origin).await;
-    reply.map(|reply| match reply {
+    reply.map(move |reply| match reply {
         Ok(GroupReply::TxnOffsetCommit(response)) => finish(response),
         Ok(reply) => unreachable!("{reply:?} answers another question"),
-        Err(error) => finish(all(error)),
+        Err(error) => {
+            for row in failed.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                row.error_code = error.code();
+            }
+            finish(failed)
+        }
     })
+}
+
+/// Removes the partitions that the client may not use or that do not exist, and returns the answer for them. The topics that
+/// remain get both their name and their id.
+fn take_refused(
+    context: &Context<'_>,
+    read: OnTopic,
+    image: &MetadataImage,
+    topics: &mut Vec<TxnOffsetCommitRequestTopic>,
+) -> Vec<TxnOffsetCommitResponseTopic> {
+    let mut refused = Vec::new();
+    topics.retain_mut(|topic| {
+        let id = (context.version >= TOPIC_IDS).then_some(topic.topic_id);
+        let found = match allowed_topic(context, read, image, id, &topic.name) {
+            Ok(found) => found,
+            Err(error) => {
+                refused.push(topic.response(error.code()));
+                return false;
+            }
+        };
+        (topic.name, topic.topic_id) = (text(&found.name), found.id);
+        let partitions: Vec<_> =
+            topic.partitions.extract_if(.., |row| !found.partitions.contains_key(&row.partition_index)).collect();
+        if !partitions.is_empty() {
+            let unknown = TxnOffsetCommitRequestTopic { name: topic.name.clone(), topic_id: found.id, partitions };
+            refused.push(unknown.response(ResponseError::UnknownTopicOrPartition.code()));
+        }
+        !topic.partitions.is_empty()
+    });
+    refused
+}
+
+/// As in Kafka, refused partitions come first, and then each topic appears once.
+fn merge(
+    refused: Vec<TxnOffsetCommitResponseTopic>,
+    others: Vec<TxnOffsetCommitResponseTopic>,
+) -> Vec<TxnOffsetCommitResponseTopic> {
+    if refused.is_empty() {
+        return others;
+    }
+    let mut topics: Vec<TxnOffsetCommitResponseTopic> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for topic in refused.into_iter().chain(others) {
+        let position = *positions.entry((topic.topic_id, topic.name.clone())).or_insert(topics.len());
+        match topics.get_mut(position) {
+            Some(first) => first.partitions.extend(topic.partitions),
+            None => topics.push(topic),
+        }
+    }
+    topics
 }
 
 /// The group's partition must be in the transaction, or the marker would never reach it. There is nothing to ask while it has offsets of it.
@@ -106,7 +148,7 @@ async fn admit(
     };
     let coordinators = &context.node.coordinators;
     let partition = coordinators.groups.partition_of(image, &request.group_id).ok_or(ResponseError::NotCoordinator)?;
-    let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
+    let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
     let writer = TransactionalWriter {
         producer_id: producer.producer_id,
         producer_epoch: producer.producer_epoch,
@@ -127,25 +169,4 @@ async fn admit(
     let partitions = Partitions::from([(Arc::from(OFFSETS_TOPIC), [partition].into())]);
     let errors = coordinators.add_or_verify(&request.transactional_id, producer, partitions, support).await;
     errors.into_values().next().map_or(Ok(origin), Err)
-}
-
-fn rows(name: TopicName, indexes: Vec<i32>, error: ResponseError) -> TxnOffsetCommitResponseTopic {
-    let rows = indexes.into_iter().map(|index| {
-        TxnOffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(error.code())
-    });
-    TxnOffsetCommitResponseTopic::default().with_name(name).with_partitions(rows.collect())
-}
-
-/// The same error for every partition of the request.
-fn each(
-    topics: &[TxnOffsetCommitRequestTopic],
-) -> impl FnOnce(ResponseError) -> TxnOffsetCommitResponse + Send + 'static + use<> {
-    let indexes: Vec<(TopicName, Vec<i32>)> = topics
-        .iter()
-        .map(|topic| (topic.name.clone(), topic.partitions.iter().map(|partition| partition.partition_index).collect()))
-        .collect();
-    move |error| {
-        let topics = indexes.into_iter().map(|(name, indexes)| rows(name, indexes, error));
-        TxnOffsetCommitResponse::default().with_topics(topics.collect())
-    }
 }

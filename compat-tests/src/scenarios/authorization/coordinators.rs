@@ -1,10 +1,11 @@
 //! The permissions of requests about groups and transactions. Most name an unknown member or producer, and so change nothing.
 
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    DescribeTransactionsRequest, ListGroupsRequest, ListTransactionsRequest, OffsetDeleteRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest, DescribeTransactionsRequest,
+    ListGroupsRequest, ListTransactionsRequest, OffsetDeleteRequest,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
+use milena_protocol::messages::delete_groups::DeleteGroupsRequest;
 use uuid::Uuid;
 
 use super::matrix::PermissionMatrix;
@@ -19,7 +20,7 @@ use crate::{
         },
         requests::Topic,
         text, topic_name,
-        transactions::{Producer, add_offsets, add_partitions, batch, commit_in, end, init, produce_in},
+        transactions::{Producer, add_offsets, add_partitions, batch, by_topic_id, commit_in, end, init, produce_in},
     },
     scenarios::{groups::until_coordinated, produce::A_TIME, transactions::begin},
 };
@@ -84,7 +85,7 @@ fn consumer_group(matrix: &mut PermissionMatrix<'_, '_>, topic: &str) -> Outcome
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]);
         request.with_include_authorized_operations(true)
     })?;
-    matrix.ask("DeleteGroups", 0..=2, |_| DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]))
+    matrix.ask("DeleteGroups", 0..=3, |_| DeleteGroupsRequest { groups_names: vec![text(group).into()] })
 }
 
 /// Another broker once served these APIs without authorization (CVE-2023-50976).
@@ -113,6 +114,9 @@ pub(super) fn guard_transactions(context: &mut Context<'_>) -> Outcome {
     })?;
     matrix.ask("TxnOffsetCommit", 0..=5, |_| commit_in(&producer, id, name, 0, 5))?;
     matrix.ask("missing:TxnOffsetCommit", 5..=5, |_| commit_in(&producer, id, "missing", 0, 5))?;
+    for (step, named) in [("TxnOffsetCommit", name), ("missing:TxnOffsetCommit", "missing")] {
+        matrix.ask(step, 6..=6, |_| by_topic_id(&commit_in(&producer, id, named, 0, 5), &[topic]))?;
+    }
     matrix.ask("EndTxn", 0..=5, |_| end(&Producer { id: 1 << 40, ..producer.clone() }, true))?;
     let describe = |_| DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
     matrix.ask("DescribeTransactions", 0..=0, describe)?;

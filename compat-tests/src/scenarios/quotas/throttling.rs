@@ -9,6 +9,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use milena_protocol::messages::{delete_groups::DeleteGroupsRequest, txn_offset_commit::TxnOffsetCommitRequest};
 use serde_json::{Value, json};
 
 use super::{altering_quotas, first_node_as, set_quotas, until_metadata_is_applied};
@@ -22,6 +23,7 @@ use crate::{
         topic_name,
     },
     scenarios::{
+        api_versions::call_expecting,
         produce::run_time,
         share::{FROM_THE_START, ShareQueue},
     },
@@ -156,6 +158,10 @@ pub(super) fn request_percentage(context: &mut Context<'_>) -> Outcome {
     set_quotas(context, &[("client-id=busy", "request_percentage=1e-12")])?;
     for (step, mut answer) in [
         ("api-versions", answer_to_client(context, "busy", 2, &ApiVersionsRequest::default())?),
+        ("api-versions-5", call_expecting(&mut first_node_as(context, "busy")?, None, -1)?.to_json()),
+        ("misrouted", call_expecting(&mut first_node_as(context, "busy")?, Some("other"), 1)?.to_json()),
+        ("txn-offset-commit", answer_to_client(context, "busy", 6, &TxnOffsetCommitRequest::default())?),
+        ("delete-groups", answer_to_client(context, "busy", 3, &DeleteGroupsRequest::default())?),
         ("metadata", answer_to_client(context, "busy", 12, &metadata(&[name]))?),
         ("produce", answer_to_client(context, "busy", 9, &producing_bytes(9, topic, 1))?),
         ("fetch", answer_to_client(context, "busy", 12, &fetch(12, topic, vec![from_offset(0, 0)]))?),

@@ -1,21 +1,24 @@
 //! Offsets that are committed with a transaction: AddOffsetsToTxn (key 25), TxnOffsetCommit (28), and who waits for them.
 
 use kafka_protocol::messages::{TxnOffsetCommitRequest, txn_offset_commit_request::TxnOffsetCommitRequestPartition};
+use uuid::Uuid;
 
 use super::{begin, finish};
 use crate::{
     Outcome,
     context::Context,
     raw::{
+        Connection,
         groups::{commit, committed, offsets_of},
         requests::Topic,
         text,
-        transactions::{Producer, add_offsets, commit_in, end},
+        transactions::{Producer, add_offsets, by_topic_id, commit_in, end},
     },
     scenarios::{
         Scenario,
         groups::{
             classic::Member,
+            consumer::Consumer,
             offsets::{delete, nobody_of},
             until_coordinated,
         },
@@ -27,7 +30,25 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("transactions/offsets-wait-for-the-end", pending),
     shared("transactions/offsets-errors", errors),
     shared("transactions/offsets-of-members", members),
+    shared("txn_offset_commit/groups", groups),
+    shared("txn_offset_commit/topics", topics),
 ];
+
+/// Records the answer to a commit. Version 6 names the `known` topics by their ids.
+fn ask_commit(
+    context: &mut Context<'_>,
+    step: String,
+    connection: &mut Connection,
+    version: i16,
+    request: &TxnOffsetCommitRequest,
+    known: &[Topic<'_>],
+) -> Outcome {
+    if version < 6 {
+        context.ask(step, connection, version, request).map(drop)
+    } else {
+        context.ask(step, connection, version, &by_topic_id(request, known)).map(drop)
+    }
+}
 
 fn pending(context: &mut Context<'_>) -> Outcome {
     let id = context.create_topic("txn-offsets", 3, &[])?;
@@ -99,14 +120,14 @@ fn errors(context: &mut Context<'_>) -> Outcome {
     }
     context.ask("end", &mut connection, 3, &end(&producer, false))?;
     super::until_ended(context, group)?;
-    for version in 0..=5 {
+    for version in 0..=6 {
         let step = |what: &str| format!("v{version}:{what}");
         let good = |who: &Producer| commit_in(who, group, topic.name, 0, 5);
         // From version 5 on the group is added by the first commit.
-        context.ask(step("not-added"), &mut connection, version, &good(&producer))?;
+        ask_commit(context, step("not-added"), &mut connection, version, &good(&producer), &[topic])?;
         context.ask(step("add"), &mut connection, 3, &add_offsets(&producer, group))?;
         for (name, who) in &whos {
-            context.ask(step(name), &mut connection, version, &good(who))?;
+            ask_commit(context, step(name), &mut connection, version, &good(who), &[topic])?;
         }
         let with = |change: &dyn Fn(&mut TxnOffsetCommitRequestPartition)| {
             let mut request = good(&producer);
@@ -127,7 +148,7 @@ fn errors(context: &mut Context<'_>) -> Outcome {
             cases.push(("of-a-member", good(&producer).with_member_id(text("stranger"))));
         }
         for (name, request) in cases {
-            context.ask(step(name), &mut connection, version, &request)?;
+            ask_commit(context, step(name), &mut connection, version, &request, &[topic])?;
         }
         context.ask(step("end"), &mut connection, 3, &end(&producer, false))?;
         super::until_ended(context, group)?;
@@ -138,7 +159,7 @@ fn errors(context: &mut Context<'_>) -> Outcome {
 /// A member that commits with its transaction is fenced as one that commits alone.
 fn members(context: &mut Context<'_>) -> Outcome {
     let group = "txn-offsets-of-members";
-    context.create_topic(group, 1, &[])?;
+    let topic = Topic { name: group, id: context.create_topic(group, 1, &[])? };
     until_coordinated(context, group)?;
     let mut producer = begin(context, group, "producer")?;
     let mut member = Member::new(context, group, "member")?.called("one");
@@ -160,12 +181,13 @@ fn members(context: &mut Context<'_>) -> Outcome {
             ("unknown-instance", who.as_instance(Some("two"))),
             ("nobody", nobody_of(group)),
         ] {
-            for version in [3, 5] {
+            for version in [3, 5, 6] {
                 let request = commit_in(&producer, group, group, 0, 5)
                     .with_generation_id(who.generation)
                     .with_member_id(text(&who.member_id))
                     .with_group_instance_id(who.instance.as_deref().map(text));
-                context.ask(format!("{state}:v{version}:{step}"), &mut connection, version, &request)?;
+                let step = format!("{state}:v{version}:{step}");
+                ask_commit(context, step, &mut connection, version, &request, &[topic])?;
             }
         }
         finish(context, &format!("{state}:end"), &mut connection, 3, &mut producer, true)?;
@@ -173,4 +195,49 @@ fn members(context: &mut Context<'_>) -> Outcome {
     member.leave(context, "leave")?;
     context.ask("what-is-kept", &mut connection, 9, &offsets_of(9, group, None))?;
     Ok(())
+}
+
+/// An unknown group and a stale member epoch have their own errors from version 6 on.
+fn groups(context: &mut Context<'_>) -> Outcome {
+    let (group, unknown) = ("txn-commit-groups", "txn-commit-groups-unknown");
+    let topic = Topic { name: group, id: context.create_topic(group, 1, &[])? };
+    until_coordinated(context, group)?;
+    until_coordinated(context, unknown)?;
+    let joined = context.demand(1, &Consumer::new(context, group, "member")?.joining(&[group]))?;
+    let mut producer = begin(context, group, "producer")?;
+    let mut connection = context.connect()?;
+    for version in [5, 6] {
+        for (step, group, distance) in
+            [("member", group, 0), ("older-epoch", group, -1), ("newer-epoch", group, 1), ("no-group", unknown, 0)]
+        {
+            let request = commit_in(&producer, group, topic.name, 0, 5)
+                .with_member_id(text("member"))
+                .with_generation_id(joined.member_epoch + distance);
+            ask_commit(context, format!("v{version}:{step}"), &mut connection, version, &request, &[topic])?;
+        }
+    }
+    finish(context, "end", &mut connection, 5, &mut producer, true)?;
+    context.ask("what-is-kept", &mut connection, 9, &offsets_of(9, group, None))?;
+    context.demand(1, &Consumer::new(context, group, "member")?.beating().with_member_epoch(-1)).map(drop)
+}
+
+/// Good and refused partitions in one request, in the order of the answer.
+fn topics(context: &mut Context<'_>) -> Outcome {
+    let name = "txn-commit-topics";
+    let known = [Topic { name, id: context.create_topic(name, 2, &[])? }, Topic { name: "nil", id: Uuid::nil() }];
+    until_coordinated(context, name)?;
+    let mut producer = begin(context, name, "producer")?;
+    let mut connection = context.connect()?;
+    for version in [5_i16, 6] {
+        for (step, places) in [
+            ("twice", &[(name, 0), (name, 1)][..]),
+            ("mixed", &[(name, 0), ("none", 0), (name, 9), ("nil", 0), ("none", 1), (name, 1)]),
+        ] {
+            let one = |&(topic, index): &(&str, i32)| commit_in(&producer, name, topic, index, version.into()).topics;
+            let request = commit_in(&producer, name, name, 0, 0).with_topics(places.iter().flat_map(one).collect());
+            ask_commit(context, format!("v{version}:{step}"), &mut connection, version, &request, &known)?;
+        }
+    }
+    finish(context, "end", &mut connection, 5, &mut producer, true)?;
+    context.ask("what-is-kept", &mut connection, 9, &offsets_of(9, name, Some((known[0], &[0, 1])))).map(drop)
 }

@@ -7,13 +7,9 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use kafka_protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use kafka_protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use kafka_protocol::protocol::StrBytes;
+use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitRequest;
 use milena_protocol::types::NO_TIMESTAMP;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
@@ -28,6 +24,8 @@ use crate::shard::{Client, Outcome, ProducerIdAndEpoch};
 
 /// An unknown group has an error of its own from this version of OffsetCommit on.
 const GROUP_ID_NOT_FOUND: i16 = 9;
+/// An unknown group and a stale member epoch have errors of their own from this version of TxnOffsetCommit on (KIP-1319).
+const TRANSACTIONAL_GROUP_ERRORS: i16 = 6;
 /// `retention_time_ms` of who leaves it to the broker.
 const DEFAULT_RETENTION: i64 = -1;
 
@@ -116,58 +114,45 @@ pub(in crate::group) fn commit_in_transaction(
     let committer = Committer {
         member_id: &request.member_id,
         instance_id: request.group_instance_id.as_deref(),
-        generation: request.generation_id,
+        generation: request.generation_id_or_member_epoch,
         is_transactional: true,
         version: client.version,
     };
+    let refuse = |error| refused_in_transaction(request, client.version, error);
     if request.group_id.is_empty() {
-        return refused_in_transaction(request, ResponseError::InvalidGroupId);
+        return refuse(ResponseError::InvalidGroupId);
     }
     let mut offsets = match OffsetRecords::begin(shard, at, &request.group_id, &committer) {
         Ok(offsets) => offsets,
-        Err(error) => return refused_in_transaction(request, error),
+        Err(error) => return refuse(error),
     };
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let topic_id = at.image.topics.by_name(&topic.name).map_or_else(Uuid::nil, |topic| topic.id);
-        offsets.begin_topic(&topic.name, topic_id);
-        let mut rows = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
+    let mut response = request.response(0);
+    for (topic, rows) in request.topics.iter().zip(&mut response.topics) {
+        offsets.begin_topic(&topic.name, topic.topic_id);
+        for (partition, row) in topic.partitions.iter().zip(&mut rows.partitions) {
             let (offset, leader_epoch) = (partition.committed_offset, partition.committed_leader_epoch);
             let metadata = partition.committed_metadata.as_deref();
             match offsets.add(partition.partition_index, offset, leader_epoch, metadata) {
-                Ok(error_code) => rows.push(
-                    TxnOffsetCommitResponsePartition::default()
-                        .with_partition_index(partition.partition_index)
-                        .with_error_code(error_code),
-                ),
-                Err(error) => return refused_in_transaction(request, error),
+                Ok(error_code) => row.error_code = error_code,
+                Err(error) => return refuse(error),
             }
         }
-        topics.push(TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(rows));
     }
     if !shard.offsets.has_room_for(&offsets.records, at.room) {
-        return refused_in_transaction(request, NO_ROOM);
+        return refuse(NO_ROOM);
     }
-    let producer = ProducerIdAndEpoch { producer_id: request.producer_id.0, producer_epoch: request.producer_epoch };
-    let response = TxnOffsetCommitResponse::default().with_topics(topics);
+    let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
     let reply = Outcome::reply(GroupReply::TxnOffsetCommit(response));
     Outcome { records: offsets.records, producer: Some(producer), ..reply }
 }
 
-/// The same error for every partition. Producers know generations only.
-fn refused_in_transaction(request: &TxnOffsetCommitRequest, error: ResponseError) -> Outcome<GroupShard> {
-    let error = if error == ResponseError::StaleMemberEpoch { ResponseError::IllegalGeneration } else { error };
-    let topics = request.topics.iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|partition| {
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(error.code())
-        });
-        TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(rows.collect())
-    });
-    let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
-    Outcome::reply(GroupReply::TxnOffsetCommit(response))
+/// The same error for every partition. Older producers know generations only.
+fn refused_in_transaction(request: &TxnOffsetCommitRequest, version: i16, error: ResponseError) -> Outcome<GroupShard> {
+    let error = match error {
+        ResponseError::StaleMemberEpoch if version < TRANSACTIONAL_GROUP_ERRORS => ResponseError::IllegalGeneration,
+        error => error,
+    };
+    Outcome::reply(GroupReply::TxnOffsetCommit(request.response(error.code())))
 }
 
 /// A request on its way to records. Names that are known already are shared.
@@ -193,13 +178,12 @@ impl<'a> OffsetRecords<'a> {
     ) -> Result<Self, ResponseError> {
         let group = shard.groups.get_key_value(group_id.as_str());
         let known = shard.offsets.groups.get(group_id);
+        let not_found_since = if committer.is_transactional { TRANSACTIONAL_GROUP_ERRORS } else { GROUP_ID_NOT_FOUND };
         let may_commit = match group {
             Some((_, group)) => group.check_offset_commit(committer)?,
             None if committer.generation < 0 => MayCommit::All,
             None if known.is_some() => return Err(ResponseError::UnknownMemberId),
-            None if committer.is_transactional || committer.version < GROUP_ID_NOT_FOUND => {
-                return Err(ResponseError::IllegalGeneration);
-            }
+            None if committer.version < not_found_since => return Err(ResponseError::IllegalGeneration),
             None => return Err(ResponseError::GroupIdNotFound),
         };
         let name = known.or(group.map(|(name, _)| name));

@@ -3,13 +3,13 @@ mod model;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetDeleteRequest, TopicName, TxnOffsetCommitRequest};
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetDeleteRequest, TopicName};
 use milena_metadata::Record;
 use milena_metadata::image::{MetadataDelta, MetadataImage};
 use milena_metadata::record::TopicRecord;
+use milena_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use uuid::Uuid;
 
 use super::super::request::{GroupReply, GroupRequest};
@@ -53,14 +53,16 @@ fn transactional_request(
     partition: i32,
     offset: i64,
 ) -> TxnOffsetCommitRequest {
-    let row = TxnOffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
-    let topic = TxnOffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![row]);
-    TxnOffsetCommitRequest::default()
-        .with_group_id(GroupId(wire(group)))
-        .with_producer_id(producer.producer_id.into())
-        .with_producer_epoch(producer.producer_epoch)
-        .with_generation_id(generation)
-        .with_topics(vec![topic])
+    let row =
+        TxnOffsetCommitRequestPartition { partition_index: partition, committed_offset: offset, ..Default::default() };
+    TxnOffsetCommitRequest {
+        group_id: GroupId(wire(group)),
+        producer_id: producer.producer_id,
+        producer_epoch: producer.producer_epoch,
+        generation_id_or_member_epoch: generation,
+        topics: vec![TxnOffsetCommitRequestTopic { name: wire(topic), topic_id: Uuid::nil(), partitions: vec![row] }],
+        ..Default::default()
+    }
 }
 
 /// What driving the shard looks like for offsets.
@@ -90,8 +92,15 @@ impl Groups {
         self.commit_in_transaction_of(transactional_request(PRODUCER, group, generation, topic, 0, offset))
     }
 
-    fn commit_in_transaction_of(&mut self, request: TxnOffsetCommitRequest) -> i16 {
-        match self.call(GroupRequest::TxnOffsetCommit { client: client("client", 3), request }) {
+    /// Adds the topic's id, as the handler does.
+    fn commit_in_transaction_of(&mut self, mut request: TxnOffsetCommitRequest) -> i16 {
+        let topic = &mut request.topics[0];
+        topic.topic_id = self.image.topics.by_name(&topic.name).map_or_else(Uuid::nil, |topic| topic.id);
+        self.commit_in_version(3, request)
+    }
+
+    fn commit_in_version(&mut self, version: i16, request: TxnOffsetCommitRequest) -> i16 {
+        match self.call(GroupRequest::TxnOffsetCommit { client: client("client", version), request }) {
             GroupReply::TxnOffsetCommit(response) => response.topics[0].partitions[0].error_code,
             other => panic!("{other:?}"),
         }
@@ -409,6 +418,26 @@ fn an_offset_for_the_next_topic_of_that_name_outlives_the_news_that_the_last_is_
     groups.publish(after.clone(), &MetadataDelta::between(&before, &after));
     groups.end_transaction(PRODUCER, TransactionResult::Commit);
     assert_eq!(groups.fetch(true, "g", "t", 0), (5, 0));
+}
+
+#[test]
+fn a_transactional_offset_of_a_deleted_topic_is_not_inherited_by_the_next_of_that_name() {
+    let mut groups = groups();
+    groups.set_topic_ids(&[("t", 2)]);
+    for (id, expected) in [(1, -1), (2, 9)] {
+        let mut request = transactional_request(PRODUCER, "g", -1, "t", 0, 9);
+        request.topics[0].topic_id = Uuid::from_u128(id);
+        assert_eq!(groups.commit_in_version(6, request), 0);
+        groups.end_transaction(PRODUCER, TransactionResult::Commit);
+        assert_eq!(groups.fetch(false, "g", "t", 0), (expected, 0));
+    }
+}
+
+#[test]
+fn a_transaction_is_told_of_an_unknown_group_from_version_6_on() {
+    let mut groups = groups();
+    let request = transactional_request(PRODUCER, "g", 3, "t", 0, 9);
+    assert_eq!([5, 6].map(|version| groups.commit_in_version(version, request.clone())), [22, 69]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use milena_protocol::fetch_response::FetchResponse;
 mod messages {
     pub(crate) use kafka_protocol::messages::*;
     pub(crate) use milena_protocol::messages::add_raft_voter::AddRaftVoterResponse;
+    pub(crate) use milena_protocol::messages::delete_groups::DeleteGroupsResponse;
     pub(crate) use milena_protocol::messages::describe_log_dirs::DescribeLogDirsResponse;
     pub(crate) use milena_protocol::messages::share_fetch::{ShareAcknowledgeResponse, ShareFetchResponse};
     pub(crate) use milena_protocol::messages::share_offsets::DescribeShareGroupOffsetsResponse;
@@ -17,6 +18,7 @@ mod messages {
     pub(crate) use milena_protocol::messages::streams_group::{
         StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
     };
+    pub(crate) use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitResponse;
     pub(crate) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 

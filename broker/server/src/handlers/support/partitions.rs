@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use milena_metadata::image::MetadataImage;
+use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_replica::replica::partition::Partition;
 use uuid::Uuid;
 
@@ -32,6 +32,25 @@ pub(crate) fn partition_by_name(
 /// This broker's replica of a partition that the metadata has. Errors as in [`partition_by_name`].
 pub(crate) fn hosted(context: &Context<'_>, topic_id: Uuid, partition: i32) -> Result<Arc<Partition>, ResponseError> {
     context.node.replicas.get(topic_id, partition).map_err(code_of_refusal)
+}
+
+/// The topic that a request names by its `id`, or by its `name` if its version has no ids.
+///
+/// # Errors
+/// `UnknownTopicId`, or the denial of `permission`, or else `UnknownTopicOrPartition`.
+pub(crate) fn allowed_topic<'a>(
+    context: &Context<'_>,
+    permission: OnTopic,
+    image: &'a MetadataImage,
+    id: Option<Uuid>,
+    name: &str,
+) -> Result<&'a Arc<TopicImage>, ResponseError> {
+    if let Some(id) = id {
+        let topic = image.topics.by_id(id).ok_or(ResponseError::UnknownTopicId)?;
+        return permission.check(context, &topic.name).map(|()| topic);
+    }
+    permission.check(context, name)?;
+    image.topics.by_name(name).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
 /// Removes the partitions of a topic that the client may not use or that do not exist. Returns their numbers and their error.

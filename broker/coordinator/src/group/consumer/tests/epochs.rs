@@ -1,7 +1,13 @@
 //! Which epochs a member may speak of.
 
+use kafka_protocol::messages::GroupId;
+use milena_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+
 use super::*;
 use crate::group::membership::Committer;
+use crate::test_support::client;
 
 fn fenced(comparison: &str, received: i32, known: i32) -> (i16, String) {
     let text = format!(
@@ -72,4 +78,26 @@ fn offsets_are_committed_with_the_present_epoch_or_for_partitions_owned_since_an
     assert_eq!(fetch(Some("1"), 3), Ok(()));
     assert_eq!(fetch(Some("1"), 2), Err(113));
     assert_eq!(fetch(Some("3"), 3), Err(25));
+}
+
+#[test]
+fn a_transaction_is_told_of_a_stale_epoch_from_version_6_on() {
+    let mut groups = groups(&[("a", 1)]);
+    let mut consumer = Consumer::new("1", &["a"]);
+    consumer.join(&mut groups);
+    let topic_id = crate::group::test_support::topic_id("a");
+    let partitions = vec![TxnOffsetCommitRequestPartition::default()];
+    let topics = vec![TxnOffsetCommitRequestTopic { name: "a".into(), topic_id, partitions }];
+    for (version, distance, expected) in [(5, -1, 22), (5, 1, 22), (6, -1, 113), (6, 1, 113), (6, 0, 0)] {
+        let request = TxnOffsetCommitRequest {
+            group_id: GroupId("group".into()),
+            member_id: "1".into(),
+            generation_id_or_member_epoch: consumer.epoch + distance,
+            topics: topics.clone(),
+            ..Default::default()
+        };
+        let reply = groups.call(GroupRequest::TxnOffsetCommit { client: client("client", version), request });
+        let GroupReply::TxnOffsetCommit(response) = reply else { panic!("another answer") };
+        assert_eq!(response.topics[0].partitions[0].error_code, expected, "v{version}, {distance}");
+    }
 }

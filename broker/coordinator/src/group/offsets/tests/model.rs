@@ -127,7 +127,8 @@ impl Model {
                 let producer = ProducerIdAndEpoch { producer_id, producer_epoch: 0 };
                 let mut request = transactional_request(producer, GROUPS[group], -1, TOPICS[topic], partition, offset);
                 if group == 2 {
-                    (request.member_id, request.generation_id) = (wire(&self.member.id), self.member.generation);
+                    request.member_id = wire(&self.member.id);
+                    request.generation_id_or_member_epoch = self.member.generation;
                 }
                 if self.groups.commit_in_transaction_of(request) == 0 {
                     let offsets = self.pending.entry(producer_id).or_default();
