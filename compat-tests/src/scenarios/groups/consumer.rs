@@ -37,6 +37,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("consumer_group/epochs", epochs),
     shared("consumer_group/two-members", two_members),
     shared("consumer_group/assignors", assignors),
+    shared("consumer_group/another-assignor", another_assignor),
+    shared("consumer_group/malformed-subscription", malformed_subscription),
     shared("consumer_group/static-members", static_members),
     shared("consumer_group/patterns", patterns),
     shared("consumer_group/offsets", offsets),
@@ -357,6 +359,33 @@ fn assignors(context: &mut Context<'_>) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// The epoch rises if the group prefers another assignor, and an empty group has the assignment of its epoch.
+fn another_assignor(context: &mut Context<'_>) -> Outcome {
+    let name = "consumer-another-assignor";
+    create_topic(context, name, 1)?;
+    until_coordinated(context, name)?;
+    let mut member = Consumer::new(context, name, "member-a")?;
+    member.join(context, "join", &[name])?;
+    for assignor in ["uniform", "range"] {
+        let request = member.owning().with_server_assignor(Some(text(assignor)));
+        member.say(context, assignor, &request)?;
+    }
+    member.leave(context, "leave")?;
+    describe(context, "empty", name)
+}
+
+fn malformed_subscription(context: &mut Context<'_>) -> Outcome {
+    let name = "consumer-malformed";
+    create_topic(context, name, 1)?;
+    until_coordinated(context, name)?;
+    let mut member = Consumer::new(context, name, "member-a")?;
+    member.join(context, "join", &[name])?;
+    let mut request = join_as_consumer(3, &nobody_of(name), &[name]);
+    request.protocols[0].metadata.truncate(3);
+    context.ask("classic-joins", &mut member.connection, 3, &request)?;
+    member.leave(context, "leave")
 }
 
 fn static_members(context: &mut Context<'_>) -> Outcome {

@@ -94,6 +94,21 @@ fn full_groups(context: &mut Context<'_>) -> Outcome {
         let response = context.demand(1, &request)?;
         context.record(format!("modern:{name}"), json!([response.error_code, response.error_message.as_deref()]));
     }
+
+    // A static member that comes back takes its own place.
+    until_coordinated(context, "limits-full-static")?;
+    for (step, name, instance, epoch) in [
+        ("first-joins", "member-a", "one", 0),
+        ("second-joins", "member-b", "two", 0),
+        ("second-stops", "member-b", "two", -2),
+        ("one-too-many", "member-c", "three", 0),
+        ("second-comes-back", "member-d", "two", 0),
+    ] {
+        let request = Consumer::new(context, "limits-full-static", name)?.joining(&["limits-full"]);
+        let request = request.with_instance_id(Some(crate::raw::text(instance))).with_member_epoch(epoch);
+        let response = context.demand(1, &request)?;
+        context.record(format!("static:{step}"), json!(response.error_code));
+    }
     Ok(())
 }
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use milena_protocol::Timestamp;
+
 use super::member::{Member, OwnedPartitions};
 use super::reconcile::{Report, next_step};
 use super::regex::Resolution;
@@ -149,9 +151,14 @@ impl Draft<'_> {
         for record in changes.map_err(|error| GroupError::Assignor { epoch, error })? {
             self.push(record);
         }
-        let value = Some(TargetAssignmentMetadataValue { assignment_epoch: epoch, assignment_timestamp: now });
-        self.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { group: Arc::clone(&self.name), value });
+        self.set_assigned(now);
         Ok(())
+    }
+
+    /// Writes that the target assignment is that of the group's epoch. A timestamp of 0 does not delay the next one.
+    pub(super) fn set_assigned(&mut self, assignment_timestamp: Timestamp) {
+        let value = Some(TargetAssignmentMetadataValue { assignment_epoch: self.group.epoch, assignment_timestamp });
+        self.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { group: Arc::clone(&self.name), value });
     }
 
     /// Takes a member one step towards the target assignment.

@@ -33,6 +33,9 @@ pub(in crate::group) fn remove_members(
         draft.forget_regex(&regex);
     }
     draft.refresh_metadata(true);
+    if draft.group.is_empty() {
+        draft.set_assigned(0);
+    }
     draft.finish(reply)
 }
 

@@ -15,9 +15,9 @@ use super::assignor::Assignor;
 use super::draft::Draft;
 use super::fence::fence;
 use super::member::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH, Member, OwnedPartitions};
-use super::migration;
 use super::reconcile::Report;
 use super::state::ConsumerGroup;
+use super::{migration, target};
 use crate::group::config::GroupKind;
 use crate::group::error::GroupError;
 use crate::group::modern::grouped;
@@ -105,8 +105,8 @@ fn beat(
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = open(shard, at, request)?;
     let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { kept(&request.member_id) };
-    let (members, max_size) = (draft.group.members(), at.settings.group_consumer_max_size);
-    if members.len() as i64 >= i64::from(max_size) && !members.contains_key(&id) {
+    let max_size = at.settings.group_consumer_max_size;
+    if !draft.group.has_room_for(&id, request.instance_id.as_deref(), max_size) {
         return Err(GroupError::GroupMaxSizeReached(GroupKind::Consumer, max_size));
     }
     match &request.instance_id {
@@ -116,9 +116,15 @@ fn beat(
 
     let before = draft.group.member(&id).cloned().unwrap_or_default();
     let wants_refresh = draft.group.soft.wants_refresh;
-    let change = draft.subscribe(client, &id, new_metadata(&before, client, request))?;
-    if change.asks_for_assignment() || wants_refresh {
-        draft.refresh_metadata(change.asks_for_assignment());
+    let metadata = new_metadata(&before, client, request);
+    // Counting the votes takes a look at every member.
+    let changes_vote = metadata.server_assignor != before.metadata.server_assignor;
+    let old_assignor = changes_vote.then(|| target::assignor(&draft.group, at.settings));
+    let change = draft.subscribe(client, &id, metadata)?;
+    let asks_for_assignment = change.asks_for_assignment()
+        || old_assignor.is_some_and(|old| old != target::assignor(&draft.group, at.settings));
+    if asks_for_assignment || wants_refresh {
+        draft.refresh_metadata(asks_for_assignment);
     }
     draft.update_target_assignment()?;
     let owned = request.topic_partitions.as_deref();

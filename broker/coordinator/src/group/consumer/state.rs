@@ -214,6 +214,13 @@ impl ConsumerGroup {
         self.members.get(id).map(|member| (id, member))
     }
 
+    /// Whether a member may join. It needs no room if it is in the group, or takes the place of a static member.
+    pub(super) fn has_room_for(&self, id: &str, instance_id: Option<&str>, max_size: i32) -> bool {
+        (self.members().len() as i64) < i64::from(max_size)
+            || self.member(id).is_some()
+            || instance_id.is_some_and(|instance_id| self.static_member(instance_id).is_some())
+    }
+
     /// A member's part of the target assignment.
     pub(super) fn target_assignment(&self, member: &str) -> Option<&Arc<MemberAssignment>> {
         self.target_assignment.get(member)

@@ -56,8 +56,7 @@ fn check_join(
     if at.settings.group_consumer_migration_policy == MigrationPolicy::Disabled {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
-    let members = group.members();
-    if members.len() as i64 >= i64::from(at.settings.group_consumer_max_size) && !members.contains_key(id) {
+    if !group.has_room_for(id, request.group_instance_id.as_deref(), at.settings.group_consumer_max_size) {
         return Err(ResponseError::GroupMaxSizeReached);
     }
     let mut names = request.protocols.iter().map(|protocol| protocol.name.as_str());
@@ -99,7 +98,7 @@ fn take_in(
 
     // All protocols come with the same subscription.
     let metadata = request.protocols.first().map(|protocol| &protocol.metadata);
-    let subscription = metadata.and_then(subscription).ok_or(ResponseError::UnknownServerError)?;
+    let subscription = metadata.and_then(subscription).ok_or(ResponseError::InconsistentGroupProtocol)?;
     let before = draft.group.member(id).map(|member| Member::clone(member)).unwrap_or_default();
     let metadata = new_metadata(&before, client, request, &subscription);
     let timers = (metadata.rebalance_timeout_ms, request.session_timeout_ms);

@@ -1,4 +1,4 @@
-//! The lives of groups as Apache Kafka 4.3.1 decides them, answer for answer.
+//! The lives of groups as Apache Kafka 4.4.0 decides them, answer for answer.
 //!
 //! `golden/GroupHistories.java` drives Kafka's own `GroupMetadataManager` by a random history and prints each request with its answer, and what
 //! the group is like afterwards. Everything takes a millisecond.

@@ -151,6 +151,30 @@ fn leaving_frees_partitions_and_who_is_gone_cannot_leave() {
 }
 
 #[test]
+fn the_first_member_of_an_emptied_group_does_not_wait_for_the_assignment_interval() {
+    let mut groups = groups(&[("a", 1)]);
+    let mut consumer = Consumer::new("1", &["a"]);
+    consumer.join(&mut groups);
+    consumer.leave(&mut groups);
+    assert_eq!((groups.group().epoch, groups.group().assignment_epoch), (3, 3));
+    consumer.join(&mut groups);
+    assert_eq!(consumer.owns(&groups), ["a-0"]);
+}
+
+#[test]
+fn the_epoch_rises_when_the_group_prefers_another_assignor() {
+    let mut groups = groups(&[("a", 2)]);
+    let mut consumer = Consumer::new("1", &["a"]);
+    consumer.join(&mut groups);
+    for (assignor, epoch) in [("uniform", 2), ("range", 3), ("range", 3), ("uniform", 4)] {
+        groups.advance(1_000);
+        let response = groups.beat(consumer.request().with_server_assignor(Some(assignor.into())));
+        consumer.obey(&response);
+        assert_eq!(groups.group().epoch, epoch, "{assignor}");
+    }
+}
+
+#[test]
 fn a_group_has_no_more_members_than_it_may() {
     let settings = GroupSettings { group_consumer_max_size: 1, ..GroupSettings::default() };
     let mut groups = groups_with(settings, &[("a", 2)]);

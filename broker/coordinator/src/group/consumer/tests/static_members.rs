@@ -47,3 +47,16 @@ fn an_instance_id_belongs_to_one_member_until_that_leaves() {
     consumer.leave(&mut groups);
     other.clone().join(&mut groups);
 }
+
+#[test]
+fn a_static_member_comes_back_to_a_full_group() {
+    let settings = GroupSettings { group_consumer_max_size: 1, ..GroupSettings::default() };
+    let mut groups = groups_with(settings, &[("a", 2)]);
+    let mut consumer = Consumer::new("1", &["a"]).with_instance_id("i");
+    consumer.join(&mut groups);
+    consumer.leave_for_a_while(&mut groups);
+    assert_eq!(groups.refusal(Consumer::new("2", &["a"]).with_instance_id("j").full_request()).0, 81);
+    let mut again = Consumer::new("3", &["a"]).with_instance_id("i");
+    again.join(&mut groups);
+    assert_eq!(again.owned.len(), 2);
+}

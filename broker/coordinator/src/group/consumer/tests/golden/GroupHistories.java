@@ -17,7 +17,7 @@ import org.apache.kafka.common.network.*;
 import org.apache.kafka.common.protocol.*;
 import org.apache.kafka.common.requests.*;
 import org.apache.kafka.common.security.auth.*;
-import org.apache.kafka.common.utils.LogContext;
+import org.apache.kafka.common.utils.internals.LogContext;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.coordinator.common.runtime.*;
 import org.apache.kafka.coordinator.group.api.assignor.*;
@@ -31,7 +31,7 @@ import org.apache.kafka.timeline.SnapshotRegistry;
 
 /**
  * Prints histories.txt: random lives of a consumer group as Apache Kafka's own GroupMetadataManager decides them.
- * Arguments: first seed, number of histories, steps of each (1 16 80 for the file); the class path is Kafka 4.3.1's libs.
+ * Arguments: first seed, number of histories, steps of each (1 16 80 for the file); the class path is Kafka 4.4.0's libs.
  * In every other history some members speak the classic protocol.
  * More of them: the test reads the file that CONSUMER_GROUP_HISTORIES names.
  */
@@ -107,7 +107,7 @@ public class GroupHistories {
             new AbstractConfig(org.apache.kafka.common.utils.Utils.mergeConfigs(List.of(GroupCoordinatorConfig.CONFIG_DEF, ShareGroupConfig.CONFIG_DEF)), Map.of()));
         manager = new GroupMetadataManager.Builder()
             .withSnapshotRegistry(registry).withTime(clock).withTimer(new Timer()).withExecutor(new Executor())
-            .withConfig(coordinator).withGroupConfigManager(new GroupConfigManager(Map.of(), coordinator, share))
+            .withConfig(coordinator).withGroupConfigManager(new GroupConfigManager(coordinator, share))
             .withGroupCoordinatorMetricsShard(new GroupCoordinatorMetrics().newMetricsShard(registry, new TopicPartition("__consumer_offsets", 0)))
             .build();
     }
@@ -271,7 +271,7 @@ public class GroupHistories {
                 protocols.add(new JoinGroupRequestData.JoinGroupRequestProtocol().setName("range").setMetadata(bytes));
                 CompletableFuture<JoinGroupResponseData> future = new CompletableFuture<>();
                 var response = await(manager.classicGroupJoin(context(ApiKeys.JOIN_GROUP, 9), new JoinGroupRequestData().setGroupId("group")
-                    .setMemberId(client.id).setSessionTimeoutMs(12_000).setRebalanceTimeoutMs(20_000).setProtocolType("consumer").setProtocols(protocols), future), future);
+                    .setMemberId(client.id).setSessionTimeoutMs(12_000).setRebalanceTimeoutMs(20_000).setProtocolType("consumer").setProtocols(protocols), future, true), future);
                 client.epoch = response.generationId();
                 client.mustSync = true;
                 return line + " => " + response.errorCode() + " " + response.generationId();
