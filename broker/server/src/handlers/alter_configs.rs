@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use milena_config::{InvalidAlteration, validate_broker_replace};
 
-use super::context::Context;
+use super::context::{Context, EndpointType};
 use super::support::config_resources::{BROKER, OnConfigs, altered_broker, in_order};
 use super::support::permission::{OnCluster, OnGroup, OnTopic};
 use super::support::timeouts::ADMIN_TIMEOUT;
@@ -31,7 +31,11 @@ pub(super) async fn handle(
     forwarded.resources.retain(|resource| match validate(context, resource, permissions) {
         Ok(()) => true,
         Err((error, message)) => {
-            rows.push((key(resource), row(resource, error, &message)));
+            // Kafka's brokers deny a change of their configs without a message.
+            let is_silent = context.connection.endpoint_type == EndpointType::Broker
+                && resource.resource_type == BROKER
+                && error == ResponseError::ClusterAuthorizationFailed;
+            rows.push((key(resource), row(resource, error, (!is_silent).then_some(message.as_str()))));
             false
         }
     });
@@ -42,7 +46,9 @@ pub(super) async fn handle(
                 response.responses.into_iter().map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
             ),
             Err(error) => {
-                rows.extend(resources.iter().map(|resource| (key(resource), row(resource, error, &error.to_string()))));
+                let message = error.to_string();
+                let refused = |resource| (key(resource), row(resource, error, Some(message.as_str())));
+                rows.extend(resources.iter().map(refused));
             }
         }
     }
@@ -53,12 +59,12 @@ fn key(resource: &AlterConfigsResource) -> Key {
     (resource.resource_type, resource.resource_name.to_string())
 }
 
-fn row(resource: &AlterConfigsResource, error: ResponseError, message: &str) -> AlterConfigsResourceResponse {
+fn row(resource: &AlterConfigsResource, error: ResponseError, message: Option<&str>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
         .with_error_code(error.code())
-        .with_error_message(Some(text(message)))
+        .with_error_message(message.map(text))
 }
 
 fn validate(

@@ -46,9 +46,9 @@ pub(super) async fn handle(
             false
         }
         Err((error, message)) => {
-            // Kafka's brokers deny a change of loggers without a message.
+            // Kafka's brokers deny a change of their configs or loggers without a message.
             let is_silent = !is_on_controller
-                && resource.resource_type == BROKER_LOGGER
+                && matches!(resource.resource_type, BROKER | BROKER_LOGGER)
                 && error == ResponseError::ClusterAuthorizationFailed;
             rows.push((key(resource), row(resource, error.code(), (!is_silent).then_some(&message))));
             false
