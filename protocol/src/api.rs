@@ -179,9 +179,9 @@ mod tests {
     #[test]
     fn agrees_with_kafka_protocol_on_every_header() {
         for api in APIS.iter().chain(&ON_CONTROLLERS) {
-            // 88 and 89 came after the crate was made.
+            // These came after the crate was made.
             let Ok(theirs) = ApiKey::try_from(api.key) else {
-                assert!(matches!(api.key, 88 | 89), "{api:?}");
+                assert!(matches!(api.key, 88 | 89 | 93 | 94), "{api:?}");
                 continue;
             };
             for version in api.min..=api.max {

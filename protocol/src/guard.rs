@@ -11,8 +11,9 @@
 //! from [`bytes::Bytes`] or `BytesMut`: never hand it a `&[u8]`.
 //!
 //! What is refused is what Kafka's own generated readers refuse (`MessageDataGenerator`): missing bytes, null where it
-//! is not allowed, varints of more than five bytes, strings above 32767 bytes, a known tag in a version that does not
-//! have it. Invalid UTF-8, lengths below -1 and odd presence bytes are refused too, because the crate refuses them
+//! is not allowed, varints of more than five bytes, strings above 32767 bytes, arrays above a million elements, more than
+//! 10,000 tagged fields in a struct, a known tag in a version that does not have it.
+//! Invalid UTF-8, lengths below -1 and odd presence bytes are refused too, because the crate refuses them
 //! where Kafka replaces the characters or reads null. Like Kafka we accept duplicate and unordered tags, any unknown
 //! tag, sizes of known tags that are wrong, and bytes after a complete body.
 //!
@@ -67,6 +68,16 @@ pub enum GuardError {
         count: usize,
         /// Bytes that are there.
         left: usize,
+    },
+    /// More elements in an array, or more tagged fields in a struct, than Kafka reads.
+    #[error("{count} elements declared at byte {at}, {max} allowed")]
+    CountAboveLimit {
+        /// Offset in the body.
+        at: usize,
+        /// The declared count.
+        count: usize,
+        /// The limit.
+        max: usize,
     },
     /// A length or count below -1.
     #[error("negative length {length} at byte {at}")]
@@ -242,6 +253,24 @@ mod tests {
     fn four_bytes_cannot_ask_for_all_memory() {
         let error = check(3, 0, &i32::MAX.to_be_bytes()).unwrap_err();
         assert_eq!(error, GuardError::TooManyElements { at: 0, count: i32::MAX as usize, left: 0 });
+    }
+
+    #[test]
+    fn arrays_and_tagged_fields_have_kafkas_limits() {
+        // DescribeLogDirs v1: one topic without a name, and its partitions.
+        let partitions = |count: u32| {
+            let mut body = vec![0, 0, 0, 1, 0, 0];
+            body.extend(count.to_be_bytes());
+            body.resize(body.len() + 4 * count as usize, 0);
+            check(35, 1, &body)
+        };
+        assert_eq!(partitions(1_000_000), Ok(()));
+        assert_eq!(partitions(1_000_001), Err(GuardError::CountAboveLimit { at: 6, count: 1_000_001, max: 1_000_000 }));
+
+        // ListGroups v3 has only tagged fields. The varints are 10,000 and 10,001.
+        let tags = |count: [u8; 2]| check(16, 3, &[count.to_vec(), vec![0; 2 * 10_001]].concat());
+        assert_eq!(tags([0x90, 0x4e]), Ok(()));
+        assert_eq!(tags([0x91, 0x4e]), Err(GuardError::CountAboveLimit { at: 0, count: 10_001, max: 10_000 }));
     }
 
     #[test]

@@ -284,7 +284,9 @@ fn check_answer(key: i16, version: i16, answer: &[u8]) {
     let header = guard::check_response_header(api::response_header_version(key, version), frame).expect("a header");
     if let Err(error) = guard::check_response(key, version, &frame[header..]) {
         // The bound on what an answer decodes to is for answers of strangers.
-        assert!(matches!(error, guard::GuardError::DecodedTooLarge { .. }), "key {key} v{version}: {error}");
+        let is_large =
+            matches!(error, guard::GuardError::DecodedTooLarge { .. } | guard::GuardError::CountAboveLimit { .. });
+        assert!(is_large, "key {key} v{version}: {error}");
     }
 }
 

@@ -120,6 +120,13 @@ fn frames(context: &mut Context<'_>) -> Outcome {
         };
         context.record(step, answer);
     }
+    // The varints are 10,000 and 10,001.
+    for (count, varint) in [(10_000, [0x90, 0x4e]), (10_001, [0x91, 0x4e])] {
+        let mut connection = context.connect()?;
+        connection.send_body(18, 3, 2, &[vec![2, b'a', 2, b'1'], varint.to_vec(), vec![0; 2 * count]].concat())?;
+        let error_code = connection.receive::<ApiVersionsRequest>(3)?.response().map(|response| response.error_code);
+        context.record(format!("{count}-tagged-fields"), json!(error_code));
+    }
     let mut connection = context.connect()?;
     connection.send_body(18, 0, 1, b"bytes behind the body")?;
     let behind = connection.receive::<ApiVersionsRequest>(0)?.response().map(|response| response.error_code);

@@ -10,6 +10,9 @@ const FIRST_TAG_BYTES: usize = 416;
 const NEXT_TAG_BYTES: usize = 100;
 /// Kafka's readers refuse longer strings, also where the length is a varint.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
+/// Kafka's readers refuse more elements in an array, and more tagged fields in a struct (`MessageUtil`).
+const ELEMENTS_MAX: usize = 1_000_000;
+const TAGGED_FIELDS_MAX: usize = 10_000;
 /// A tagged field has a tag and a size.
 const TAGGED_FIELD_BYTES_MIN: usize = 2;
 
@@ -98,6 +101,9 @@ impl<'a> Walk<'a> {
         if wire > self.left() as u64 {
             return Err(GuardError::TooManyElements { at, count, left: self.left() });
         }
+        if count > ELEMENTS_MAX {
+            return Err(GuardError::CountAboveLimit { at, count, max: ELEMENTS_MAX });
+        }
         self.charge(count.saturating_mul(array.element_memory as usize))?;
         if array.fixed {
             return self.skip(wire as usize);
@@ -116,6 +122,9 @@ impl<'a> Walk<'a> {
         }
         if count > self.left() / TAGGED_FIELD_BYTES_MIN {
             return Err(GuardError::TooManyElements { at, count, left: self.left() });
+        }
+        if count > TAGGED_FIELDS_MAX {
+            return Err(GuardError::CountAboveLimit { at, count, max: TAGGED_FIELDS_MAX });
         }
         let mut unknown_before = false;
         for _ in 0..count {
