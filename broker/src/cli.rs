@@ -36,7 +36,7 @@ use crate::monitoring::Defaults;
 #[derive(Debug, Parser)]
 #[command(
     name = "milena",
-    version = concat!(env!("CARGO_PKG_VERSION"), " (serves what Apache Kafka 4.3.1 serves), ", env!("MILENA_BUILD")),
+    version = concat!(env!("CARGO_PKG_VERSION"), " (serves what Apache Kafka 4.4.0 serves), ", env!("MILENA_BUILD")),
     infer_long_args = true,
     args_conflicts_with_subcommands = true,
     after_help = format!("{}\nEnvironment:\n  \

@@ -383,7 +383,7 @@ fn signals_end_the_broker_with_the_exit_codes_of_kafkas_jvm() {
                 "INFO [BrokerServer id=1] Starting broker (kafka.server.BrokerServer)",
                 "INFO [BrokerLifecycleManager id=1] The broker has been unfenced. Transitioning from RECOVERY to \
                  RUNNING. (kafka.server.BrokerLifecycleManager)",
-                "INFO Kafka version: 4.3.1 (org.apache.kafka.common.utils.AppInfoParser)",
+                "INFO Kafka version: 4.4.0 (org.apache.kafka.common.utils.AppInfoParser)",
                 "INFO [KafkaRaftServer nodeId=1] Kafka Server started (kafka.server.KafkaRaftServer)",
                 "INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
                 &format!(

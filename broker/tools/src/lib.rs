@@ -34,7 +34,7 @@ pub use tools::TOOLS;
 use shell::{End, Shell};
 
 /// The release of Kafka whose tools these are.
-const KAFKA_VERSION: &str = "4.3.1";
+const KAFKA_VERSION: &str = "4.4.0";
 
 /// The name of the tool that a script or command is for: `kafka-topics.sh`, `kafka-topics` and `topics` are one.
 pub fn tool_named(name: &str) -> Option<&'static str> {

@@ -10,7 +10,7 @@ use milena_config::ProcessRoles;
 use tracing::{error, info, warn};
 
 /// The version whose behaviour is served.
-pub const KAFKA_VERSION: &str = "4.3.1";
+pub const KAFKA_VERSION: &str = "4.4.0";
 
 /// Signals are caught from here on.
 pub fn registered_signal_handlers() {

@@ -1,4 +1,4 @@
-//! Which connections are let in: `kafka.network.ConnectionQuotas` of 4.3.1 without its locks, clocks and sockets.
+//! Which connections are let in: `kafka.network.ConnectionQuotas` of 4.4.0 without its locks, clocks and sockets.
 //!
 //! A full broker or listener makes its acceptor wait; a full address has its connection closed at once; a rate that is
 //! exceeded delays. The listener of the brokers is protected where there are others: it may exceed the broker's limit,
