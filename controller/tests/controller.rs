@@ -121,9 +121,9 @@ async fn a_fresh_cluster_begins_with_its_features_finalized() {
     let expected = [
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
-        ("metadata.version", 30),
+        ("metadata.version", 33),
         ("milena.version", 3),
-        ("share.version", 1),
+        ("share.version", 2),
         ("streams.version", 1),
         ("transaction.version", 2),
     ];

@@ -116,7 +116,7 @@ pub struct Acl {
     pub pattern_type: PatternType,
     /// `type:name`; `User:*` matches every principal.
     pub principal: Arc<str>,
-    /// An IP address or [`WILDCARD`].
+    /// An IP address, a network in CIDR form, or [`WILDCARD`].
     pub host: Arc<str>,
     /// The operation.
     pub operation: AclOperation,
@@ -125,6 +125,11 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Whether the host is meant as a network. It need not be a valid one.
+    pub fn names_network(&self) -> bool {
+        self.host.contains('/')
+    }
+
     /// Whether the pattern includes the resource with this name.
     pub fn covers(&self, name: &str) -> bool {
         match self.pattern_type {

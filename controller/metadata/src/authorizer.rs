@@ -12,7 +12,8 @@ use std::sync::Arc;
 use milena_protocol::principal::Principal;
 
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
-use crate::image::MetadataImage;
+use crate::image::{FeaturesImage, MetadataImage};
+use crate::network::{Network, Zones};
 
 /// Matches every principal, of any type.
 const WILDCARD_PRINCIPAL: &str = "User:*";
@@ -83,7 +84,7 @@ impl Authorizer {
             return Rule::DefaultAllow;
         }
         let mut rule = Rule::DefaultDeny;
-        for acl in acls.filter(|acl| action.matches(acl)) {
+        for acl in acls.filter(|acl| action.matches(acl, &image.features)) {
             rule = Rule::MatchingAcl(acl);
             if !rule.allows() {
                 break;
@@ -104,7 +105,7 @@ impl Authorizer {
             }
         };
         let mut acls = image.acls.of_type(action.resource_type);
-        allows(ARBITRARY_NAME) || acls.any(|acl| action.matches(acl) && leaves_a_name(acl))
+        allows(ARBITRARY_NAME) || acls.any(|acl| action.matches(acl, &image.features) && leaves_a_name(acl))
     }
 
     /// Whether a peer may act as a node of the cluster.
@@ -116,11 +117,26 @@ impl Authorizer {
 
 impl Action<'_> {
     /// Whether an ACL is about this principal, host and operation.
-    fn matches(&self, acl: &Acl) -> bool {
+    fn matches(&self, acl: &Acl, features: &FeaturesImage) -> bool {
         let is_implied = acl.permission == Permission::Allow && implies(acl.operation, self.operation);
         (acl.operation == self.operation || acl.operation == AclOperation::All || is_implied)
             && [self.principal.as_str(), WILDCARD_PRINCIPAL].contains(&&*acl.principal)
-            && (&*acl.host == WILDCARD || *acl.host == host_address(self.host))
+            && self.is_from_host(acl, features)
+    }
+
+    /// A DENY of a network matches wherever some Kafka 4.4 matches it, and an ALLOW only where every Kafka does.
+    ///
+    /// Earlier releases stored any host and ignored networks. An upgrade alone must not put such an ALLOW in force.
+    fn is_from_host(&self, acl: &Acl, features: &FeaturesImage) -> bool {
+        if !acl.names_network() {
+            return &*acl.host == WILDCARD || *acl.host == host_address(self.host);
+        }
+        let zones = match acl.permission {
+            Permission::Allow if features.has_network_acls() => Zones::Numeric,
+            Permission::Allow => return false,
+            _ => Zones::Any,
+        };
+        Network::parse(&acl.host, zones).is_ok_and(|network| network.contains(self.host))
     }
 }
 

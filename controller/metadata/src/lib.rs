@@ -12,6 +12,7 @@ pub mod delegation_token;
 pub mod group_config;
 pub mod image;
 pub mod log_report;
+mod network;
 pub mod partition_change;
 pub mod placement;
 pub mod quota;

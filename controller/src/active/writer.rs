@@ -289,8 +289,12 @@ impl Writer {
         let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
         let versions = |node_id| {
             let profile = self.peers.profiles.of(node_id);
-            let lacks_share_groups = profile.as_ref().is_some_and(|profile| !profile.serves_share_groups);
-            ControllerVersions { node_id, supported: profile.map(|profile| profile.levels), lacks_share_groups }
+            ControllerVersions {
+                node_id,
+                supported: profile.as_ref().map(|profile| profile.levels),
+                lacks_share_groups: profile.as_ref().is_some_and(|profile| !profile.serves_share_groups),
+                lacks_kafka_4_4: profile.is_some_and(|profile| !profile.serves_kafka_4_4),
+            }
         };
         others.map(versions).collect()
     }

@@ -135,7 +135,7 @@ impl Hello {
         put_option(&mut buffer, self.member.as_ref(), |out, member| put_node(out, *member));
         self.profile.put(&mut buffer);
         put_option(&mut buffer, self.log_end.as_ref(), LogEnd::put);
-        put_flag(&mut buffer, self.profile.serves_share_groups);
+        self.profile.put_flags(&mut buffer);
         buffer
     }
 
@@ -154,7 +154,7 @@ impl Hello {
         let incarnation_id = get_option(rest(body), get_uuid)?;
         let (member, profile) = (get_option(rest(body), get_node)?, Profile::get(rest(body))?);
         let log_end = get_option(rest(body), LogEnd::get)?;
-        let profile = Profile { serves_share_groups: get_flag(rest(body))?, ..profile };
+        let profile = profile.with_flags(body)?;
         Some(Self { version, cluster_id, founder, from, to, start, incarnation_id, member, profile, log_end })
     }
 }
@@ -173,7 +173,7 @@ impl Welcome {
                 buffer.put_u8(welcome.standing as u8);
                 put_option(&mut buffer, welcome.start.as_ref(), put_start);
                 welcome.profile.put(&mut buffer);
-                put_flag(&mut buffer, welcome.profile.serves_share_groups);
+                welcome.profile.put_flags(&mut buffer);
             }
             Err(refusal) => {
                 put_flag(&mut buffer, false);
@@ -201,7 +201,7 @@ impl Welcome {
             _ => return None,
         };
         let (start, profile) = (get_option(rest(body), get_start)?, Profile::get(rest(body))?);
-        let profile = Profile { serves_share_groups: get_flag(rest(body))?, ..profile };
+        let profile = profile.with_flags(body)?;
         Some(Ok(Self { cluster_id, node, member, founder, standing, start, profile }))
     }
 }
@@ -225,6 +225,7 @@ mod tests {
             endpoints,
             reads_progress: true,
             serves_share_groups: true,
+            serves_kafka_4_4: true,
         };
         let full = Hello {
             cluster_id: Some("cluster".to_owned()),
@@ -252,16 +253,18 @@ mod tests {
         const PROFILE_BYTES: usize = 15;
         let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
         let hello = Hello::new(NODE, 4);
-        // Or they end before the last flag, before the log, or before the flag in front of the log.
-        for count in [1, 2, 3] {
+        // Or they end before one of the last flags, before the log, or before the flag in front of the log.
+        for count in [1, 2, 3, 4] {
             assert_eq!(Hello::decode(cut(hello.encode(), count)), Some(hello.clone()));
         }
-        for nones in 2..=5 {
+        for nones in 3..=6 {
             assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
         }
         let welcome = Ok(hello.as_welcome());
-        assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), 1)), Some(welcome.clone()));
-        for nones in 1..=2 {
+        for count in [1, 2] {
+            assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), count)), Some(welcome.clone()));
+        }
+        for nones in 2..=3 {
             assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
         }
         let refusal = Err(Refusal::new("another cluster".to_owned()));

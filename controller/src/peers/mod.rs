@@ -192,8 +192,9 @@ impl Peers {
 
     /// Why this node does not talk to one that has said this of itself. The answer may change while a connection is open.
     fn objection(&self, other: &Welcome) -> Option<String> {
-        let (id, level) = (other.node.id, self.published.image().features.milena_version());
-        self.foreign(id, other.cluster_id.as_deref(), other.founder).or_else(|| other.profile.lacks(id, level))
+        let (id, image) = (other.node.id, self.published.image());
+        let foreign = self.foreign(id, other.cluster_id.as_deref(), other.founder);
+        foreign.or_else(|| other.profile.lacks(id, &image.features))
     }
 
     /// Whether a connection to a node that has said this of itself may still be used.

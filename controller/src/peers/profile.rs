@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_metadata::image::{FeaturesImage, KAFKA_4_3_FEATURES, MILENA_VERSION, MILENA_VERSION_MAX};
 use parking_lot::Mutex;
 
 use super::{
@@ -34,6 +34,8 @@ pub(crate) struct Profile {
     pub(crate) reads_progress: bool,
     /// Whether its release supports `share.version` and `streams.version`. This flag is at the end of a greeting.
     pub(crate) serves_share_groups: bool,
+    /// Whether its release supports the levels above [`KAFKA_4_3_FEATURES`]. This flag follows the previous one.
+    pub(crate) serves_kafka_4_4: bool,
 }
 
 impl Profile {
@@ -45,6 +47,7 @@ impl Profile {
         endpoints: Endpoints(Vec::new()),
         reads_progress: false,
         serves_share_groups: false,
+        serves_kafka_4_4: false,
     };
 
     pub(super) fn of(config: &ControllerConfig) -> Self {
@@ -57,15 +60,23 @@ impl Profile {
             endpoints,
             reads_progress: true,
             serves_share_groups: true,
+            serves_kafka_4_4: true,
         }
     }
 
-    /// Why the node cannot take part in a cluster at this level.
-    pub(super) fn lacks(&self, node_id: i32, level: i16) -> Option<String> {
-        let (min, max) = self.levels;
-        let advice = if level > max { "Upgrade that node" } else { "Raise the level with an earlier release first" };
-        (!(min..=max).contains(&level)).then(|| {
-            format!("the cluster has {MILENA_VERSION} {level}, and node {node_id} supports {min} to {max}. {advice}")
+    /// Why the node cannot take part in a cluster at these levels. Release 0.6.0 would ignore a DENY of a network.
+    pub(super) fn lacks(&self, node_id: i32, features: &FeaturesImage) -> Option<String> {
+        let outside = |name: &str, (min, max): (i16, i16)| {
+            let level = features.level(name);
+            let advice =
+                if level > max { "Upgrade that node" } else { "Raise the level with an earlier release first" };
+            (!(min..=max).contains(&level))
+                .then(|| format!("the cluster has {name} {level}, and node {node_id} supports {min} to {max}. {advice}"))
+        };
+        outside(MILENA_VERSION, self.levels).or_else(|| {
+            let is_exceeded = |name: &str, max: i16| !self.serves_kafka_4_4 && features.level(name) > max;
+            let (name, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(name, _, max)| is_exceeded(name, *max))?;
+            outside(name, (min, max))
         })
     }
 
@@ -91,6 +102,18 @@ impl Profile {
             Some(Self { levels, is_controller, voters, endpoints, reads_progress, ..Self::UNSAID })
         });
         Some(said?.unwrap_or(Self::UNSAID))
+    }
+
+    /// Writes the flags at the end of a greeting.
+    pub(super) fn put_flags(&self, out: &mut BytesMut) {
+        put_flag(out, self.serves_share_groups);
+        put_flag(out, self.serves_kafka_4_4);
+    }
+
+    /// Reads the flags at the end of a greeting.
+    pub(super) fn with_flags(self, body: &mut Bytes) -> Option<Self> {
+        let (serves_share_groups, serves_kafka_4_4) = (get_flag(rest(body))?, get_flag(rest(body))?);
+        Some(Self { serves_share_groups, serves_kafka_4_4, ..self })
     }
 }
 

@@ -65,6 +65,7 @@ mod tests {
                 endpoints: crate::Endpoints::default(),
                 reads_progress: true,
                 serves_share_groups: true,
+                serves_kafka_4_4: true,
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)

@@ -25,8 +25,9 @@ impl ApiError {
         ApiError { code: error.code(), message: None }
     }
 
+    /// The text, cut to the longest string of the protocol: it may repeat a string of the request.
     pub(super) fn message(&self) -> Option<StrBytes> {
-        self.message.clone().map(StrBytes::from_string)
+        self.message.as_deref().map(|message| text(&message[..message.floor_char_boundary(i16::MAX as usize)]))
     }
 }
 

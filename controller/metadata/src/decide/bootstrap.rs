@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::ControllerVersions;
 use crate::image::{
-    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, MILENA_VERSION, MILENA_VERSION_MAX,
-    SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
+    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, KAFKA_4_3_FEATURES, KRAFT_VERSION, MILENA_VERSION,
+    MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
@@ -17,13 +17,14 @@ pub fn bootstrap_records(static_config: &BTreeMap<String, String>) -> Vec<Record
     formatted_records(static_config, &[])
 }
 
-/// The records that a cluster begins with. A feature has its first level in `formatted`, or else its highest.
+/// The records that a cluster begins with. A feature has its lowest level in `formatted`, or else its highest.
 pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[Record]) -> Vec<Record> {
     let chosen = |name: &str| {
-        formatted.iter().find_map(|record| match record {
+        let levels = formatted.iter().filter_map(|record| match record {
             Record::FeatureLevel(feature) if &*feature.name == name => Some(feature.feature_level),
             _ => None,
-        })
+        });
+        levels.min()
     };
     // The quorum keeps `kraft.version`.
     let features = SUPPORTED_FEATURES.iter().filter(|(name, ..)| *name != KRAFT_VERSION);
@@ -52,6 +53,9 @@ pub fn common_levels(founders: &[ControllerVersions]) -> Vec<Record> {
     let mut levels = Vec::from_iter(highest.filter(|max| *max < MILENA_VERSION_MAX).map(|max| (MILENA_VERSION, max)));
     if founders.iter().any(|founder| founder.lacks_share_groups) {
         levels.extend([(SHARE_VERSION, 0), (STREAMS_VERSION, 0)]);
+    }
+    if founders.iter().any(|founder| founder.lacks_kafka_4_4) {
+        levels.extend(KAFKA_4_3_FEATURES.map(|(name, _, max)| (name, max)));
     }
 
     let record = |(name, feature_level): (&str, i16)| FeatureLevelRecord { name: name.into(), feature_level };

@@ -13,13 +13,15 @@ use super::answer::{ApiError, check_record_count};
 use super::older_brokers::check_security_records;
 use super::{Context, Decision, Response};
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
+use crate::image::FeaturesImage;
+use crate::network::{Network, Zones};
 use crate::placement;
 use crate::record::{AccessControlEntryRecord, Record};
 
 pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
     let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
     let (records, results) = match create_all(context, &acls) {
-        Ok(records) => (records, acls.iter().map(|acl| row(validate(acl))).collect()),
+        Ok(records) => (records, acls.iter().map(|acl| row(validate(acl, &context.image.features))).collect()),
         Err(error) => (Vec::new(), vec![row(Err(error)); acls.len()]),
     };
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
@@ -32,7 +34,8 @@ fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiErr
     }
     check_security_records(context.image)?;
     let existing = &context.image.acls;
-    let new: BTreeSet<_> = acls.iter().filter(|acl| validate(acl).is_ok() && existing.id_of(acl).is_none()).collect();
+    let is_new = |acl: &&Acl| validate(acl, &context.image.features).is_ok() && existing.id_of(acl).is_none();
+    let new: BTreeSet<_> = acls.iter().filter(is_new).collect();
     check_record_count(new.len())?;
     let mut rng = placement::rng(context.seed);
     let record = |acl: &Acl| {
@@ -61,7 +64,7 @@ fn is_specific(acl: &Acl) -> bool {
         && acl.permission != Permission::Any
 }
 
-fn validate(acl: &Acl) -> Result<(), ApiError> {
+fn validate(acl: &Acl, features: &FeaturesImage) -> Result<(), ApiError> {
     Err(match acl {
         Acl { resource_type: ResourceType::Cluster, .. } if &*acl.resource_name != CLUSTER_NAME => {
             ApiError::invalid_request(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"))
@@ -75,8 +78,21 @@ fn validate(acl: &Acl) -> Result<(), ApiError> {
             "Could not parse principal from `{principal}` (no colon is present separating the principal type from \
              the principal name)"
         )),
+        _ if acl.host.is_empty() => ApiError::invalid_request("Host pattern cannot be null or empty"),
+        _ if acl.names_network() => return validate_network(&acl.host, features),
         _ => return Ok(()),
     })
+}
+
+fn validate_network(host: &str, features: &FeaturesImage) -> Result<(), ApiError> {
+    if !features.has_network_acls() {
+        let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
+        return Err(ApiError::new(ResponseError::UnsupportedVersion, message));
+    }
+    match Network::parse(host, Zones::Numeric) {
+        Ok(_) => Ok(()),
+        Err(reason) => Err(ApiError::invalid_request(format!("Invalid CIDR notation '{host}': {reason}"))),
+    }
 }
 
 fn row(outcome: Result<(), ApiError>) -> AclCreationResult {

@@ -17,8 +17,9 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
-    ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KRAFT_VERSION,
-    METADATA_VERSION, MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES,
+    ConfigResource, ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL,
+    KAFKA_4_3_FEATURES, KRAFT_VERSION, METADATA_VERSION, MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
@@ -32,6 +33,8 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The lowest `metadata.version` with eligible leader replicas: 4.0-IV1.
 const ELR_METADATA_VERSION: i16 = 23;
+/// The levels of `metadata.version` that change the metadata. A cluster cannot go back below them (`MetadataVersion`).
+const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// The levels that a member of the quorum supports. Controllers do not register: they name their
 /// levels whenever they connect to each other.
@@ -43,6 +46,8 @@ pub struct ControllerVersions {
     pub supported: Option<(i16, i16)>,
     /// Whether it is known to run a release without `share.version` and `streams.version`.
     pub lacks_share_groups: bool,
+    /// Whether it is known to run a release that supports at most [`KAFKA_4_3_FEATURES`].
+    pub lacks_kafka_4_4: bool,
 }
 
 /// Whether the request wants the quorum to be at another level.
@@ -143,7 +148,12 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
     {
         return refuse(format!("Controller {} does not support this feature.", older.node_id));
     }
-    if name == METADATA_VERSION && level < present {
+    if level > present
+        && let Some(reason) = context.controller_versions.iter().find_map(|it| it.refusal_of_kafka_4_4(name, level))
+    {
+        return refuse(reason);
+    }
+    if name == METADATA_VERSION && METADATA_CHANGES.iter().any(|change| level < *change && *change <= present) {
         // Records of the higher version may be in the log, and a lower one could not hold all they say.
         let reason = if upgrade_type == UNSAFE_DOWNGRADE {
             "Unsafe metadata downgrade is not supported in this version."
@@ -183,9 +193,21 @@ fn check_needs(
 }
 
 impl ControllerVersions {
+    /// Why it may lack a level of `milena.version`.
     fn refusal(&self, level: i16) -> Option<String> {
+        self.outside(self.supported, level)
+    }
+
+    /// Why it may lack a level that came with Kafka 4.4.
+    fn refusal_of_kafka_4_4(&self, name: &str, level: i16) -> Option<String> {
+        let (_, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(known, _, max)| *known == name && level > *max)?;
+        let max = if self.lacks_kafka_4_4 { max } else { level };
+        self.outside(self.supported.and(Some((min, max))), level)
+    }
+
+    fn outside(&self, range: Option<(i16, i16)>, level: i16) -> Option<String> {
         let id = self.node_id;
-        match self.supported {
+        match range {
             Some((min, max)) if (min..=max).contains(&level) => None,
             Some((min, max)) => {
                 Some(format!("Controller {id} only supports versions {}", FeaturesImage::range(min, max)))

@@ -38,15 +38,18 @@ pub(crate) const GUARD_LEVEL: i16 = 2;
 
 /// What this version can serve: (feature, lowest level, highest level).
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
-    (METADATA_VERSION, 7, 30),
+    (METADATA_VERSION, 7, 33),
     (KRAFT_VERSION, 0, 1),
     (GROUP_VERSION, 0, 1),
     (TRANSACTION_VERSION, 0, 2),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
-    (SHARE_VERSION, 0, 1),
+    (SHARE_VERSION, 0, 2),
     (STREAMS_VERSION, 0, 1),
     (MILENA_VERSION, 0, MILENA_VERSION_MAX),
 ];
+
+/// The ranges of [`SUPPORTED_FEATURES`] that were narrower in release 0.6.0, which follows Kafka 4.3.
+pub const KAFKA_4_3_FEATURES: [(&str, i16, i16); 2] = [(METADATA_VERSION, 7, 30), (SHARE_VERSION, 0, 1)];
 
 /// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
 pub const SECURITY_RECORDS: &str = "milena.security.records";
@@ -130,6 +133,21 @@ impl FeaturesImage {
     /// Whether share groups are served.
     pub fn share_groups_enabled(&self) -> bool {
         self.level(SHARE_VERSION) >= 1
+    }
+
+    /// Whether share groups may have dead-letter topics (KIP-1191).
+    pub fn has_dead_letter_topics(&self) -> bool {
+        self.level(SHARE_VERSION) >= 2
+    }
+
+    /// Whether the host of an ACL may be a network: from `metadata.version` 4.4-IV1 on.
+    pub fn has_network_acls(&self) -> bool {
+        self.metadata_version() >= 32
+    }
+
+    /// Whether controllers can be unregistered: from `metadata.version` 4.4-IV2 on.
+    pub fn unregisters_controllers(&self) -> bool {
+        self.metadata_version() >= 33
     }
 
     /// Whether streams groups are served.

@@ -2,8 +2,8 @@
 //!
 //! A record is `frame version (1) | api key | version | body`, the first three unsigned varints and the body in the
 //! flexible encoding (`org.apache.kafka.server.common.serialization.AbstractApiMessageSerde`). The fields are those of
-//! `common/metadata/*.json` in `kafka-metadata-4.3.1.jar`; what is written has the versions that metadata.version 30
-//! (4.3-IV0) writes, what is read may have any older one. A record of an unknown kind or a higher version is an error:
+//! `common/metadata/*.json` in `kafka-metadata-4.4.0.jar`; what is written has the versions that metadata.version 33
+//! (4.4-IV2) writes, what is read may have any older one. A record of an unknown kind or a higher version is an error:
 //! metadata must not be half understood. Unknown tagged fields are skipped, as the protocol promises.
 
 mod broker;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer};
-use milena_metadata::record::AccessControlEntryRecord;
+use milena_metadata::image::METADATA_VERSION;
+use milena_metadata::record::{AccessControlEntryRecord, FeatureLevelRecord};
 use milena_metadata::{MetadataImage, Record};
 use milena_protocol::principal::Principal;
 use proptest::prelude::*;
@@ -44,6 +45,34 @@ fn a_host_is_an_address_as_java_writes_it() {
     ] {
         let image = image_with(Acl { host: written.into(), ..alice_reads("a") });
         assert_eq!(may_alice_read(&Authorizer::default(), &image, peer, "a"), matches, "{written} {peer}");
+    }
+}
+
+#[test]
+fn a_network_denies_at_every_level_and_allows_from_level_32() {
+    for (feature_level, host, peer, denies, allows) in [
+        (32, "10.0.0.0/8", "10.1.2.3", true, true),
+        (32, "10.0.0.0/8", "11.0.0.0", false, false),
+        (32, "2001:db8::/32", "2001:db8::a", true, true),
+        (32, "10.0.0.0/33", "10.0.0.0", false, false),
+        (32, "fe80::%eth0/10", "fe80::1", true, false),
+        (31, "10.0.0.0/8", "10.1.2.3", true, false),
+    ] {
+        let may_read = |acls: Vec<Acl>| {
+            let mut records =
+                vec![Record::FeatureLevel(FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level })];
+            for (id, acl) in (1..).map(Uuid::from_u128).zip(acls) {
+                records.push(Record::AccessControlEntry(AccessControlEntryRecord { id, acl }));
+            }
+            let (authorizer, image) = (Authorizer::default(), MetadataImage::from_records(&records, 9, 1));
+            let (principal, host) = (&Principal::user("alice"), peer.parse().unwrap());
+            let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+            [authorizer.decide(&image, action, "a").allows(), authorizer.allows_any(&image, action)]
+        };
+        let allow = Acl { host: host.into(), ..alice_reads("a") };
+        let deny = Acl { permission: Permission::Deny, ..allow.clone() };
+        assert_eq!(may_read(vec![allow]), [allows; 2], "{host} at {feature_level}");
+        assert_eq!(may_read(vec![alice_reads("a"), deny]), [!denies; 2], "{host} at {feature_level}");
     }
 }
 

@@ -1,16 +1,24 @@
-//! Feature levels. The texts are those of a running Kafka 4.3.1.
+//! Feature levels. The texts are those of a running Kafka 4.4.0.
 
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use milena_metadata::decide::{ControllerVersions, common_levels, formatted_records};
-use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
+use milena_metadata::image::{METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
 use milena_metadata::record::FeatureLevelRecord;
 use milena_metadata::{MetadataImage, Operation, Record, Response};
 
 use crate::support::{Cluster, text};
 
 const ELR: &str = "eligible.leader.replicas.version";
+/// Another controller, of this release.
+const PRESENT: ControllerVersions = ControllerVersions {
+    node_id: 3,
+    supported: Some((0, MILENA_VERSION_MAX)),
+    lacks_share_groups: false,
+    lacks_kafka_4_4: false,
+};
+const RELEASE_0_6_0: ControllerVersions = ControllerVersions { lacks_kafka_4_4: true, ..PRESENT };
 
 pub(crate) fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16, i8)]) -> (i16, Option<String>, usize) {
     let update = |(name, level, upgrade_type): &(&str, i16, i8)| {
@@ -47,15 +55,15 @@ fn refuses_all_updates_for_one_that_cannot_be_made() {
     };
     let mv = "metadata.version";
     invalid("nope", 1, 1, "Local controller 1 does not support this feature.");
-    invalid(mv, 99, 1, "Local controller 1 only supports versions 7-30");
-    invalid(mv, 0, 3, "Local controller 1 only supports versions 7-30");
+    invalid(mv, 99, 1, "Local controller 1 only supports versions 7-33");
+    invalid(mv, 0, 3, "Local controller 1 only supports versions 7-33");
     let without = "Can't downgrade the version of this feature without setting the upgrade type to either safe or \
                    unsafe downgrade.";
     invalid(mv, 29, 1, without);
     invalid(ELR, 0, 1, without);
     invalid(ELR, -1, 2, "A feature version cannot be less than 0.");
     invalid(ELR, 1, 7, "The controller does not support the given upgrade type.");
-    let unsupported = "Unsupported metadata.version downgrade from 30 to 29.";
+    let unsupported = "Unsupported metadata.version downgrade from 33 to 29.";
     let lossy = "Refusing to perform the requested downgrade because it might delete metadata information.";
     check((mv, 29, 2), &format!("{unsupported} {lossy}"));
     check((mv, 29, 3), &format!("{unsupported} Unsafe metadata downgrade is not supported in this version."));
@@ -83,7 +91,7 @@ fn the_quorum_decides_about_kraft_version() {
 #[test]
 fn the_present_level_is_fine_and_answered_by_version() {
     let mut cluster = Cluster::with_brokers(1);
-    let present = [("metadata.version", 30, 1), (ELR, 1, 2), ("kraft.version", 1, 1)];
+    let present = [("metadata.version", 33, 1), (ELR, 1, 2), ("kraft.version", 1, 1)];
     assert_eq!(update(&mut cluster, 1, &present), (0, None, 3));
     assert_eq!(update(&mut cluster, 2, &present), (0, None, 0));
     assert_eq!(update(&mut cluster, 2, &[]), (0, None, 0));
@@ -106,7 +114,7 @@ fn eligible_leader_replicas_bring_a_cluster_wide_min_insync_replicas() {
 }
 
 /// A cluster that was formatted with these levels.
-fn formatted(levels: &[(&str, i16)]) -> Cluster {
+pub(crate) fn formatted(levels: &[(&str, i16)]) -> Cluster {
     let record = |(name, feature_level): &(&str, i16)| {
         Record::FeatureLevel(FeatureLevelRecord { name: (*name).into(), feature_level: *feature_level })
     };
@@ -144,7 +152,7 @@ fn milenas_level_rises_only_when_every_controller_supports_it_and_never_falls() 
     for (supported, reason) in
         [(Some((0, 0)), "Controller 3 only supports versions 0"), (None, "Controller 3 has not been heard from")]
     {
-        cluster.controller_versions = vec![ControllerVersions { node_id: 3, supported, lacks_share_groups: false }];
+        cluster.controller_versions = vec![ControllerVersions { supported, ..PRESENT }];
         let (code, message, _) = update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
         assert!(code == 95 && message.as_deref().unwrap().contains(reason), "{message:?}");
     }
@@ -182,8 +190,7 @@ fn share_and_streams_groups_begin_only_when_every_node_serves_them() {
         assert!(refusal(&mut cluster).ends_with("Broker 1 does not support this feature."));
 
         cluster.start_broker(1, 2, -1);
-        cluster.controller_versions =
-            vec![ControllerVersions { node_id: 3, supported: Some((0, 2)), lacks_share_groups: true }];
+        cluster.controller_versions = vec![ControllerVersions { lacks_share_groups: true, ..RELEASE_0_6_0 }];
         assert!(refusal(&mut cluster).ends_with("Controller 3 does not support this feature."));
 
         cluster.controller_versions[0].lacks_share_groups = false;
@@ -196,16 +203,46 @@ fn share_and_streams_groups_begin_only_when_every_node_serves_them() {
 }
 
 #[test]
+fn the_levels_of_kafka_4_4_begin_only_when_every_node_supports_them() {
+    for (name, level, range) in [(METADATA_VERSION, 31, "7-30"), (SHARE_VERSION, 2, "0-1")] {
+        let mut cluster = formatted(&[(METADATA_VERSION, 29), (SHARE_VERSION, 0)]);
+        let raise = |cluster: &mut Cluster, to: i16| update(cluster, 1, &[(name, to, 1)]).1.unwrap_or_default();
+
+        cluster.controller_versions = vec![RELEASE_0_6_0];
+        assert_eq!(raise(&mut cluster, level - 1), "");
+        assert!(raise(&mut cluster, level).ends_with(&format!("Controller 3 only supports versions {range}")));
+
+        cluster.controller_versions = vec![ControllerVersions { supported: None, ..PRESENT }];
+        assert!(raise(&mut cluster, level).contains("Controller 3 has not been heard from"));
+
+        cluster.controller_versions = vec![PRESENT];
+        assert_eq!(raise(&mut cluster, level), "");
+        assert_eq!(cluster.image.features.has_dead_letter_topics(), name == SHARE_VERSION);
+    }
+}
+
+#[test]
+fn metadata_version_falls_only_across_levels_that_change_no_metadata() {
+    for (present, lowest) in [(33, 33), (32, 32), (31, 30), (30, 30), (29, 23), (22, 17), (10, 8)] {
+        let mut cluster = formatted(&[(METADATA_VERSION, present), (ELR, 0)]);
+        assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, lowest - 1, 3)]).0, 95, "{present}");
+        assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, lowest, 2)]).0, 0, "{present}");
+        assert_eq!(cluster.image.features.metadata_version(), lowest);
+    }
+}
+
+#[test]
 fn a_new_cluster_has_the_levels_of_its_oldest_founder() {
-    let levels = |supported, lacks_share_groups| {
-        let founders = [ControllerVersions { node_id: 2, supported, lacks_share_groups }];
-        let records = formatted_records(&[].into(), &common_levels(&founders));
+    let levels = |founder: ControllerVersions, feature_level: i16| {
+        let chosen = Record::FeatureLevel(FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level });
+        let records = formatted_records(&[].into(), &[vec![chosen], common_levels(&[founder])].concat());
         let features = MetadataImage::from_records(&records, 9, 1).features;
-        [MILENA_VERSION, SHARE_VERSION, STREAMS_VERSION].map(|name| features.level(name))
+        [MILENA_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION].map(|name| features.level(name))
     };
 
-    assert_eq!(levels(Some((0, 1)), true), [1, 0, 0]);
-    assert_eq!(levels(Some((0, 2)), true), [2, 0, 0]);
-    assert_eq!(levels(Some((0, 2)), false), [2, 1, 1]);
-    assert_eq!(levels(None, false), [MILENA_VERSION_MAX, 1, 1]);
+    let release_0_4_0 = ControllerVersions { supported: Some((0, 2)), lacks_share_groups: true, ..RELEASE_0_6_0 };
+    assert_eq!(levels(release_0_4_0, 33), [2, 30, 0, 0]);
+    assert_eq!(levels(RELEASE_0_6_0, 32), [MILENA_VERSION_MAX, 30, 1, 1]);
+    assert_eq!(levels(RELEASE_0_6_0, 25), [MILENA_VERSION_MAX, 25, 1, 1]);
+    assert_eq!(levels(ControllerVersions { supported: None, ..PRESENT }, 33), [MILENA_VERSION_MAX, 33, 2, 1]);
 }

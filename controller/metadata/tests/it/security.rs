@@ -12,13 +12,14 @@ use kafka_protocol::messages::{
 };
 use milena_metadata::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::decide::MutationQuotas;
-use milena_metadata::image::{AclsImage, SECURITY_RECORDS};
+use milena_metadata::image::{AclsImage, METADATA_VERSION, SECURITY_RECORDS};
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::record::{decode_all, encode_all};
 use milena_metadata::{MetadataImage, Operation, Response};
 use milena_protocol::principal::Principal;
 use proptest::prelude::*;
 
+use crate::features::formatted;
 use crate::support::{Cluster, text, topic_name};
 
 pub(crate) fn cluster_with_tokens() -> Cluster {
@@ -33,6 +34,7 @@ fn create_acl(name: &str, pattern_type: PatternType) -> Operation {
         .with_resource_name(text(name))
         .with_resource_pattern_type(pattern_type.id())
         .with_principal(text("User:alice"))
+        .with_host(text("*"))
         .with_operation(AclOperation::Read.id())
         .with_permission_type(Permission::Allow.id());
     Operation::CreateAcls { version: 3, request: CreateAclsRequest::default().with_creations(vec![creation]) }
@@ -44,6 +46,7 @@ fn delete_acls_that_cover(name: Option<&str>) -> Operation {
         .with_resource_name_filter(name.map(text))
         .with_pattern_type_filter(PatternType::Match.id())
         .with_principal_filter(None)
+        .with_host_filter(None)
         .with_operation(AclOperation::Any.id())
         .with_permission_type(Permission::Any.id());
     Operation::DeleteAcls { version: 3, request: DeleteAclsRequest::default().with_filters(vec![filter; 2]) }
@@ -67,6 +70,30 @@ pub(crate) fn one_of_each() -> [Operation; 4] {
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
     let credential = Operation::AlterUserScramCredentials { version: 0, request };
     [create_acl("logs", PatternType::Literal), credential, create_token(-1), one_mutation_a_second()]
+}
+
+#[test]
+fn the_host_of_a_new_acl_is_checked_by_the_level() {
+    let create = |level: i16, host: &str| {
+        let Operation::CreateAcls { version, mut request } = create_acl("logs", PatternType::Literal) else { panic!() };
+        request.creations[0].host = text(host);
+        let decision = formatted(&[(METADATA_VERSION, level)]).run(Operation::CreateAcls { version, request });
+        let Response::CreateAcls(response) = decision.response else { panic!("not CreateAcls") };
+        let row = &response.results[0];
+        assert_eq!(decision.records.len(), usize::from(row.error_code == 0));
+        (row.error_code, row.error_message.as_deref().unwrap_or_default().to_owned())
+    };
+    for (level, host, code, message) in [
+        (30, "no address", 0, ""),
+        (30, "", 42, "Host pattern cannot be null or empty"),
+        (31, "a/b", 35, "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher."),
+        (32, "10.0.0.0/8", 0, ""),
+        (32, "10.0.0.0/33", 42, "Invalid CIDR notation '10.0.0.0/33': Value [33] not in range [0,32]"),
+        (32, "fe80::%eth0/10", 42, "Invalid CIDR notation 'fe80::%eth0/10': Could not parse [fe80::%eth0]"),
+    ] {
+        assert_eq!(create(level, host), (code, message.to_owned()), "{host}");
+    }
+    assert_eq!(create(32, &"/".repeat(32_767)).1.len(), 32_767);
 }
 
 #[test]
