@@ -1,5 +1,5 @@
 //! `compat upgrade`: rolls a cluster under load from an earlier binary to the present one, back, and forward again. Then
-//! it raises `milena.version`, `share.version` and `streams.version`, and an earlier binary without these levels must be refused.
+//! it raises the feature levels, and an earlier binary without these levels must be refused.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-const FEATURES: [&str; 3] = ["milena.version", "share.version", "streams.version"];
+const FEATURES: [&str; 4] = ["milena.version", "metadata.version", "share.version", "streams.version"];
 
 /// What the command line says.
 #[derive(Args)]
@@ -91,7 +91,7 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
 }
 
 /// The highest level of each of [`FEATURES`] that node 1 supports; 0 if it does not know the feature.
-fn highest_levels(nodes: &Nodes<'_>) -> Outcome<[i16; 3]> {
+fn highest_levels(nodes: &Nodes<'_>) -> Outcome<[i16; 4]> {
     let request =
         ApiVersionsRequest::default().with_client_software_name(text("compat")).with_client_software_version(text("1"));
     let features = nodes.ask(1, 4, &request)?.supported_features;

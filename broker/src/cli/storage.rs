@@ -1,4 +1,4 @@
-//! `milena storage`: what `kafka-storage.sh` of 4.3.1 accepts, in its words, with its exit codes; and `adopt`, `release`, `recover` and `aside`.
+//! `milena storage`: what `kafka-storage.sh` of 4.4.0 accepts, in its words, with its exit codes; and `adopt`, `release`, `recover` and `aside`.
 //!
 //! Formatting writes `meta.properties`, the feature levels and the users of `--add-scram`. The first leader of the new
 //! cluster makes the metadata log from them.
@@ -203,7 +203,7 @@ fn info(file: &Path) -> ExitCode {
 
 fn format(arguments: &FormatArguments) -> Result<(), String> {
     let config = load_file(&arguments.config)?;
-    let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse)?;
+    let version = arguments.release_version.as_deref().map_or(Ok(LATEST), MetadataVersion::parse_stable)?;
     let beginning = Beginning::new(arguments, &config)?;
     let users = arguments.add_scram.iter().map(|argument| add_scram::parse(argument)).collect::<Result<Vec<_>, _>>()?;
     let levels = Levels::new(version, &arguments.feature)?;

@@ -70,16 +70,16 @@ fn format_writes_every_log_dir_once() {
     let lines: Vec<&str> = out.lines().collect();
     assert!(lines[0].starts_with(
         "Bootstrap metadata: BootstrapMetadata(records=[ApiMessageAndVersion(FeatureLevelRecord(name='metadata.version', \
-         featureLevel=30) at version 0), ApiMessageAndVersion(FeatureLevelRecord(name='eligible.leader.replicas.version', \
+         featureLevel=33) at version 0), ApiMessageAndVersion(FeatureLevelRecord(name='eligible.leader.replicas.version', \
          featureLevel=1) at version 0), ApiMessageAndVersion(FeatureLevelRecord(name='group.version', featureLevel=1) at \
          version 0), "
     ));
-    assert!(lines[0].ends_with("metadataVersionLevel=30, source=format command)"));
+    assert!(lines[0].ends_with("metadataVersionLevel=33, source=format command)"));
     assert_eq!(
         lines[1..],
         [
-            "Formatting metadata directory DIR/a with metadata.version 4.3-IV0.",
-            "Formatting data directory DIR/b with metadata.version 4.3-IV0.",
+            "Formatting metadata directory DIR/a with metadata.version 4.4-IV2.",
+            "Formatting data directory DIR/b with metadata.version 4.4-IV2.",
         ]
     );
     for dir in ["a", "b"] {
@@ -148,7 +148,7 @@ fn format_asks_how_the_quorum_begins() {
     let (code, out, _) = dynamic.storage(&["format", "-t", CLUSTER_ID, "--standalone"]);
     assert_eq!(code, 0);
     assert!(
-        out.contains("Formatting dynamic metadata voter directory DIR/a with metadata.version 4.3-IV0.\n"),
+        out.contains("Formatting dynamic metadata voter directory DIR/a with metadata.version 4.4-IV2.\n"),
         "{out}"
     );
     let (code, _, err) = Node::with_voters().storage(&["format", "-t", CLUSTER_ID, "-s"]);
@@ -199,7 +199,7 @@ fn features_are_looked_up_as_kafka_does() {
     assert_eq!(outcome(&milena(&["storage", "version-mapping", "-r", "3.9"])), (0, mapping.to_owned(), String::new()));
     let (code, out, _) = outcome(&milena(&["storage", "version-mapping"]));
     assert_eq!(code, 0);
-    assert!(out.starts_with("metadata.version=30 (4.3-IV0)\nkraft.version=1\ntransaction.version=2\n"), "{out}");
+    assert!(out.starts_with("metadata.version=33 (4.4-IV2)\nkraft.version=1\ntransaction.version=2\n"), "{out}");
     let dependencies = milena(&["storage", "feature-dependencies", "-f", "group.version=1", "-f", "foo=1"]);
     assert_eq!(
         outcome(&dependencies),

@@ -22,9 +22,6 @@ pub(super) struct Levels {
 impl Levels {
     /// The levels of a release, changed by arguments of the form `name=level`.
     pub(super) fn new(version: MetadataVersion, arguments: &[String]) -> Result<Self, String> {
-        if version.level > LATEST.level {
-            return Err(format!("{METADATA_VERSION} {} is not yet stable.", version.name));
-        }
         let defaults = FEATURES.iter().map(|(name, needed)| (*name, version.default_level(needed)));
         let mut features: BTreeMap<_, _> = defaults.collect();
         for argument in arguments {
@@ -105,7 +102,7 @@ mod tests {
     /// The levels of a cluster that was formatted so.
     fn cluster(release: &str, arguments: &[&str]) -> Result<String, String> {
         let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let records = Levels::new(MetadataVersion::parse(release)?, &arguments)?.records();
+        let records = Levels::new(MetadataVersion::parse_stable(release)?, &arguments)?.records();
         let image = MetadataImage::from_records(&formatted_records(&BTreeMap::new(), &records), 9, 1);
         Ok(image.features.iter().map(|(name, level)| format!("{name}={level}")).collect::<Vec<_>>().join(" "))
     }
@@ -113,6 +110,8 @@ mod tests {
     #[test]
     fn a_cluster_has_the_levels_of_its_release_and_of_the_arguments() {
         assert_eq!(cluster("3.9", &[]).unwrap(), "metadata.version=21 milena.version=3");
+        assert!(cluster("4.3", &[]).unwrap().contains("metadata.version=30 milena.version=3 share.version=1"));
+        assert!(cluster("4.4", &[]).unwrap().contains("metadata.version=33 milena.version=3 share.version=2"));
         assert_eq!(
             cluster("4.0", &["transaction.version=1", "milena.version=0"]).unwrap(),
             "group.version=1 metadata.version=25 transaction.version=1"
@@ -123,7 +122,7 @@ mod tests {
     fn levels_that_do_not_exist_are_refused() {
         let refusal = |release, argument: &[&str]| cluster(release, argument).unwrap_err();
         assert_eq!(refusal("4.3", &["group.version=2"]), "No feature:group.version with feature level 2");
-        assert_eq!(refusal("4.4-IV0", &[]), "metadata.version 4.4-IV0 is not yet stable.");
+        assert!(refusal("4.5-IV0", &[]).starts_with("Unknown metadata.version '4.5-IV0'."));
         assert!(refusal("3.9", &["eligible.leader.replicas.version=1"]).ends_with("metadata.version level 23"));
     }
 }

@@ -21,8 +21,8 @@ const OPTIONS: [Opt; 9] = [
         "name=level",
         "The feature and its new level, or only its name to disable it. May be repeated.",
     ),
-    value(&["release-version"], "version", "Set all features to the levels of this release, such as 4.3."),
-    value(&["metadata"], "version", "Deprecated: the new metadata.version, such as 4.3-IV0."),
+    value(&["release-version"], "version", "Set all features to the levels of this release, such as 4.4."),
+    value(&["metadata"], "version", "Deprecated: the new metadata.version, such as 4.4-IV2."),
     flag(&["unsafe"], "Downgrade even if metadata is lost."),
     flag(&["dry-run"], "Only check whether it can be done."),
 ];
@@ -242,6 +242,8 @@ mod tests {
         assert_eq!(changes["transaction.version"], 2);
         assert!(!changes.contains_key("share.version"));
         assert_eq!(changes_of("downgrade", "--release-version 4.0").unwrap()["share.version"], 0);
+        assert_eq!(changes_of("upgrade", "--release-version 4.3").unwrap()["share.version"], 1);
+        assert_eq!(changes_of("upgrade", "--release-version 4.4").unwrap()["share.version"], 2);
     }
 
     #[test]
