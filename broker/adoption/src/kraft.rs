@@ -1,13 +1,13 @@
 //! Reads the metadata log of a Kafka in KRaft mode: its newest snapshot, then the segments from the snapshot's end.
 //!
 //! No file is changed, and Kafka may be running. Kafka stores no commit point, so the whole log counts. Only the last segment
-//! may end in a torn batch or in zeros. Source: `KafkaRaftLog`, `Snapshots`, `BootstrapDirectory`.
+//! may end in a torn batch or in zeros. Source: `KafkaRaftLog`, `Snapshots`, `BootstrapMetadata`.
 
 mod replay;
 pub(crate) mod voters;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use milena_metadata::MetadataImage;
 use milena_protocol::{BatchHeader, BatchView};
@@ -20,8 +20,10 @@ pub use voters::Voter;
 
 /// The directory of the log, in Kafka's `metadata.log.dir`.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
-/// The records that `kafka-storage.sh format` leaves for the first leader.
+/// The records that `kafka-storage.sh format` before Kafka 4.4 leaves for the first leader.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
+/// The snapshot that a format writes. It may have the first voters, and from Kafka 4.4 on it has the bootstrap records.
+const BOOTSTRAP_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 /// Maximum reads of a log whose files keep changing.
 const ATTEMPTS: usize = 3;
 
@@ -90,13 +92,25 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
         }
     };
 
-    let bootstrap = metadata_log_dir.join(BOOTSTRAP);
-    if log.image.records().is_empty() && disk.exists(&bootstrap).map_err(ReadError::of_disk(&bootstrap))? {
-        let mut replay = Replay::new();
-        read_snapshot(disk, &bootstrap, &mut replay)?;
-        log.image = replay.finish(log.end_offset, log.epoch)?.image;
+    for bootstrap in [dir.join(BOOTSTRAP_SNAPSHOT), metadata_log_dir.join(BOOTSTRAP)] {
+        if !log.image.records().is_empty() {
+            break;
+        }
+        if disk.exists(&bootstrap).map_err(ReadError::of_disk(&bootstrap))? {
+            let mut replay = Replay::new();
+            read_snapshot(disk, &bootstrap, &mut replay)?;
+            log.image = replay.finish(log.end_offset, log.epoch)?.image;
+        }
     }
     Ok(log)
+}
+
+/// The snapshot of a format, if it is the only file of the log and names no voters. It then says no more than [`BOOTSTRAP`].
+pub fn lone_bootstrap_snapshot(disk: &dyn Disk, metadata_log_dir: &Path) -> Option<PathBuf> {
+    let dir = metadata_log_dir.join(DIRECTORY);
+    let is_alone = matches!(&disk.read_dir(&dir).ok()?[..], [only] if only.name == BOOTSTRAP_SNAPSHOT);
+    let lacks_voters = is_alone && read(disk, metadata_log_dir).ok()?.voters.unwrap_or_default().is_empty();
+    lacks_voters.then(|| dir.join(BOOTSTRAP_SNAPSHOT))
 }
 
 /// The name of the snapshot with this end offset and epoch.
@@ -114,6 +128,10 @@ fn read_listed(disk: &dyn Disk, dir: &Path, listing: &[DirEntry]) -> Result<Kraf
     let snapshot = listing.iter().filter_map(|entry| snapshot_id(&entry.name)).max();
     if let Some((end_offset, epoch)) = snapshot {
         read_snapshot(disk, &dir.join(snapshot_name(end_offset, epoch)), &mut replay)?;
+        if end_offset == 0 {
+            // Only the bootstrap records of the first leader count, and it has written them to the log.
+            replay.forget_metadata();
+        }
     }
 
     let (end_offset, epoch) = snapshot.unwrap_or_default();

@@ -7,6 +7,7 @@ mod batches;
 mod gone;
 pub mod kraft;
 mod names;
+mod networks;
 pub mod release;
 mod survey;
 pub mod zookeeper;

@@ -11,13 +11,13 @@ use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TR
 use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
 
 use crate::names::Names;
-use crate::{Findings, Refusal};
+use crate::{Findings, Refusal, networks};
 pub use crashes::{LogEnds, keep_best_logs, log_ends};
 pub use dirs::check_dirs;
 pub use snapshot::snapshot;
 
 /// The lowest `metadata.version` of each release of Kafka.
-const RELEASES: [(i16, &str); 11] = [
+const RELEASES: [(i16, &str); 12] = [
     (7, "3.3"),
     (8, "3.4"),
     (9, "3.5"),
@@ -29,6 +29,7 @@ const RELEASES: [(i16, &str); 11] = [
     (KAFKA_4_1, "4.1"),
     (KAFKA_4_2, "4.2"),
     (30, "4.3"),
+    (KAFKA_4_4, "4.4"),
 ];
 const KAFKA_3_6: i16 = 12;
 const KAFKA_3_7: i16 = 15;
@@ -37,6 +38,16 @@ const KAFKA_3_9: i16 = 21;
 const KAFKA_4_0: i16 = 22;
 pub(crate) const KAFKA_4_1: i16 = 26;
 const KAFKA_4_2: i16 = 28;
+const KAFKA_4_4: i16 = 31;
+
+/// Parts of the names of the dynamic configs that came with Kafka 4.4.
+const KEYS_OF_KAFKA_4_4: [&str; 5] = [
+    "errors.deadletterqueue.",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.",
+    "streams.assignor.name",
+    "streams.rack.aware.assignment.tags",
+];
 
 /// What forbids a release, and what Kafka will not understand. Pure.
 pub fn check(image: &MetadataImage) -> Findings {
@@ -108,6 +119,7 @@ pub fn check(image: &MetadataImage) -> Findings {
     acls.map(|acl| format!("{} on {}", acl.principal, acl.resource_name))
         .collect::<Names>()
         .warn(&mut findings, "A Kafka before 4.1 cannot list any ACLs while these have the operation TwoPhaseCommit");
+    networks::check(image, &mut findings);
     findings
 }
 
@@ -126,6 +138,7 @@ fn oldest_level(image: &MetadataImage, is_dynamic: bool) -> i16 {
         // Later releases have added only tagged fields. The records stay when the feature is disabled.
         (image.features.share_groups_enabled() || image.topics.by_name(SHARE_GROUPS_TOPIC).is_some(), KAFKA_4_1),
         (image.features.streams_groups_enabled(), KAFKA_4_2),
+        (image.features.has_dead_letter_topics(), KAFKA_4_4),
     ];
     let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
     levels.fold(image.features.metadata_version(), i16::max)
@@ -144,6 +157,7 @@ fn known_since(resource_type: ConfigResourceType, key: &str) -> i16 {
             KAFKA_3_8
         }
         (ConfigResourceType::Topic, "remote.log.copy.disable" | "remote.log.delete.on.disable") => KAFKA_3_9,
+        (_, key) if KEYS_OF_KAFKA_4_4.iter().any(|part| key.contains(part)) => KAFKA_4_4,
         (ConfigResourceType::Group, _) => KAFKA_4_0,
         _ => 0,
     }

@@ -26,7 +26,8 @@ use import::{Import, Obstacle, json};
 
 pub use topics::{in_sync_brokers, local_topic_ids};
 
-/// 4.3-IV0. Kafka's other features stay at 0, until the operator raises them.
+/// 4.3-IV0. A higher level cannot be lowered again, would close the way to Kafka 4.3, and would put an ALLOW of a network in force
+/// that ZooKeeper's Kafka ignored. Kafka's other features stay at 0, until the operator raises them.
 const METADATA_LEVEL: i16 = 30;
 const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
 

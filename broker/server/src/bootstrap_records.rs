@@ -24,6 +24,17 @@ pub(crate) fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<R
     }
 }
 
+/// Turns the snapshot that Kafka 4.4's tool formats without voters into the file of earlier releases, which Kafka 4.4 also reads.
+/// Returns whether it did. Such a node has nothing to adopt, and may join any cluster.
+pub(crate) fn unpack_snapshot(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<bool> {
+    let Some(snapshot) = kraft::lone_bootstrap_snapshot(disk, metadata_log_dir) else { return Ok(false) };
+    disk.rename(&snapshot, &metadata_log_dir.join(kraft::BOOTSTRAP))?;
+    disk.sync_dir(metadata_log_dir)?;
+    disk.remove_dir_all(&metadata_log_dir.join(kraft::DIRECTORY))?;
+    disk.sync_dir(metadata_log_dir)?;
+    Ok(true)
+}
+
 fn users_of_kafka(disk: &dyn Disk, metadata_log_dir: &Path) -> io::Result<Vec<Record>> {
     let has = |name: &str| disk.exists(&metadata_log_dir.join(name));
     if !has(kraft::BOOTSTRAP)? || has(kraft::DIRECTORY)? {

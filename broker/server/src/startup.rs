@@ -81,7 +81,9 @@ const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
-    if let Some(source) = adoption::source_at_start(&config, &*disk)? {
+    if let Some(source) = adoption::source_at_start(&config, &*disk)?
+        && !crate::bootstrap_records::unpack_snapshot(&*disk, &config.metadata_log_dir)?
+    {
         let dir = config.metadata_log_dir.display().to_string();
         Box::pin(adoption::adopt(config.clone(), source, &disk, &env))
             .await

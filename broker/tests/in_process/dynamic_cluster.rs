@@ -207,12 +207,24 @@ async fn log_dirs_are_cordoned_from_metadata_version_4_3_on() {
 /// Kafka's own tool leaves only `bootstrap.checkpoint` with `--no-initial-controllers`. Each such node began a cluster of its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_controller_that_kafka_formatted_without_voters_joins_the_others() {
+    Box::pin(check_joins_with("bootstrap.checkpoint", b"")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_controller_that_kafka_4_4_formatted_without_voters_joins_the_others() {
+    let snapshot =
+        include_bytes!("../../adoption/tests/kraft/golden/4.4.0-formatted/00000000000000000000-0000000000.checkpoint");
+    Box::pin(check_joins_with("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", snapshot)).await;
+}
+
+/// Starts a cluster on node 1, and node 2 with this file of Kafka's format.
+async fn check_joins_with(file: &str, bytes: &[u8]) {
     let nodes = four_nodes();
     nodes.format(1, CLUSTER_ID, &["--standalone"]);
     let dir = nodes.log_dir(2);
-    std::fs::create_dir(&dir).unwrap();
+    std::fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
     std::fs::write(dir.join("meta.properties"), format!("version=1\nnode.id=2\ncluster.id={CLUSTER_ID}\n")).unwrap();
-    std::fs::write(dir.join("bootstrap.checkpoint"), "").unwrap();
+    std::fs::write(dir.join(file), bytes).unwrap();
 
     let (second, first) = tokio::join!(start(&nodes, 2), start(&nodes, 1));
     let (first, second) = (first.unwrap(), second.unwrap());

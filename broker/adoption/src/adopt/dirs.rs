@@ -9,15 +9,16 @@ use milena_protocol::{TopicPartition, kafka_uuid};
 use milena_storage::LogDir;
 use milena_storage::log_dir::PartitionDirKind;
 
-use crate::Findings;
 use crate::names::Names;
 use crate::survey::{Survey, findings_of};
+use crate::{Findings, networks};
 
-/// Checks this node's log dirs against an image that [`image`](super::image) returned.
+/// Checks this node's log dirs against an image that [`image`](super::image) returned, and warns of ACLs whose effect changes.
 ///
 /// It only reads, and it reads no segment.
 pub fn check_dirs(image: &MetadataImage, node_id: i32, dirs: &[LogDir]) -> Findings {
     findings_of(|findings| {
+        networks::check(image, findings);
         let survey = Survey::of(image, node_id, dirs)?;
         let strays: Names = survey.strays.iter().map(|(_, found)| found.path.display()).collect();
         if image.topics.is_empty() && image.brokers.is_empty() {

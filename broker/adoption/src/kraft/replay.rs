@@ -23,6 +23,7 @@ const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
 const REGISTER_CONTROLLER: u32 = 27;
+const UNREGISTER_CONTROLLER: u32 = 29;
 
 /// The values of `ZkMigrationState` without a migration: none, and finished.
 const NOT_MIGRATING: [i8; 2] = [0, 3];
@@ -74,6 +75,11 @@ impl Replay {
         })
     }
 
+    /// Drops the metadata, and keeps the voters.
+    pub(super) fn forget_metadata(&mut self) {
+        self.state = Self::new().state;
+    }
+
     /// Whether the last record was the footer of a snapshot.
     pub(super) fn is_at_footer(&self) -> bool {
         self.is_at_footer
@@ -113,7 +119,8 @@ impl Replay {
         let mut reader = Reader::new(value, Encoding::Flexible);
         let (frame_version, api_key) = (reader.unsigned_varint()?, reader.unsigned_varint()?);
         let makes_sense = match (frame_version, api_key, reader.unsigned_varint()?) {
-            (1, REGISTER_CONTROLLER, 0) => true,
+            // Milena knows its controllers from the quorum. After a release they register with Kafka again.
+            (1, REGISTER_CONTROLLER | UNREGISTER_CONTROLLER, 0) => true,
             (1, ZK_MIGRATION_STATE, 0) => {
                 self.state.migration = reader.int8()?;
                 true
@@ -165,5 +172,5 @@ impl State {
 
 fn unknown(what: &str) -> ReadError {
     let reason = format!("Kafka's metadata log has a record that Milena cannot read ({what})");
-    Refusal::new(reason, "Milena reads the logs of Apache Kafka 3.3 to 4.3. Try a newer Milena").into()
+    Refusal::new(reason, "Milena reads the logs of Apache Kafka 3.3 to 4.4. Try a newer Milena").into()
 }

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use milena_adoption::leave_out;
+use milena_metadata::acl::{AclOperation, ResourceType};
+use milena_metadata::authorizer::{Action, Authorizer};
 use milena_metadata::image::SECURITY_RECORDS;
 use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
 use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
+use milena_protocol::principal::Principal;
 use uuid::Uuid;
 
 use crate::support::{GOLDEN, adopt, assert_says, broker, cluster, config, feature, golden, partition, read, topic};
@@ -22,11 +25,33 @@ fn default_kafkas_are_adopted_and_no_feature_rises() {
         assert_eq!(image.producer_ids, log.image.producer_ids);
 
         assert_eq!(adopted.kept_features, []);
-        assert_eq!(image.features.share_groups_enabled(), release == "4.3.1");
+        assert_eq!(image.features.share_groups_enabled(), release.starts_with('4'));
         assert!(image.features.iter().filter(|(name, _)| &***name != "milena.version").eq(log.image.features.iter()));
         assert_eq!(image.features.milena_version(), 3);
     }
-    assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 30);
+    assert_eq!(adopt(MetadataImage::empty()).unwrap().features.metadata_version(), 33);
+}
+
+#[test]
+fn an_adopted_deny_of_a_network_denies() {
+    let image = milena_adoption::adopt::image(&read(&golden("4.4.0")).unwrap()).unwrap();
+    let may_read = |peer: &str| {
+        let (principal, host) = (&Principal::user("alice"), peer.parse().unwrap());
+        let action = Action { principal, host, operation: AclOperation::Read, resource_type: ResourceType::Topic };
+        Authorizer::default().decide(&image, action, "orders").allows()
+    };
+    assert_eq!(["192.0.2.7", "192.0.3.7"].map(may_read), [false, true]);
+}
+
+#[test]
+fn both_moves_warn_of_a_network_below_level_32() {
+    let mut acls = read(&golden("4.4.0")).unwrap().image.records();
+    acls.retain(|record| matches!(record, Record::AccessControlEntry(_)));
+    for (level, expected) in [(31, ["ACLs: DENY User:alice from 192.0.2.0/24"].as_slice()), (32, &[])] {
+        let image = cluster(level, partition(&[1], &[1]), &acls);
+        assert_says(&milena_adoption::adopt::check_dirs(&image, 9, &[]).warnings, expected);
+        assert_says(&milena_adoption::release::check(&image).warnings, expected);
+    }
 }
 
 #[test]
@@ -34,10 +59,10 @@ fn what_milena_cannot_serve_is_refused() {
     let cases = [
         (feature("metadata.version", 0), "metadata.version is 0"),
         (feature("metadata.version", 6), "upgrade --metadata 3.3"),
-        (feature("metadata.version", 31), "metadata.version is 31"),
+        (feature("metadata.version", 34), "metadata.version is 34"),
         (feature("confluent.metadata.version", 120), "confluent.metadata.version=120"),
         (feature("group.version", 2), "group.version=2"),
-        (feature("share.version", 2), "share.version=2"),
+        (feature("share.version", 3), "share.version=3"),
         (config(2, "t", "remote.storage.enable", "TRUE"), "tiered storage: t"),
         (config(4, "1", "listener.name.a.principal.builder.class", "com.example.Builder"), "com.example.Builder"),
     ];

@@ -1,6 +1,8 @@
 //! Reading Kafka's metadata log.
 
-use milena_adoption::kraft::{KraftLog, ReadError};
+use std::path::Path;
+
+use milena_adoption::kraft::{KraftLog, ReadError, lone_bootstrap_snapshot};
 use milena_adoption::release::snapshot;
 use milena_metadata::record::RemoveTopicRecord;
 use milena_metadata::{MetadataImage, Record};
@@ -13,6 +15,7 @@ use uuid::Uuid;
 use crate::support::{GOLDEN, assert_says, cluster, feature, golden, in_log, partition, put, read, topic};
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
+const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 const BEGIN: &[u8] = &[1, 23, 0, 0];
 const END: &[u8] = &[1, 24, 0, 0];
 const ABORT: &[u8] = &[1, 25, 0, 0];
@@ -77,7 +80,7 @@ fn assert_damaged(log: Result<KraftLog, ReadError>, part: &str) {
 
 #[test]
 fn the_logs_of_real_kafkas_are_read_without_a_write() {
-    for (release, level) in GOLDEN.into_iter().zip([7, 21, 30]) {
+    for (release, level) in GOLDEN.into_iter().zip([7, 21, 30, 33]) {
         let disk = golden(release);
         let before = disk.files();
         let KraftLog { image, voters, .. } = read(&disk).unwrap();
@@ -89,12 +92,13 @@ fn the_logs_of_real_kafkas_are_read_without_a_write() {
             [("orders", 2)]
         );
         assert_eq!(&*image.configs.topic("orders")["retention.ms"], "86400000");
-        assert_eq!(image.acls.iter().map(|acl| &*acl.principal).collect::<Vec<_>>(), ["User:alice"]);
+        let acls: Vec<_> = image.acls.iter().map(|acl| (&*acl.principal, &*acl.host)).collect();
+        assert_eq!(acls, [("User:alice", "*"), ("User:alice", "192.0.2.0/24")][..=usize::from(level == 33)]);
         assert_eq!((image.client_quotas.iter().count(), image.scram.users().count()), (1, usize::from(level > 7)));
         assert_eq!(image.producer_ids.next_producer_id, 1000);
         assert_eq!(
             voters.map(|voters| voters[0].endpoints[0].0.clone()),
-            (level == 30).then(|| "CONTROLLER".to_owned())
+            (level >= 30).then(|| "CONTROLLER".to_owned())
         );
     }
 }
@@ -115,12 +119,28 @@ fn a_snapshot_of_a_real_kafka_equals_the_replay_of_its_log() {
 #[test]
 fn a_kafka_that_never_started_has_its_bootstrap_records() {
     assert_eq!(summary(read(&SimDisk::new(1))), (0, 0, String::new()));
-    for (release, level) in GOLDEN.into_iter().zip([7, 21, 30]) {
+    for (release, level) in GOLDEN.into_iter().zip([7, 21, 30, 33]) {
         let disk = golden(release);
-        disk.remove_dir_all(in_log("x").parent().unwrap()).unwrap();
+        let is_of_format = |path: &Path| path.ends_with("bootstrap.checkpoint") || path.ends_with(FIRST_SNAPSHOT);
+        for path in disk.files().keys().filter(|path| !is_of_format(path)) {
+            disk.remove_file(path).unwrap();
+        }
         let log = read(&disk).unwrap();
         assert_eq!((log.end_offset, log.image.features.metadata_version()), (0, level));
+        assert_eq!(lone_bootstrap_snapshot(&disk, Path::new("/data")), None, "{release}");
     }
+}
+
+/// Each controller has bootstrap records of its own. A user that only a follower was formatted with does not exist.
+#[test]
+fn the_bootstrap_records_of_kafka_4_4_count_only_until_the_log_has_metadata() {
+    let disk = golden("4.4.0-formatted");
+    assert_eq!(read(&disk).unwrap().image.scram.users().count(), 1);
+    assert_eq!(lone_bootstrap_snapshot(&disk, Path::new("/data")), Some(in_log(FIRST_SNAPSHOT)));
+
+    put(&disk, in_log(FIRST_SEGMENT), batch(0, 1, &[&feature("metadata.version", 30).encode()]));
+    assert_eq!(read(&disk).unwrap().image.records(), [feature("metadata.version", 30)]);
+    assert_eq!(lone_bootstrap_snapshot(&disk, Path::new("/data")), None);
 }
 
 #[test]
@@ -220,7 +240,7 @@ fn unknown_records_and_an_unfinished_migration_are_refused() {
     let check = |values: &[&[u8]]| read_segments(false, &[(0, &[batch(0, 1, values)])]);
     let guard = Record::Guard.encode();
     let cases: [(&[u8], _); 6] = [
-        (&[1, 29, 0, 0], "type 29"),
+        (&[1, 30, 0, 0], "type 30"),
         (&[1, 3, 3, 0], "version 3"),
         (&[1, 23, 1, 0], "type 23"),
         (&guard, "type 20002"),

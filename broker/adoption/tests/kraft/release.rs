@@ -33,7 +33,7 @@ fn values(file: &[u8], is_control: bool) -> Vec<Vec<u8>> {
 
 #[test]
 fn adoption_and_release_change_nothing_but_leaders_and_fencing() {
-    for (release, oldest) in GOLDEN.into_iter().zip(["3.3", "3.9", "4.3"]) {
+    for (release, oldest) in GOLDEN.into_iter().zip(["3.3", "3.9", "4.3", "4.4"]) {
         let kafka = read(&golden(release)).unwrap();
         let image = milena_adoption::adopt::image(&kafka).unwrap();
         assert_eq!(check(&image), Default::default());
@@ -182,9 +182,15 @@ fn features_and_voters_raise_the_oldest_kafka_and_configs_do_not() {
     assert_eq!(oldest_kafka(&image(&[feature("share.version", 1)]), true), "4.1");
     assert_eq!(oldest_kafka(&image(&[topic("__share_group_state", 7)]), true), "4.1");
     assert_eq!(oldest_kafka(&image(&[feature("streams.version", 1)]), true), "4.2");
+    assert_eq!(oldest_kafka(&image(&[feature("share.version", 2)]), true), "4.4");
 
     let newer = image(&[config(32, "g", "consumer.session.timeout.ms", "50000")]);
     assert_says(&check(&newer).warnings, &["Kafka 3.3 ignores these configs: consumer.session.timeout.ms of g"]);
+
+    let dead_letters = [config(32, "g", "errors.deadletterqueue.topic.name", "dead")];
+    let warnings = |level| check(&cluster(level, partition(&[1], &[1]), &dead_letters)).warnings;
+    assert_says(&warnings(30), &["Kafka 4.3 ignores these configs: errors.deadletterqueue.topic.name of g"]);
+    assert_says(&warnings(31), &[]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use milena_metadata::{MetadataImage, Record, UNASSIGNED_DIRECTORY};
 use milena_storage::{Disk, SimDisk};
 use uuid::Uuid;
 
-pub(crate) const GOLDEN: [&str; 3] = ["3.3.2", "3.9.1", "4.3.1"];
+pub(crate) const GOLDEN: [&str; 4] = ["3.3.2", "3.9.1", "4.3.1", "4.4.0"];
 pub(crate) const TOPIC_ID: Uuid = Uuid::from_u128(1000);
 
 pub(crate) fn in_log(name: &str) -> PathBuf {

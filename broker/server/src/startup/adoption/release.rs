@@ -250,12 +250,13 @@ impl Party for Release {
 /// Replaces Milena's metadata by Kafka's, and lifts the guards. It may be repeated while the metadata log dir is guarded.
 fn complete(dirs: &mut Dirs, choice: Option<&Choice>) -> Result<(), Error> {
     dirs.sync_home()?;
-    // Kafka ends at a directory that is no partition.
+    // Kafka ends at a directory that is no partition, and at the bootstrap records of a later release.
     dirs.remove(&[
         METADATA_DIRECTORY,
         SET_ASIDE_DIRECTORY,
         FOUNDING,
         kraft::DIRECTORY,
+        kraft::BOOTSTRAP,
         RELEASING,
         LOST,
         bootstrap_records::FILE,

@@ -1,0 +1,17 @@
+//! ACLs for networks that were stored before `metadata.version` 32. A move can change their effect.
+
+use milena_metadata::MetadataImage;
+
+use crate::Findings;
+use crate::names::Names;
+
+/// Warns of these ACLs, in both directions of a move.
+pub(crate) fn check(image: &MetadataImage, findings: &mut Findings) {
+    let acls = image.acls.iter().filter(|acl| acl.names_network() && !image.features.has_network_acls());
+    let names: Names = acls.map(|acl| format!("{} {} from {}", acl.permission, acl.principal, acl.host)).collect();
+    names.warn(
+        findings,
+        "Below metadata.version 32, Milena applies a DENY of a network and no ALLOW. Kafka 4.4 applies both, and an earlier \
+         Kafka neither. Check these ACLs",
+    );
+}
