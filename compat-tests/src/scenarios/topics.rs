@@ -377,6 +377,7 @@ fn partitions_errors(context: &mut Context<'_>) -> Outcome {
         step("unknown", grow(vec![growing("grow-unknown", 3, None)]))?;
         step("empty-name", grow(vec![growing("", 3, None)]))?;
         step("twice", grow(vec![growing("grow-errors", 3, None), growing("grow-errors", 4, None)]))?;
+        step("too-many-in-all", grow(vec![growing("grow-errors", 10_003, None), growing("grow-unknown", 3, None)]))?;
         step("too-few-assignments", grow(vec![growing("grow-errors", 4, Some(&[&[1]]))]))?;
         step("too-many-assignments", grow(vec![growing("grow-errors", 3, Some(&[&[1], &[1]]))]))?;
         step("empty-assignments", grow(vec![growing("grow-errors", 3, Some(&[]))]))?;

@@ -57,7 +57,7 @@ impl Network {
             return Err(unparsable(text));
         };
 
-        let mut bits = 0;
+        let mut bits = 0_u32;
         for octet in octets {
             bits = (bits << 8) | at_most(octet, 255)?;
         }

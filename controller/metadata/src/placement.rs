@@ -133,12 +133,7 @@ struct Racks {
 impl Racks {
     fn new(brokers: &BrokersImage, rng: &mut impl Rng) -> Self {
         let mut by_rack: BTreeMap<Option<Arc<str>>, UnfencedAndFenced> = BTreeMap::new();
-        let all_cordoned =
-            |cordoned: &[Uuid], dirs: &[Uuid]| !dirs.is_empty() && dirs.iter().all(|dir| cordoned.contains(dir));
-        for broker in brokers.iter() {
-            if broker.cordoned_log_dirs.as_ref().is_some_and(|cordoned| all_cordoned(cordoned, &broker.log_dirs)) {
-                continue;
-            }
+        for broker in brokers.iter().filter(|broker| !broker.is_cordoned()) {
             let (unfenced, fenced) = by_rack.entry(broker.rack.clone()).or_default();
             if broker.fenced { fenced.push(broker.id) } else { unfenced.push(broker.id) }
         }

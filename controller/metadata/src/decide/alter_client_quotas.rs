@@ -86,6 +86,7 @@ fn entity_of(parts: &Parts<'_>) -> Result<QuotaEntity, ApiError> {
 fn value_of(kind: QuotaKind, value: f64) -> Result<QuotaValue, ApiError> {
     let key = kind.key();
     Err(ApiError::invalid_request(match kind.value_type() {
+        _ if !value.is_finite() => format!("Quota {key} must be a finite number"),
         _ if value <= 0.0 => format!("Quota {key} must be greater than 0"),
         ConfigType::Int if value > f64::from(i32::MAX) => format!("Proposed value for {key} is too large for an INT."),
         ConfigType::Long if value > i64::MAX as f64 => format!("Proposed value for {key} is too large for a LONG."),

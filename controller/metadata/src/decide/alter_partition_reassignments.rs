@@ -60,7 +60,7 @@ fn reassign(
     let mut change =
         PartitionChange::new(partition, topic.id, index, &acceptable, min_isr(context, topic), elr_enabled);
     if let Some(replicas) = &wanted.replicas {
-        let replicas = check_assignment(image, replicas, None)?;
+        let replicas = check_assignment(image, replicas, &partition.replicas, None)?;
         if !may_change_factor {
             check_factor(Reassignment::of(partition).final_count(), &replicas)?;
         }

@@ -1,7 +1,8 @@
 //! CreatePartitions (key 37): topics get more partitions, each for itself.
 //!
 //! Versions 0-3. Order of checks, as in `ControllerApis.createPartitions` and `ReplicationControlManager`: twice in the
-//! request, timeout; then for each topic its existence, the count, the number of assignments, the assignments.
+//! request, timeout, the new partitions of all topics; then for each topic its existence, the count, the number of
+//! assignments, the assignments.
 
 use std::collections::BTreeSet;
 
@@ -60,11 +61,12 @@ fn create_all(
     if request.timeout_ms <= 0 {
         return Err(ApiError::without_message(ResponseError::RequestTimedOut));
     }
+    check_partitions_in_all(context, topics)?;
     let mut rng = placement::rng(context.seed);
     let mut records = Vec::new();
     let mut rows = Vec::new();
     for topic in topics {
-        match create_one(context, topic, MAX_RECORDS_PER_USER_OP - records.len(), &mut rng, allowance) {
+        match create_one(context, topic, &mut rng, allowance) {
             Ok(made) => {
                 records.extend(made);
                 rows.push(row(&topic.name, None));
@@ -75,11 +77,21 @@ fn create_all(
     Ok((records, rows))
 }
 
-/// A topic for which no room is left among the records of one request gets an unknown error, as in Kafka.
+fn check_partitions_in_all(context: &Context<'_>, topics: &[&CreatePartitionsTopic]) -> Result<(), ApiError> {
+    let additional = topics.iter().filter_map(|wanted| {
+        let present = context.image.topics.by_name(wanted.name.as_str())?.partition_count();
+        usize::try_from(wanted.count.saturating_sub(present)).ok()
+    });
+    if additional.fold(0, usize::saturating_add) > MAX_RECORDS_PER_USER_OP {
+        let message = "Excessively large number of additional partitions per request.";
+        return Err(ApiError::new(ResponseError::PolicyViolation, message));
+    }
+    Ok(())
+}
+
 fn create_one(
     context: &Context<'_>,
     wanted: &CreatePartitionsTopic,
-    records_left: usize,
     rng: &mut impl Rng,
     allowance: &mut Allowance,
 ) -> Result<Vec<Record>, ApiError> {
@@ -107,9 +119,6 @@ fn create_one(
         );
         return refuse(ResponseError::InvalidReplicaAssignment, message);
     }
-    if additional as usize > records_left {
-        return Err(ApiError::without_message(ResponseError::UnknownServerError));
-    }
     allowance.spend(additional as usize)?;
     let replication_factor = topic.replication_factor();
     let partitions = match &wanted.assignments {
@@ -118,7 +127,7 @@ fn create_one(
             .zip(assignments)
             .map(|(partition_id, assignment)| {
                 let expected = Some(replication_factor as usize);
-                let replicas = check_assignment(context.image, &assignment.broker_ids, expected)?;
+                let replicas = check_assignment(context.image, &assignment.broker_ids, &[], expected)?;
                 assigned_partition(context.image, topic.id, partition_id, replicas)
             })
             .collect::<Result<Vec<_>, _>>(),

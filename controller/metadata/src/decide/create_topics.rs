@@ -206,7 +206,7 @@ fn by_assignment(
             let message = format!("Found multiple manual partition assignments for partition {index}");
             return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
         }
-        let replicas = check_assignment(context.image, &assignment.broker_ids, replication_factor)?;
+        let replicas = check_assignment(context.image, &assignment.broker_ids, &[], replication_factor)?;
         replication_factor = Some(replicas.len());
         partitions.insert(index, assigned_partition(context.image, topic_id, index, replicas)?);
     }

@@ -12,9 +12,12 @@ use crate::record::{LEADER_RECOVERED, PartitionRecord};
 use super::answer::ApiError;
 
 /// The replicas of one partition as a request gives them, checked (`validateManualPartitionAssignment`).
+///
+/// Unlike in Kafka, a cordoned broker may keep one of the `present` replicas. So cordoned brokers can be emptied one by one.
 pub(super) fn check_assignment(
     image: &MetadataImage,
     broker_ids: &[BrokerId],
+    present: &[i32],
     replication_factor: Option<usize>,
 ) -> Result<Vec<i32>, ApiError> {
     let refuse = |message: String| Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
@@ -26,9 +29,14 @@ pub(super) fn check_assignment(
     sorted.sort_unstable();
     let mut previous = None;
     for id in sorted {
-        if image.brokers.get(id).is_none() {
+        let Some(broker) = image.brokers.get(id) else {
             return refuse(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
+            ));
+        };
+        if broker.is_cordoned() && !present.contains(&id) {
+            return refuse(format!(
+                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));
         }
         if previous == Some(id) {

@@ -74,6 +74,12 @@ impl BrokerRegistration {
         !self.fenced && !self.in_controlled_shutdown
     }
 
+    /// Whether all its log dirs are cordoned, so that it takes no new replica (KIP-1066).
+    pub(crate) fn is_cordoned(&self) -> bool {
+        let covers_all = |cordoned: &[Uuid]| self.log_dirs.iter().all(|dir| cordoned.contains(dir));
+        !self.log_dirs.is_empty() && self.cordoned_log_dirs.as_deref().is_some_and(covers_all)
+    }
+
     /// Whether a replica that is assigned to this directory of the broker may be there: the directory is online, or not told yet.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {

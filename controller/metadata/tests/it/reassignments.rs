@@ -8,7 +8,7 @@ use milena_metadata::image::PartitionRegistration;
 use milena_metadata::{Operation, Response};
 
 use crate::alter_partition::{ask, wanted};
-use crate::support::{Cluster, topic_name};
+use crate::support::{Cluster, directory, topic_name};
 use crate::topics::{assigned, create};
 
 /// One partition on brokers 1 and 2 of five.
@@ -39,6 +39,22 @@ fn in_sync(cluster: &mut Cluster, isr: &[i32]) {
     let leader = partition(cluster).leader;
     let operation = ask(cluster, leader, wanted(cluster, isr));
     cluster.run(operation);
+}
+
+#[test]
+fn a_cordoned_broker_keeps_a_replica_and_gets_no_new_one() {
+    let mut cluster = cluster();
+    for broker_id in [2, 3] {
+        let broker_epoch = cluster.image.brokers.get(broker_id).unwrap().epoch;
+        cluster.run(Operation::CordonLogDirs { broker_id, broker_epoch, cordoned: vec![directory(broker_id)] });
+    }
+
+    let cordoned = "The manual partition assignment includes broker 3, but all its log directories are cordoned.";
+    assert_eq!(reassign(&mut cluster, Some(&[1, 3])), (39, Some(cordoned.to_owned())));
+    assert_eq!(reassign(&mut cluster, Some(&[4, 2])), (0, None));
+
+    create(&mut cluster, vec![assigned("u", &[(0, &[1, 2])])]);
+    assert!(cluster.image.topics.by_name("u").is_none());
 }
 
 #[test]

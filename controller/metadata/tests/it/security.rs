@@ -97,6 +97,18 @@ fn the_host_of_a_new_acl_is_checked_by_the_level() {
 }
 
 #[test]
+fn a_quota_is_a_finite_number() {
+    for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
+        let Operation::AlterClientQuotas { version, mut request } = one_mutation_a_second() else { panic!() };
+        request.entries[0].ops[0].value = value;
+        let decision = Cluster::empty().run(Operation::AlterClientQuotas { version, request });
+        let Response::AlterClientQuotas(response) = decision.response else { panic!("not AlterClientQuotas") };
+        let message = response.entries[0].error_message.as_deref();
+        assert_eq!(message, Some("Quota controller_mutation_rate must be a finite number"));
+    }
+}
+
+#[test]
 fn a_snapshot_keeps_everything_and_debug_output_hides_credentials() {
     let mut cluster = cluster_with_tokens();
     assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [1; 4]);

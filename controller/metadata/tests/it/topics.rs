@@ -361,10 +361,10 @@ fn refuses_growth_that_kafka_refuses() {
     check(grow("t", 2, Some(&[&[]])), 39, "The manual partition assignment includes an empty replica list.");
     check_grown(vec![grow("nope", 2, None)], &[(3, None)]);
     check_grown(vec![grow("t", 2, None), grow("t", 3, None)], &[(42, Some("Duplicate topic name."))]);
-    check_grown(vec![grow("t", 10_002, None)], &[(-1, None)]);
-    check_grown(vec![grow("t", 10_001, None)], &[(0, None)]);
-    let few = "Attempted to add 19999 additional partition(s), but only 0 assignment(s) were specified.";
-    check(grow("t", 20_000, Some(&[])), 39, few);
+    let many = "Excessively large number of additional partitions per request.";
+    check(grow("t", 10_002, None), 44, many);
+    check(grow("t", 20_000, Some(&[])), 44, many);
+    check_grown(vec![grow("t", 10_001, None), grow("nope", 9, None)], &[(0, None), (3, None)]);
     let mut cluster = Cluster::with_brokers(1);
     create(&mut cluster, vec![new_topic("t", 1, 1), new_topic("u", 1, 1)]);
     let request = CreatePartitionsRequest::default()
@@ -373,8 +373,8 @@ fn refuses_growth_that_kafka_refuses() {
     let decision = cluster.run(Operation::CreatePartitions { version: 3, request });
     let Response::CreatePartitions(response) = decision.response else { panic!("not CreatePartitions") };
     let codes: Vec<_> = response.results.iter().map(|row| row.error_code).collect();
-    assert_eq!(codes, [0, -1]);
-    assert_eq!(decision.records.len(), 4999);
+    assert_eq!(codes, [44, 44]);
+    assert_eq!(decision.records, []);
 }
 
 fn names(names: &[&str]) -> Vec<Arc<str>> {
