@@ -91,7 +91,7 @@ enum Command {
     Health,
     /// Start several brokers on this machine, to try a cluster; also kafka-cluster.sh
     #[command(
-        after_help = "With cluster-id, unregister or list-endpoints it is kafka-cluster.sh: see milena help kafka-cluster"
+        after_help = "With a command such as cluster-id or list-endpoints it is kafka-cluster.sh: see milena help kafka-cluster"
     )]
     Cluster(cluster::Arguments),
     /// Find out why a client cannot connect, and what is wrong with a cluster

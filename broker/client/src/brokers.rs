@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
     DescribeLogDirsRequest, MetadataResponse, RemoveRaftVoterRequest, UnregisterBrokerRequest,
     describe_log_dirs_response::DescribeLogDirsResult,
 };
+use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 use uuid::Uuid;
 
 use crate::client::{Client, Error, Node, To, check, error::code};
@@ -28,6 +29,15 @@ pub async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
     let done = client.operation("unregisterBroker", async |client| {
         let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
         let answer = client.ask(To::Controller, |_| request).await?;
+        check(answer.error_code, answer.error_message.as_ref())
+    });
+    done.await
+}
+
+/// Makes the cluster forget a controller.
+pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
+    let done = client.operation("unregisterController", async |client| {
+        let answer = client.ask(To::Controller, |_| UnregisterControllerRequest { controller_id: id }).await?;
         check(answer.error_code, answer.error_message.as_ref())
     });
     done.await

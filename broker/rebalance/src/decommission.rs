@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use milena_client::{
-    Client, Error, To, brokers, quorum,
+    Client, Error, To, brokers,
+    error::code::VOTER_NOT_FOUND,
+    quorum,
     throttles::{Resource, alter},
 };
 use tokio::time::{Instant, sleep};
@@ -26,7 +28,7 @@ use crate::{
 const VOTER_PATIENCE: Duration = Duration::from_secs(5);
 const SETTLING: Duration = Duration::from_secs(10);
 const BROKER_ID_NOT_REGISTERED: i16 = 102;
-const VOTER_NOT_FOUND: i16 = 127;
+const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 
 /// The steps that remove a node.
 #[derive(Debug)]
@@ -89,7 +91,7 @@ impl Decommission {
     pub fn summary(&self) -> Vec<String> {
         let id = self.id;
         let first = (self.state == Some(State::Open)).then(|| format!("Keep new partitions off broker {id}."));
-        let vote = self.vote.map(|_| format!("Remove node {id} from the voters of the quorum."));
+        let vote = self.vote.map(|_| format!("Remove node {id} from the voters, and unregister its controller."));
         let last = self.state.map(|_| format!("Unregister broker {id}."));
         first.into_iter().chain(self.plan.summary()).chain(vote).chain(last).collect()
     }
@@ -114,7 +116,7 @@ impl Decommission {
             }
         }
 
-        self.remove(client).await?;
+        all.notes.extend(self.remove(client).await?);
         let advice = if self.state == Some(State::Down) { "" } else { " Stop it now." };
         all.notes.push(format!("Done: node {id} is no longer part of the cluster.{advice}"));
         Ok(all)
@@ -133,8 +135,9 @@ impl Decommission {
         Ok(())
     }
 
-    /// Removes the voter and unregisters the broker. Ignores "not found" errors, which a retried request can get.
-    async fn remove(&self, client: &mut Client) -> Result<(), Error> {
+    /// Removes the voter and unregisters the node. Ignores "not found" errors, which a retried request can get. Returns a note
+    /// if the controller stays registered.
+    async fn remove(&self, client: &mut Client) -> Result<Option<String>, Error> {
         assert!(self.is_drained(), "the broker has no replicas");
         let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
         if let Some(directory_id) = self.vote {
@@ -144,8 +147,24 @@ impl Decommission {
         if self.state.is_some() {
             brokers::unregister(client, self.id).await.or_else(unless(BROKER_ID_NOT_REGISTERED))?;
         }
-        Ok(())
+        if self.vote.is_none() {
+            return Ok(None);
+        }
+        let unregistered = brokers::unregister_controller(client, self.id).await;
+        Ok(unregistered.err().and_then(|error| note_of_controller(self.id, &error)))
     }
+}
+
+/// Says why a controller stays registered. That is no failure: the node has neither a vote nor replicas. A cluster below
+/// `metadata.version` 33 cannot unregister a controller, so there is nothing to say.
+fn note_of_controller(id: i32, error: &Error) -> Option<String> {
+    let is_settled = error.is(CONTROLLER_ID_NOT_REGISTERED) || error.is_unsupported_version();
+    (!is_settled).then(|| {
+        format!(
+            "Controller {id} is still registered: {error} Once it has stopped, run: \
+             milena cluster unregister-controller --bootstrap-server HOST:PORT --id {id}"
+        )
+    })
 }
 
 /// Plans the moves that empty a broker. The error says why it cannot be emptied.
@@ -253,6 +272,15 @@ mod tests {
         assert!(!check(&[50_000, 50_000, 47_900], 1));
         assert!(check(&[50_000, 50_000, 50_000, -1], 1));
         assert!(!check(&[50_000], 1));
+    }
+
+    #[test]
+    fn a_cluster_that_cannot_unregister_controllers_needs_no_note() {
+        let lacking = Error::local("UnsupportedVersionException", "The node does not support UnregisterController");
+        for error in [lacking, Error::new(35, None), Error::new(CONTROLLER_ID_NOT_REGISTERED, None)] {
+            assert_eq!(note_of_controller(3, &error), None);
+        }
+        assert!(note_of_controller(3, &Error::new(42, None)).unwrap().ends_with("--id 3"));
     }
 
     #[test]

@@ -20,7 +20,8 @@ pub(super) const OTHER_SCRIPTS: [(&str, Option<&str>); 5] = [
 /// Both a command of Milena and a tool of Kafka. The help lists it with the commands.
 const CLUSTER: &str = "cluster";
 /// Commands of `kafka-cluster.sh`: `milena cluster` without one of them starts brokers.
-const CLUSTER_COMMANDS: [&str; 3] = ["cluster-id", "unregister", "list-endpoints"];
+const CLUSTER_COMMANDS: [&str; 5] =
+    ["cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions"];
 
 const PROPERTY_RULES: PropertyRules = PropertyRules {
     parse: |bytes| properties::parse(bytes).map_err(|error| error.to_string()),

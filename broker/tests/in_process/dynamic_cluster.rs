@@ -154,9 +154,22 @@ async fn a_dynamic_quorum_of_brokers_grows_and_shrinks() {
         assert_eq!((removed.error_code, removed.error_message), (0, None));
         assert_eq!(quorum(&second), (vec![port(2), port(3)], vec![1]));
     });
-    // It is a broker as before, also after a restart.
+    let unregister = |option: &str, address: &str| {
+        let ran = run(milena().args(["cluster", "unregister-controller", option, address, "--id", "1"]));
+        ran.stdout + &ran.stderr
+    };
+    let lists_the_first = || block_in_place(|| controllers(nodes.controller_port(2))).contains(&port(1));
+    until_true("the observer is listed as a controller", async || lists_the_first()).await;
+    let said = block_in_place(|| unregister("--bootstrap-server", &nodes.address(1)));
+    assert!(said.contains("Controller 1 is no longer registered."), "{said}");
+    let said = block_in_place(|| unregister("--bootstrap-controller", &nodes.controller_address(2)));
+    assert!(said.contains("Controller ID 1 is not currently registered."), "{said}");
+    until_true("the unregistered controller is not listed", async || !lists_the_first()).await;
+
+    // It is a broker as before, also after a restart, which registers its controller again.
     first.shutdown().await;
     let first = start(&nodes, 1).await.unwrap();
+    until_true("the controller is listed again", async || lists_the_first()).await;
     block_in_place(|| client(&first).create_topic("through-the-removed-one", 3, &[]));
     // A success waits for other nodes, but only a tenth of a second: on a busy machine they may take longer.
     until_true("every broker knows the topic", async || {

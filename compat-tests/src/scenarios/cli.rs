@@ -243,6 +243,8 @@ fn cluster(context: &mut Context<'_>) -> Outcome {
     let bootstrap = context.cluster.bootstrap();
     context.tool("cluster-id", CLUSTER, &["cluster-id", "--bootstrap-server", &bootstrap], "")?;
     context.tool("endpoints", CLUSTER, &["list-endpoints", "--bootstrap-server", &bootstrap], "")?;
+    let versions = context.run_tool(CLUSTER, &["api-versions", "--bootstrap-server", &bootstrap], "")?.stdout;
+    context.record("cluster-api-versions-are-the-same", (versions == printed).into());
     run(context, "quorum-status", QUORUM, "describe --status", "")?;
     run(context, "quorum-replication", QUORUM, "describe --replication", "")?;
     describe_features(context)

@@ -1,13 +1,30 @@
-//! `kafka-metadata-quorum.sh` on three nodes: the first one begins the quorum, the others join it.
+//! UnregisterController, and `kafka-metadata-quorum.sh` on three nodes: the first one begins the quorum, the others join it.
 
 use std::fs;
 
-use super::{Scenario, alone, cli::run};
-use crate::{Outcome, cluster::Node, context::Context};
+use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 
-pub(crate) const SCENARIOS: &[Scenario] = &[alone("cli/quorum", &[], quorum).about_one_node()];
+use super::{Scenario, alone, cli::run, shared};
+use crate::{Outcome, cluster::Node, context::Context, raw::Connection};
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    alone("cli/quorum", &[], quorum).about_one_node(),
+    shared("unregister_controller/errors", unregistration_errors).about_one_node(),
+];
 
 const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
+
+/// The active controller and unknown ids, on both kinds of listener.
+fn unregistration_errors(context: &mut Context<'_>) -> Outcome {
+    for (listener, address) in [("broker", context.cluster.bootstrap()), ("controller", context.cluster.controller())] {
+        let mut connection = Connection::open(&address)?;
+        for controller_id in [1, 77, -1] {
+            let request = UnregisterControllerRequest { controller_id };
+            context.ask(format!("{listener}:{controller_id}"), &mut connection, 0, &request)?;
+        }
+    }
+    Ok(())
+}
 
 /// The quorum grows from one node to three and shrinks again (KIP-853).
 fn quorum(context: &mut Context<'_>) -> Outcome {
@@ -31,7 +48,10 @@ fn quorum(context: &mut Context<'_>) -> Outcome {
     run(context, "remove", QUORUM, &remove_controller(3, &third_id), "")?;
     run(context, "remove-again", QUORUM, &remove_controller(3, &third_id), "")?;
     describe_quorum(context, "third-removed")?;
-    run(context, "remove-second", QUORUM, &remove_controller(2, &second_id), "")?;
+    let unregister = |id: i32, directory_id: &str| format!("{} --unregister", remove_controller(id, directory_id));
+    run(context, "unregister-a-removed-one", QUORUM, &unregister(3, &third_id), "")?;
+    run(context, "unregister-as-a-rehearsal", QUORUM, &format!("{} --dry-run", unregister(2, &second_id)), "")?;
+    run(context, "remove-second", QUORUM, &unregister(2, &second_id), "")?;
     run(context, "remove-the-last", QUORUM, &remove_controller(1, &first_id), "")?;
     Ok(())
 }

@@ -282,6 +282,28 @@ impl Writer {
         self.node.make_dynamic(validate_only).await.err()
     }
 
+    /// Unregisters the controllers that requests name: the quorum keeps that, not the metadata. Returns the requests to decide.
+    async fn unregister_controllers(&self, due: VecDeque<Request>, registered: &[i32]) -> VecDeque<Request> {
+        let is_possible = self.published.image().features.unregisters_controllers();
+        let mut left = VecDeque::with_capacity(due.len());
+        for request in due {
+            let named = match &request.operation {
+                Operation::UnregisterController { request, .. } if is_possible => Some(request.controller_id),
+                _ => None,
+            };
+            if let Some(id) = named.filter(|id| *id != self.node_id && registered.contains(id))
+                && let Err(reason) = self.node.unregister(id).await
+            {
+                // The sender asks again.
+                tracing::debug!("Controller {id} is not unregistered yet: {reason}");
+                request.answer(Err(SubmitError::OutcomeUnknown));
+            } else {
+                left.push_back(request);
+            }
+        }
+        left
+    }
+
     /// The levels that the other voters support, and the observers that run. An observer that returns with an earlier
     /// release is refused.
     fn controller_versions(&self) -> Vec<ControllerVersions> {
@@ -316,6 +338,8 @@ impl Writer {
     /// Decides what waits, as far as it fits into one entry, makes it true, and answers.
     async fn write_batch(&mut self, term: u64, kraft_refusal: Option<String>) {
         let due = self.take_due().await;
+        let controllers = self.node.registered_controllers();
+        let due = self.unregister_controllers(due, &controllers).await;
         let applied = self.published.image();
         let are_small = due.iter().all(|request| is_small(&request.operation, &applied));
         let deciding = Deciding {
@@ -323,7 +347,7 @@ impl Writer {
             term,
             clock: Arc::clone(&self.env.clock),
             node_id: self.node_id,
-            controllers: self.peers.others().chain([self.node_id]).collect(),
+            controllers,
             static_config: Arc::clone(&self.static_config),
             mutation_quotas: Arc::clone(&self.mutation_quotas),
             log_reports: Arc::clone(&self.log_reports),

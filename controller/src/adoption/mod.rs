@@ -302,7 +302,8 @@ pub fn found(config: &ControllerConfig, disk: Arc<dyn Disk>, dir: &Path, choice:
     // With the directory in its note, a dynamic quorum overrides `controller.quorum.voters`.
     let overrides = choice.copy.is_dynamic && !config.voters.is_empty();
     let nodes = choice.copy.voters.iter().map(|(voter, endpoints)| {
-        let note = MemberNote { endpoints: endpoints.clone(), directory_id: overrides.then_some(voter.directory_id) };
+        let directory_id = overrides.then_some(voter.directory_id);
+        let note = MemberNote { endpoints: endpoints.clone(), directory_id, is_unregistered: false };
         (*voter, Member { note: note.to_string() })
     });
     let membership = Membership { voters: vec![choice.copy.voters.keys().copied().collect()], nodes: nodes.collect() };

@@ -14,6 +14,8 @@ use crate::{
 
 /// In the place of a listener's name, which is written in capitals. Releases that do not know the note take it for one more listener.
 const DIRECTORY: &str = "directory";
+/// As [`DIRECTORY`]. It is written only from `metadata.version` 33 on.
+const UNREGISTERED: &str = "unregistered";
 
 /// Beside the id of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,14 +24,17 @@ pub(crate) struct MemberNote {
     pub(crate) endpoints: Endpoints,
     /// `directory.id` of a voter in a quorum that was static once.
     pub(crate) directory_id: Option<Uuid>,
+    /// Whether an observer was unregistered, and has not started since. It still gets the log, but is not listed as a controller.
+    pub(crate) is_unregistered: bool,
 }
 
 impl MemberNote {
     /// Leaders write these texts; another one says nothing.
     pub(crate) fn parse(text: &str) -> Self {
         let Endpoints(mut entries) = text.parse().unwrap_or_default();
-        let directory = entries.pop_if(|last| last.name == DIRECTORY);
-        Self { endpoints: Endpoints(entries), directory_id: directory.and_then(|entry| entry.host.parse().ok()) }
+        let is_unregistered = entries.pop_if(|last| last.name == UNREGISTERED).is_some();
+        let directory_id = entries.pop_if(|last| last.name == DIRECTORY).and_then(|entry| entry.host.parse().ok());
+        Self { endpoints: Endpoints(entries), directory_id, is_unregistered }
     }
 
     /// The member as administrators know it: with its directory.
@@ -45,6 +50,9 @@ impl fmt::Display for MemberNote {
         if let Some(id) = self.directory_id {
             entries.0.push(Endpoint { name: DIRECTORY.to_owned(), host: id.to_string(), port: 0 });
         }
+        if self.is_unregistered {
+            entries.0.push(Endpoint { name: UNREGISTERED.to_owned(), host: "true".to_owned(), port: 0 });
+        }
         entries.fmt(f)
     }
 }
@@ -58,8 +66,10 @@ mod tests {
         let endpoints: Endpoints = "CONTROLLER://[::1]:9093,B://b:2".parse().unwrap();
         for endpoints in [Endpoints::default(), endpoints] {
             for directory_id in [None, Some(Uuid::from_u128(9))] {
-                let note = MemberNote { endpoints: endpoints.clone(), directory_id };
-                assert_eq!(MemberNote::parse(&note.to_string()), note);
+                for is_unregistered in [false, true] {
+                    let note = MemberNote { endpoints: endpoints.clone(), directory_id, is_unregistered };
+                    assert_eq!(MemberNote::parse(&note.to_string()), note);
+                }
             }
         }
         assert_eq!(MemberNote::parse("nonsense"), MemberNote::default());

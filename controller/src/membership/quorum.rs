@@ -24,7 +24,7 @@ pub struct QuorumStatus {
 pub struct QuorumReplica {
     /// Its id and the id of its disk.
     pub node: NodeId,
-    /// Where it listens for other controllers; empty for a node that is only a broker.
+    /// Where it listens for other controllers; empty for a node that is only a broker, or is unregistered.
     pub endpoints: Endpoints,
     /// Offset behind the last entry that is known to be in its log; -1 if unknown.
     pub log_end_offset: i64,

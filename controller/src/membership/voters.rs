@@ -192,7 +192,8 @@ impl Introductions {
             *self = Self { term, ..Self::default() };
         }
         if (kraft_versions.0..=kraft_versions.1).contains(&DYNAMIC) {
-            let note = MemberNote { endpoints: endpoints.clone(), directory_id: Some(voter.directory_id) };
+            let directory_id = Some(voter.directory_id);
+            let note = MemberNote { endpoints: endpoints.clone(), directory_id, is_unregistered: false };
             self.by_id.insert(voter.id, note);
         } else {
             self.by_id.remove(&voter.id);
@@ -317,7 +318,8 @@ mod tests {
         assert_eq!(introductions.of_all(7, &voters), None, "its new disk is no voter yet");
         introductions.hear(7, joined, &here, (0, 1));
         let notes = introductions.of_all(7, &voters).unwrap();
-        assert_eq!(notes[&founder], MemberNote { endpoints: here.clone(), directory_id: Some(Uuid::from_u128(101)) });
+        let directory_id = Some(Uuid::from_u128(101));
+        assert_eq!(notes[&founder], MemberNote { endpoints: here.clone(), directory_id, is_unregistered: false });
         assert_eq!(introductions.of_all(8, &voters), None, "another term");
         introductions.hear(7, joined, &here, (0, 0));
         assert_eq!(introductions.of_all(7, &voters), None, "it runs an earlier release now");

@@ -18,7 +18,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
 use milena_metadata::Record;
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, ChangeTier, Operation, Response, TierChange};
 use milena_metadata::quota::QuotaClient;
-use milena_protocol::{guard, principal::Principal};
+use milena_protocol::{guard, messages::unregister_controller::UnregisterControllerRequest, principal::Principal};
 
 use super::fields::{get_bytes, get_text, get_uuid, put_bytes, put_text, put_uuid, rest};
 use crate::log::frame::{get_option, get_vec, put_option, put_vec};
@@ -112,6 +112,7 @@ requests! {
     AssignReplicasToDirs(AssignReplicasToDirsRequest);
     AlterPartition(AlterPartitionRequest);
     UnregisterBroker(UnregisterBrokerRequest);
+    UnregisterController(UnregisterControllerRequest);
     AllocateProducerIds(AllocateProducerIdsRequest);
     UpdateFeatures(UpdateFeaturesRequest);
     CreateAcls(CreateAclsRequest);
@@ -335,6 +336,7 @@ mod tests {
             )),
             Operation::CordonLogDirs { broker_id: 3, broker_epoch: 9, cordoned: vec![Uuid::from_u128(5)] },
             Operation::FenceBroker { broker_id: 3, broker_epoch: 9 },
+            Operation::UnregisterController { version: 0, request: UnregisterControllerRequest { controller_id: 3 } },
             Operation::ChangeTier(ChangeTier {
                 broker_id: 3,
                 broker_epoch: 9,

@@ -62,7 +62,8 @@ impl RaftNode {
             tracing::info!("Taking node {} into the metadata quorum", newcomer.id);
             self.replace_voter(newcomer).await
         } else if members.observers.contains(&newcomer) {
-            Ok(())
+            // As in Kafka, a controller that starts is registered again.
+            self.note_unregistered(newcomer.id, false).await
         } else {
             tracing::info!("Node {} observes the metadata quorum", newcomer.id);
             let added = self.raft.add_learner(newcomer, BasicNode::default(), false).await;

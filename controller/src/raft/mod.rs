@@ -12,6 +12,7 @@ mod log_store;
 mod members;
 mod network;
 mod quorum;
+mod registrations;
 pub(crate) mod snapshots;
 pub(crate) mod state_machine;
 pub(crate) mod succession;

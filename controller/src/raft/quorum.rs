@@ -63,10 +63,9 @@ pub(crate) fn quorum_status(
             if replica.endpoints.0.is_empty() {
                 replica.endpoints = configured(peers, node.id);
             }
-        } else if node == member {
-            replica.endpoints = peers.profile.endpoints.clone();
-        } else if let Some(profile) = peers.profiles.of(node.id) {
-            replica.endpoints = profile.endpoints;
+        } else if !note.is_unregistered {
+            let profile = if node == member { Some(peers.profile.clone()) } else { peers.profiles.of(node.id) };
+            replica.endpoints = profile.map(|profile| profile.endpoints).unwrap_or_default();
         }
         if node == member {
             let seen = if leads { now } else { -1 };

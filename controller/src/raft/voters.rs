@@ -62,7 +62,7 @@ impl RaftNode {
         let has_directories = notes.values().any(|note| note.directory_id.is_some());
         let at = |endpoints: &Endpoints| {
             let directory_id = has_directories.then_some(request.voter.directory_id);
-            let note = MemberNote { endpoints: endpoints.clone(), directory_id };
+            let note = MemberNote { endpoints: endpoints.clone(), directory_id, is_unregistered: false };
             ChangeMembers::SetNodes(BTreeMap::from([(member, BasicNode::new(note))]))
         };
         let change = match &request.change {

@@ -496,6 +496,7 @@ mod tests {
         check::<delete_groups::DeleteGroupsRequest>();
         check::<describe_log_dirs::DescribeLogDirsRequest>();
         check::<add_raft_voter::AddRaftVoterRequest>();
+        check::<crate::messages::unregister_controller::UnregisterControllerRequest>();
         check::<share_fetch::ShareFetchRequest>();
         check::<share_fetch::ShareAcknowledgeRequest>();
         check::<share_state::WriteShareGroupStateRequest>();

@@ -15,6 +15,7 @@ pub mod share_offsets;
 pub mod share_state;
 pub mod streams_group;
 pub mod txn_offset_commit;
+pub mod unregister_controller;
 pub mod write_txn_markers;
 
 pub use crate::legacy::LegacyError;

@@ -44,6 +44,8 @@ pub mod code {
     pub const ELECTION_NOT_NEEDED: i16 = 84;
     /// The client sends more than its quota allows.
     pub const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
+    /// The quorum has no such voter.
+    pub const VOTER_NOT_FOUND: i16 = 127;
 }
 
 impl Error {
@@ -84,6 +86,11 @@ impl Error {
     /// Whether the broker answered with this code.
     pub fn is(&self, code: i16) -> bool {
         self.code == Some(code)
+    }
+
+    /// Whether the node lacks the request, or the cluster lacks its feature level.
+    pub fn is_unsupported_version(&self) -> bool {
+        self.class.ends_with(".UnsupportedVersionException")
     }
 
     /// Class and message, as Java prints an exception.

@@ -82,6 +82,7 @@ mod support;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 mod update_raft_voter;
 mod write_share_group_state;
@@ -272,6 +273,7 @@ apis! {
     DescribeShareGroupOffsets 0..=1 => describe_share_group_offsets (message async) [Describe OnGroup, Describe OnTopic];
     AlterShareGroupOffsets 0..=0 => alter_share_group_offsets (message async) [Read OnGroup, Read OnTopic];
     DeleteShareGroupOffsets 0..=0 => delete_share_group_offsets (message async) [Delete OnGroup, Read OnTopic];
+    UnregisterController 0..=0 => unregister_controller (message async) [Alter OnCluster];
 }
 
 /// Serves one frame. Errors that Kafka answers by closing the connection come back as [`Reply::Close`].

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVersion};
-use milena_client::{Node, To};
+use milena_client::{Client, Node, To};
 use milena_protocol::api::{APIS, Api, find};
 
 use crate::{
@@ -16,6 +16,11 @@ const OPTIONS: [Opt; 2] = [BOOTSTRAP_SERVER, COMMAND_CONFIG];
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let options = Options::parse("This tool helps to retrieve broker version information.", &OPTIONS, arguments)?;
     let mut client = shell.client(&options)?;
+    show(&mut client, shell).await
+}
+
+/// Prints the versions that each node serves. `kafka-cluster.sh api-versions` prints the same.
+pub(super) async fn show(client: &mut Client, shell: &mut Shell) -> Result<(), End> {
     let nodes = client.operation("listNodes", async |client| {
         Ok(client.cluster().await?.nodes.values().cloned().collect::<Vec<Node>>())
     });
@@ -31,7 +36,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     Ok(())
 }
 
-/// A line for each API that the broker or Kafka 4.3.1's clients know.
+/// A line for each API that the broker or Kafka 4.4.0's clients know.
 fn described(answer: &ApiVersionsResponse) -> String {
     let mut lines: BTreeMap<i16, String> =
         APIS.iter().map(|api| (api.key, format!("{}({}): UNSUPPORTED", api.name, api.key))).collect();

@@ -1,8 +1,12 @@
 //! `kafka-cluster.sh` (`org.apache.kafka.tools.ClusterTool`).
 
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use milena_client::{Servers, brokers::unregister};
+use milena_client::{
+    Servers,
+    brokers::{unregister, unregister_controller},
+};
 
+use super::broker_api_versions;
 use crate::{
     options::{BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, Deprecation, Opt, Options, flag, value},
     shell::{End, Shell},
@@ -13,15 +17,17 @@ const OPTIONS: [Opt; 6] = [
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     value(&["config"], "file", "Deprecated: use --command-config."),
-    value(&["id", "i"], "number", "unregister: the id of the broker."),
+    value(&["id", "i"], "number", "unregister, unregister-controller: the id of the node."),
     flag(&["include-fenced-brokers"], "list-endpoints: show fenced brokers, too."),
 ];
 
+const COMMANDS: [&str; 5] = ["cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions"];
+
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "The Kafka cluster tool. Commands: cluster-id, unregister, list-endpoints";
-    let mut options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
+    let purpose = format!("The Kafka cluster tool. Commands: {}", COMMANDS.join(", "));
+    let mut options = Options::parse_with_commands(&purpose, &OPTIONS, arguments)?;
     shell.rename(&mut options, &[("config", "command-config")], Deprecation::USUAL)?;
-    let command = options.command(&["cluster-id", "unregister", "list-endpoints"])?;
+    let command = options.command(&COMMANDS)?;
     let mut client = shell.client_of_either(&options)?;
     match command {
         "cluster-id" => {
@@ -31,11 +37,21 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
                 |id| format!("Cluster ID: {id}"),
             ));
         }
-        "unregister" => {
+        "unregister" | "unregister-controller" => {
             let id: i32 = options.parsed("id")?.ok_or_else(|| options.usage("argument --id/-i is required"))?;
-            unregister(&mut client, id).await.map_err(End::of_class)?;
-            shell.say(format_args!("Broker {id} is no longer registered."));
+            let (kind, done) = if command == "unregister" {
+                ("Broker", unregister(&mut client, id).await)
+            } else {
+                ("Controller", unregister_controller(&mut client, id).await)
+            };
+            if done.as_ref().is_err_and(milena_client::Error::is_unsupported_version) {
+                let kind = kind.to_lowercase();
+                shell.say(format_args!("The target cluster does not support the {kind} unregistration API."));
+            }
+            done.map_err(End::of_class)?;
+            shell.say(format_args!("{kind} {id} is no longer registered."));
         }
+        "api-versions" => broker_api_versions::show(&mut client, shell).await?,
         _ => {
             let fenced = options.has("include-fenced-brokers");
             let is_of_controllers = client.servers() == Servers::Controllers;

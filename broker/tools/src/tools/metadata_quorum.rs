@@ -2,6 +2,8 @@
 
 mod controllers;
 
+use std::path::Path;
+
 use kafka_protocol::messages::{
     DescribeQuorumResponse,
     describe_quorum_response::{PartitionData, ReplicaState},
@@ -15,7 +17,7 @@ use crate::{
     table::tabbed,
 };
 
-const OPTIONS: [Opt; 9] = [
+const OPTIONS: [Opt; 10] = [
     BOOTSTRAP_SERVER,
     BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
@@ -24,6 +26,7 @@ const OPTIONS: [Opt; 9] = [
     flag(&["human-readable"], "describe --replication: times as distances from now."),
     value(&["controller-id", "i"], "number", "remove-controller: the id of the controller."),
     value(&["controller-directory-id", "d"], "id", "remove-controller: the id of its metadata directory."),
+    flag(&["unregister"], "remove-controller: also unregister the controller."),
     flag(&["dry-run"], "Only print what would be done."),
 ];
 
@@ -32,6 +35,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "This tool describes kraft metadata quorum status. Commands: describe, add-controller, remove-controller";
     let options = Options::parse_with_commands(purpose, &OPTIONS, arguments)?;
     let command = options.command(&["describe", "add-controller", "remove-controller"])?;
+    if let Some(file) = options.value("command-config")?.filter(|file| !Path::new(file).exists()) {
+        return Err(End::failed(format!("Properties file {file} does not exist.")));
+    }
     let mut client = shell.client_of_either(&options)?;
     match command {
         "describe" => describe(&mut client, &options, shell).await,

@@ -40,7 +40,7 @@ tools! {
     "streams-application-reset" => streams_application_reset, StreamsResetter, "Make a Kafka Streams application begin again";
     "groups" => groups, GroupsCommand, "List groups of all types";
     "acls" => acls, AclCommand, "List, add and remove ACLs";
-    "cluster" => cluster, ClusterTool, "Show the cluster's id and its nodes; unregister a broker";
+    "cluster" => cluster, ClusterTool, "Show the cluster's id and its nodes; unregister a broker or a controller";
     "features" => features, FeatureCommand, "Describe, upgrade and downgrade feature levels";
     "metadata-quorum" => metadata_quorum, MetadataQuorumCommand, "Describe the quorum of controllers; add and remove controllers";
     "broker-api-versions" => broker_api_versions, BrokerApiVersionsCommand, "Show which versions of which requests brokers serve";

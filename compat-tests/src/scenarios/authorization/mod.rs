@@ -32,7 +32,7 @@ use self::{
     coordinators::{guard_groups, guard_transactions},
     old_versions::guard_old_versions,
     partitions::guard_partitions,
-    rules::{acl_apis, acl_patterns, hidden_topics, mixed_requests},
+    rules::{acl_apis, acl_networks, acl_patterns, hidden_topics, mixed_requests},
     share_and_streams::{guard_share_groups, guard_share_state, guard_streams_groups},
     users::{DENY_BY_DEFAULT, guard_users},
 };
@@ -51,6 +51,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("authorization/quotas-and-users", AUTHORIZER, guard_quotas),
     with("authorization/acls", AUTHORIZER, acl_apis),
     with("authorization/patterns", AUTHORIZER, acl_patterns),
+    with("authorization/networks", AUTHORIZER, acl_networks),
     with("authorization/hidden-topics", AUTHORIZER, hidden_topics),
     with("authorization/mixed-requests", AUTHORIZER, mixed_requests),
     alone("authorization/users", DENY_BY_DEFAULT, guard_users),

@@ -117,6 +117,28 @@ pub(super) fn acl_patterns(context: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
+/// Hosts in CIDR form: which ones are refused, and which clients the others match.
+pub(super) fn acl_networks(context: &mut Context<'_>) -> Outcome {
+    begin(context, "networks", "producer")?;
+    let yes = |host: &str| allow(Ipv4Addr::UNSPECIFIED, May::Write, On::Topic, "networks").with_host(text(host));
+    let no = |host: &str| yes(host).with_permission_type(2);
+    let mut connection = context.connect()?;
+    let refused = ["", "127.3.9.0/33", "127.3.9/24", "::ffff:127.3.9.0/120", "::/129", "fe80::%nowhere/10"].map(yes);
+    context.ask("refused", &mut connection, 3, &create_acls(&refused))?;
+
+    enforce_acls(context, &[yes("127.3.9.77/24"), no("127.003.009.128/25"), no("::/0")])?;
+    context.ask("describe-an-address", &mut connection, 3, &describe_acl(&yes("127.3.9.77")))?;
+    context.ask("describe-the-network", &mut connection, 3, &describe_acl(&yes("127.3.9.77/24")))?;
+    for (step, [third, fourth]) in [("allowed", [9, 127]), ("denied", [9, 128]), ("outside", [10, 1])] {
+        let mut connection = connect_from(context, Ipv4Addr::new(127, 3, third, fourth))?;
+        let topics = connection.call(12, &metadata(&["networks"]))?.response().ok_or("no Metadata")?.topics;
+        let answer = connection.call(4, &init(&Producer::new("")).with_transactional_id(None))?;
+        let idempotent = answer.to_json()["error_code"].take();
+        context.record(step, json!({"topic": topics.first().map(|row| row.error_code), "idempotent": idempotent}));
+    }
+    Ok(())
+}
+
 /// Regular expressions, replicas, fetch sessions and automatic creation.
 pub(super) fn hidden_topics(context: &mut Context<'_>) -> Outcome {
     let (host, name, group) = (Ipv4Addr::new(127, 3, 0, 2), "hidden-not", "by-regex");

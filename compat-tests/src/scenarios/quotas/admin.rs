@@ -19,7 +19,7 @@ pub(super) fn alter_quotas(context: &mut Context<'_>) -> Outcome {
     let mut connection = first_node_as(context, "compat")?;
     let rate = "producer_byte_rate=1000";
     for version in 0..=1 {
-        let cases: [(&str, &[(&str, &str)]); 21] = [
+        let cases: [(&str, &[(&str, &str)]); 22] = [
             ("nothing", &[]),
             ("no-quotas", &[("user=a", "")]),
             ("set", &[("user=a", "consumer_byte_rate=5 request_percentage=0.5 controller_mutation_rate=1.5")]),
@@ -37,6 +37,7 @@ pub(super) fn alter_quotas(context: &mut Context<'_>) -> Outcome {
             ("connection-rate-of-a-user", &[("user=a", "connection_creation_rate=5")]),
             ("unknown-key", &[("user=a", "consumer_byte_rate=9 unknown=1")]),
             ("zero", &[("user=a", "request_percentage=0")]),
+            ("not-finite", &[("user=a", "request_percentage=NaN")]),
             ("fraction", &[("user=a", "producer_byte_rate=1.5")]),
             ("beyond-long", &[("user=a", "producer_byte_rate=1e19")]),
             ("beyond-int", &[("ip", "connection_creation_rate=3e9")]),

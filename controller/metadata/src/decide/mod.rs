@@ -38,6 +38,7 @@ mod older_brokers;
 mod register_broker;
 mod topic_name;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 
 use std::collections::BTreeMap;
@@ -56,6 +57,7 @@ use kafka_protocol::messages::{
     RenewDelegationTokenResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse,
 };
+use milena_protocol::messages::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use milena_protocol::principal::Principal;
 use uuid::Uuid;
 
@@ -74,6 +76,7 @@ pub use mutation_quota::MutationQuotas;
 pub use topic_name::{
     InvalidTopicName, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal, validate_topic_name,
 };
+pub use unregister_controller::refuse_unregistration;
 pub use update_features::{ControllerVersions, raises_kraft_version};
 
 /// The most records that one operation may make (`QuorumController.MAX_RECORDS_PER_USER_OP`).
@@ -94,7 +97,7 @@ pub struct Context<'a> {
     pub next_offset: i64,
     /// Which node decides; its static and dynamic configuration are what a topic without its own inherits.
     pub node_id: i32,
-    /// The ids of the controllers that this node knows, its own included.
+    /// The ids of the controllers that count as registered, this node's included.
     pub controllers: &'a [i32],
     /// What was set in that node's `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
@@ -194,6 +197,7 @@ operations! {
     /// A leader changes its in-sync replicas, or reports that it has recovered from an unclean election.
     AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse;
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
+    UnregisterController(UnregisterControllerRequest) -> UnregisterControllerResponse;
     AllocateProducerIds(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse;
     UpdateFeatures(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
     CreateAcls(CreateAclsRequest) -> CreateAclsResponse;
@@ -282,6 +286,7 @@ fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Al
         Operation::AlterPartition { version, request } => alter_partition::decide(context, version, &request),
         Operation::FenceBroker { broker_id, broker_epoch } => broker_heartbeat::fence(context, broker_id, broker_epoch),
         Operation::UnregisterBroker { request, .. } => unregister_broker::decide(context, &request),
+        Operation::UnregisterController { request, .. } => unregister_controller::decide(context, &request),
         Operation::AllocateProducerIds { request, .. } => allocate_producer_ids::decide(context, &request),
         Operation::UpdateFeatures { version, request } => update_features::decide(context, version, &request),
         Operation::CreateAcls { request, .. } => create_acls::decide(context, &request),

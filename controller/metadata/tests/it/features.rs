@@ -6,7 +6,8 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use milena_metadata::decide::{ControllerVersions, common_levels, formatted_records};
 use milena_metadata::image::{METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
 use milena_metadata::record::FeatureLevelRecord;
-use milena_metadata::{MetadataImage, Operation, Record, Response};
+use milena_metadata::{Context, MetadataImage, Operation, Record, Response, decide};
+use milena_protocol::messages::unregister_controller::UnregisterControllerRequest;
 
 use crate::support::{Cluster, text};
 
@@ -228,6 +229,18 @@ fn metadata_version_falls_only_across_levels_that_change_no_metadata() {
         assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, lowest - 1, 3)]).0, 95, "{present}");
         assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, lowest, 2)]).0, 0, "{present}");
         assert_eq!(cluster.image.features.metadata_version(), lowest);
+    }
+}
+
+#[test]
+fn another_controller_is_unregistered_from_level_33_on() {
+    for (level, controller_id, error_code) in [(33, 2, 0), (33, 9, 136), (33, 1, 42), (32, 1, 42), (32, 2, 35)] {
+        let cluster = formatted(&[(METADATA_VERSION, level)]);
+        let context = Context { controllers: &[1, 2], ..cluster.context() };
+        let request = UnregisterControllerRequest { controller_id };
+        let decision = decide(&context, Operation::UnregisterController { version: 0, request });
+        let Response::UnregisterController(response) = decision.response else { panic!("another answer") };
+        assert_eq!(response.error_code, error_code, "controller {controller_id} at level {level}");
     }
 }
 

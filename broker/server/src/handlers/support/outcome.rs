@@ -19,6 +19,7 @@ mod messages {
         StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
     };
     pub(crate) use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitResponse;
+    pub(crate) use milena_protocol::messages::unregister_controller::UnregisterControllerResponse;
     pub(crate) use milena_protocol::messages::write_txn_markers::WriteTxnMarkersResponse;
 }
 
@@ -164,6 +165,7 @@ error_codes! {
     SyncGroupResponse: error_code;
     TxnOffsetCommitResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;
+    UnregisterControllerResponse: error_code;
     UpdateFeaturesResponse: error_code, results.error_code;
     UpdateRaftVoterResponse: error_code;
     WriteShareGroupStateResponse: results.partitions.error_code;

@@ -1,47 +1,49 @@
 //! Which APIs a listener serves: all but one on a broker's, those of `ControllerApis` on the controllers'.
 
 use kafka_protocol::messages::ApiKey;
+use milena_protocol::api::key_of;
 
 use crate::handlers::context::EndpointType;
 use crate::handlers::{APIS, Api};
 
 /// The APIs of `ControllerApis` that are no business between nodes.
-const ON_CONTROLLERS: [ApiKey; 29] = [
-    ApiKey::SaslHandshake,
-    ApiKey::ApiVersions,
-    ApiKey::CreateTopics,
-    ApiKey::DeleteTopics,
-    ApiKey::DescribeAcls,
-    ApiKey::CreateAcls,
-    ApiKey::DeleteAcls,
-    ApiKey::DescribeConfigs,
-    ApiKey::AlterConfigs,
-    ApiKey::SaslAuthenticate,
-    ApiKey::CreatePartitions,
-    ApiKey::CreateDelegationToken,
-    ApiKey::RenewDelegationToken,
-    ApiKey::ExpireDelegationToken,
-    ApiKey::DescribeDelegationToken,
-    ApiKey::ElectLeaders,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::AlterClientQuotas,
-    ApiKey::DescribeUserScramCredentials,
-    ApiKey::AlterUserScramCredentials,
-    ApiKey::DescribeQuorum,
-    ApiKey::UpdateFeatures,
-    ApiKey::DescribeCluster,
-    ApiKey::UnregisterBroker,
-    ApiKey::AddRaftVoter,
-    ApiKey::RemoveRaftVoter,
-    ApiKey::UpdateRaftVoter,
+const ON_CONTROLLERS: [i16; 30] = [
+    key_of("SaslHandshake"),
+    key_of("ApiVersions"),
+    key_of("CreateTopics"),
+    key_of("DeleteTopics"),
+    key_of("DescribeAcls"),
+    key_of("CreateAcls"),
+    key_of("DeleteAcls"),
+    key_of("DescribeConfigs"),
+    key_of("AlterConfigs"),
+    key_of("SaslAuthenticate"),
+    key_of("CreatePartitions"),
+    key_of("CreateDelegationToken"),
+    key_of("RenewDelegationToken"),
+    key_of("ExpireDelegationToken"),
+    key_of("DescribeDelegationToken"),
+    key_of("ElectLeaders"),
+    key_of("IncrementalAlterConfigs"),
+    key_of("AlterPartitionReassignments"),
+    key_of("ListPartitionReassignments"),
+    key_of("AlterClientQuotas"),
+    key_of("DescribeUserScramCredentials"),
+    key_of("AlterUserScramCredentials"),
+    key_of("DescribeQuorum"),
+    key_of("UpdateFeatures"),
+    key_of("DescribeCluster"),
+    key_of("UnregisterBroker"),
+    key_of("AddRaftVoter"),
+    key_of("RemoveRaftVoter"),
+    key_of("UpdateRaftVoter"),
+    key_of("UnregisterController"),
 ];
 
 /// What is served on listeners of this type.
 pub(crate) fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(move |api| match endpoint_type {
         EndpointType::Broker => api.key != ApiKey::UpdateRaftVoter as i16,
-        EndpointType::Controller => ON_CONTROLLERS.iter().any(|key| *key as i16 == api.key),
+        EndpointType::Controller => ON_CONTROLLERS.contains(&api.key),
     })
 }

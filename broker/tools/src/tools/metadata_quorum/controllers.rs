@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use kafka_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request::Listener};
-use milena_client::{brokers, Client, To, check, text};
+use milena_client::{Client, Error, To, brokers, check, error::code, text};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
@@ -50,7 +50,7 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
     Ok(())
 }
 
-/// Takes a controller out of the voters.
+/// Takes a controller out of the voters, and with `--unregister` out of the cluster.
 pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
     let id: i32 =
         options.parsed("controller-id")?.ok_or_else(|| options.usage("argument --controller-id/-i is required"))?;
@@ -60,12 +60,32 @@ pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut S
     let directory = options.required("controller-directory-id")?;
     let directory_id: Uuid = kafka_uuid::decode(directory)
         .ok_or_else(|| End::failed(format!("Failed to parse --controller-directory-id: {directory}")))?;
-    if !options.has("dry-run") {
-        brokers::remove_voter(client, id, directory_id).await.map_err(End::of_class)?;
+    let (is_dry_run, unregisters) = (options.has("dry-run"), options.has("unregister"));
+    let with_advice = |what: &str, error: &Error| {
+        End::failed(format!(
+            "Failed to {what} {id}: {error}. To unregister the controller from the cluster, run \
+             `kafka-cluster.sh unregister-controller --id {id}`."
+        ))
+    };
+
+    if !is_dry_run && let Err(error) = brokers::remove_voter(client, id, directory_id).await {
+        let is_no_voter = error.is_unsupported_version() || error.is(code::VOTER_NOT_FOUND);
+        return Err(if unregisters && is_no_voter {
+            with_advice("remove KRaft voter", &error)
+        } else {
+            End::of_class(error)
+        });
     }
-    // Kafka prints two blanks.
-    let verb = if options.has("dry-run") { "DRY RUN of removing " } else { "Removed " };
+    let verb = if is_dry_run { "DRY RUN of removing" } else { "Removed" };
     shell.say(format_args!("{verb} KRaft controller {id} with directory id {directory}"));
+
+    if unregisters {
+        if !is_dry_run && let Err(error) = brokers::unregister_controller(client, id).await {
+            return Err(with_advice("unregister controller", &error));
+        }
+        let verb = if is_dry_run { "DRY RUN of unregistering" } else { "Unregistered" };
+        shell.say(format_args!("{verb} KRaft controller {id}"));
+    }
     Ok(())
 }
 

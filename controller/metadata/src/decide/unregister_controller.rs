@@ -1,0 +1,38 @@
+//! UnregisterController (key 94): a controller is gone for good. Version 0.
+//!
+//! There is no record, because controllers do not register: the quorum knows its members. The active controller marks an observer
+//! there before this decision. A voter stays a controller until it is removed from the voters.
+//! Order of checks, as in `QuorumController` and `ClusterControlManager`: the active controller, the level, the id.
+
+use kafka_protocol::ResponseError;
+use milena_protocol::messages::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
+
+use super::answer::text;
+use super::{Context, Decision, Response};
+
+const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
+
+pub(super) fn decide(context: &Context<'_>, request: &UnregisterControllerRequest) -> Decision {
+    let id = request.controller_id;
+    let response = if id == context.node_id || !context.image.features.unregisters_controllers() {
+        refuse_unregistration(id, Some(context.node_id))
+    } else if context.controllers.contains(&id) {
+        answer(0, "")
+    } else {
+        answer(CONTROLLER_ID_NOT_REGISTERED, &format!("Controller ID {id} is not currently registered."))
+    };
+    Decision { records: Vec::new(), response: Response::UnregisterController(response) }
+}
+
+/// The answer for the active controller, and for any other id below `metadata.version` 33.
+pub fn refuse_unregistration(id: i32, active_controller: Option<i32>) -> UnregisterControllerResponse {
+    if active_controller == Some(id) {
+        return answer(ResponseError::InvalidRequest.code(), "Controller cannot unregister itself while it is active.");
+    }
+    let message = "The current MetadataVersion is too old to support controller unregistration.";
+    answer(ResponseError::UnsupportedVersion.code(), message)
+}
+
+fn answer(error_code: i16, message: &str) -> UnregisterControllerResponse {
+    UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message: Some(text(message)) }
+}
