@@ -1,6 +1,6 @@
 //! The keys that Kafka defines for a broker: type, default, validator, whether they may change at runtime, and what they mean.
 //!
-//! The facts are in `broker_keys.txt`, taken from Kafka 4.3.1's own definition; this file reads them once.
+//! The facts are in `broker_keys.txt`, taken from Kafka 4.4.0's own definition; this file reads them once.
 //! Absent: what a key means here, which `key_classes` says.
 
 use std::{collections::BTreeMap, sync::LazyLock};
@@ -139,10 +139,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_keys_as_a_broker_of_4_3_1_describes() {
+    fn as_many_keys_as_a_broker_of_4_4_0_describes() {
         let described = || broker_keys().filter(|key| !key.internal);
-        assert_eq!(described().count(), 340);
-        assert_eq!(described().filter(|key| key.update_mode != UpdateMode::ReadOnly).count(), 99);
+        assert_eq!(described().count(), 350);
+        assert_eq!(described().filter(|key| key.update_mode != UpdateMode::ReadOnly).count(), 104);
+        let is_new = |key: &&BrokerKey| milena_metadata::later_keys::is_of_kafka_4_4(key.definition.name);
+        assert_eq!(broker_keys().filter(is_new).count(), 19);
         assert_eq!(broker_key("message.max.bytes").unwrap().definition.default, Some("1048588"));
         assert_eq!(broker_key("advertised.listeners").unwrap().definition.default, None);
         assert_eq!(broker_key("authorizer.class.name").unwrap().definition.default, Some(""));

@@ -1,6 +1,6 @@
 //! DescribeConfigs for a broker: every key with its value, where it comes from and what would apply without it.
 //!
-//! `ConfigHelper.createBrokerConfigEntry` and `DynamicBrokerConfig.brokerConfigSynonyms` of 4.3.1.
+//! `ConfigHelper.createBrokerConfigEntry` and `DynamicBrokerConfig.brokerConfigSynonyms` of 4.4.0.
 //! Absent: topics (`milena_metadata::topic_config`), filtering by the names that were asked for.
 
 use std::collections::{BTreeMap, BTreeSet};

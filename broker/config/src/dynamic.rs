@@ -362,9 +362,9 @@ fn validate<'a>(
     })?;
     // This node's file stands in for the broker's, but its log dirs are different ones.
     after.remove(CORDONED_LOG_DIRS);
-    let (_, new) = check_rules(&before, &after)?;
+    let (old, new) = check_rules(&before, &after)?;
     check_listener_limits(&before, &after)?;
-    check_local_retention(&new)
+    check_local_retention(&old, &new)
 }
 
 /// A controller does not know the paths of a broker's log dirs, so it only takes entries out of the list.
@@ -458,7 +458,7 @@ fn check_whole(
     stores.map_err(|error| {
         reconfiguration(&format!("Validation of dynamic config update of SSLFactory failed: {error}"))
     })?;
-    check_local_retention(&new)?;
+    check_local_retention(&old, &new)?;
     let (old_cleaners, new_cleaners) = (old.long("log.cleaner.threads"), new.long("log.cleaner.threads"));
     if new_cleaners < old_cleaners / 2 {
         return Err(reconfiguration(&format!(
@@ -473,22 +473,39 @@ fn check_whole(
     check_listeners(config, &new, before, after)
 }
 
-/// `DynamicLogConfig.validateReconfiguration`: what is kept locally is a part of what is kept at all. A file may say otherwise.
-fn check_local_retention(values: &Values) -> Result<(), InvalidAlteration> {
+/// `DynamicLogConfig.validateReconfiguration`: what is kept locally is a part of what is kept at all, and uploads do not wait
+/// for longer. A file may say otherwise, so only a change of the logs' settings is checked.
+fn check_local_retention(old: &Values, new: &Values) -> Result<(), InvalidAlteration> {
     const AS_THE_WHOLE: i64 = -2;
-    for (local_key, key, whole) in [
-        ("log.local.retention.ms", "log.retention.ms", log_config::retention_ms(values)),
-        ("log.local.retention.bytes", "log.retention.bytes", values.long("log.retention.bytes")),
+    let log = log_config::of_broker(new);
+    if log == log_config::of_broker(old) {
+        return Ok(());
+    }
+    let refuse = |key: &str, value: i64, reason: &str| {
+        Err(reconfiguration(&ConfigError::invalid_value(key, &value.to_string(), reason).to_string()))
+    };
+
+    for (local_key, local, key, whole) in [
+        ("log.local.retention.ms", log.local_retention_ms, "log.retention.ms", log.retention_ms),
+        ("log.local.retention.bytes", log.local_retention_bytes, "log.retention.bytes", log.retention_bytes),
     ] {
-        let local = values.long(local_key);
         let reason = match local {
             _ if whole < 0 || local == AS_THE_WHOLE => continue,
             -1 => format!("Value must not be -1 as {key} value is set as {whole}."),
             _ if local > whole => format!("Value must not be more than {key} property value: {whole}"),
             _ => continue,
         };
-        let error = ConfigError::invalid_value(local_key, &local.to_string(), &reason);
-        return Err(reconfiguration(&error.to_string()));
+        return refuse(local_key, local, &reason);
+    }
+
+    let (local_ms, local_bytes) = log.local_retention();
+    for (key, lag, local_key, local) in [
+        ("log.remote.copy.lag.ms", log.remote_copy_lag_ms, "log.local.retention.ms", local_ms),
+        ("log.remote.copy.lag.bytes", log.remote_copy_lag_bytes, "log.local.retention.bytes", local_bytes),
+    ] {
+        if (0..lag).contains(&local) {
+            return refuse(key, lag, &format!("Value must not exceed {local_key} (effective value: {local})"));
+        }
     }
     Ok(())
 }

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_metadata::config_def::{ConfigDef, ConfigType};
+use milena_metadata::group_config::has_duplicates;
+use milena_metadata::later_keys;
 
-use super::{ConfigError, broker_keys::broker_keys, key_classes, key_names, listeners, origins::Origins};
+use super::{ConfigError, broker_keys::broker_keys, key_classes, key_names, listeners, origins::Origins, values};
 
 /// Rewrites the set as it is meant; `file` names the file that it begins with, which Kafka expects to be complete.
 pub(super) fn forgive(
@@ -13,6 +15,8 @@ pub(super) fn forgive(
     file: Option<&str>,
 ) -> Result<Vec<String>, ConfigError> {
     let mut warnings = misspelt_keys(set, origins, file.is_some())?;
+    warnings.extend(invalid_later_keys(set, origins));
+    warnings.extend(repeated_tags(set, origins));
     warnings.extend(broker_keys().filter_map(|key| emptiness(&key.definition, set, origins)));
     warnings.extend(listeners::name_the_controllers(set));
     if let Some(file) = file {
@@ -44,6 +48,24 @@ fn misspelt_keys(
         set.remove(&key);
     }
     Ok(warnings)
+}
+
+/// Milena 0.6.0 started with any value of a key that Kafka 4.4 added. An invalid one is taken out, so the default applies.
+fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for key in broker_keys().map(|key| &key.definition).filter(|key| later_keys::is_of_kafka_4_4(key.name)) {
+        if let Some(Err(error)) = set.get(key.name).map(|text| values::parse(key, text)) {
+            warnings.push(format!("{}{} is ignored, and Kafka refuses it: {error}", key.name, origins.place(key.name)));
+            set.remove(key.name);
+        }
+    }
+    warnings
+}
+
+fn repeated_tags(set: &BTreeMap<String, String>, origins: &Origins) -> Option<String> {
+    const KEY: &str = "group.streams.rack.aware.assignment.tags";
+    has_duplicates(set.get(KEY)?)
+        .then(|| format!("{KEY}{} names a tag twice, which Kafka refuses; remove one", origins.place(KEY)))
 }
 
 /// Kafka 4 refuses an empty item of a list, as in `a,`, and an empty name of a class.

@@ -44,7 +44,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 19] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -55,6 +55,9 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
             "group.coordinator.background.threads",
             "group.coordinator.append.linger.ms",
             "group.coordinator.cached.buffer.max.bytes",
+            "group.consumer.assignor.offload.enable",
+            "group.share.assignor.offload.enable",
+            "group.streams.assignor.offload.enable",
             "share.coordinator.threads",
             "share.coordinator.append.linger.ms",
             "share.coordinator.cached.buffer.max.bytes",
@@ -74,6 +77,28 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
     ),
     ("two-phase commit is not served", &["transaction.two.phase.commit.enable"]),
     ("share groups always use the assignor simple", &["group.share.assignors"]),
+    ("dead-letter topics are not served", &["errors.deadletterqueue."]),
+    ("streams groups always use the assignor sticky", &["group.streams.assignors"]),
+    (
+        "the assignor sticky knows neither warm-up copies nor racks",
+        &[
+            "group.streams.num.warmup.replicas",
+            "group.streams.max.warmup.replicas",
+            "group.streams.rack.aware.assignment.tags",
+        ],
+    ),
+    (
+        "members of streams groups are not asked for their task offsets",
+        &[
+            "group.streams.acceptable.recovery.lag",
+            "group.streams.task.offset.interval.ms",
+            "group.streams.min.task.offset.interval.ms",
+        ],
+    ),
+    (
+        "this broker runs no Java plug-ins",
+        &["group.share.dlq.manager.class.name", "group.streams.topology.description.plugin.class"],
+    ),
     (
         "brokers find their own way to each other",
         &[

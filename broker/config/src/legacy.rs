@@ -46,9 +46,11 @@ fn node_id(set: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) -> Re
         }
     }
     match (set.get("node.id").map(|id| id.trim()), set.get("broker.id").map(|id| id.trim())) {
-        (Some(node), Some(broker)) if node != broker => {
-            Err(ConfigError::Invalid("You must set `node.id` to the same value as `broker.id`.".to_owned()))
-        }
+        (Some(node), Some(broker)) if node != broker => Err(ConfigError::Invalid(
+            "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` \
+             instead."
+                .to_owned(),
+        )),
         (None, Some(broker)) => {
             let broker = broker.to_owned();
             set.insert("node.id".to_owned(), broker);

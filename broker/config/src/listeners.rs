@@ -1,6 +1,6 @@
 //! Listeners: where the broker binds, what it advertises, by which protocol; and Kafka's rules for them.
 //!
-//! `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.3.1. One thing differs. A
+//! `KafkaConfig.validateValues` and `AbstractKafkaConfig.listenerListToEndPoints` of 4.4.0. One thing differs. A
 //! listener that `advertised.listeners` does not name and whose host is empty advertises the address that the client
 //! reached ([`Advertised::AsReached`]) where Kafka answers with the machine's canonical name.
 

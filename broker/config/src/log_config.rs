@@ -22,6 +22,7 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         segment_index_bytes: values.int("log.index.size.max.bytes"),
         index_interval_bytes: values.int("log.index.interval.bytes"),
         max_message_bytes: values.int("message.max.bytes"),
+        max_decompressed_message_bytes: values.int("max.decompressed.message.bytes"),
         message_timestamp_type: timestamp_type(values.text("log.message.timestamp.type")),
         message_timestamp_before_max_ms: values.long("log.message.timestamp.before.max.ms"),
         message_timestamp_after_max_ms: values.long("log.message.timestamp.after.max.ms"),
@@ -38,6 +39,8 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         flush_ms: flush_ms.unwrap_or_else(|| values.long("log.flush.scheduler.interval.ms")),
         remote_storage_enable: false,
         remote_log_copy_disable: false,
+        remote_copy_lag_ms: values.long("log.remote.copy.lag.ms"),
+        remote_copy_lag_bytes: values.long("log.remote.copy.lag.bytes"),
         local_retention_ms: values.long("log.local.retention.ms"),
         local_retention_bytes: values.long("log.local.retention.bytes"),
     }
@@ -97,6 +100,7 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
         "segment.index.bytes" => config.segment_index_bytes = int,
         "index.interval.bytes" => config.index_interval_bytes = int,
         "max.message.bytes" => config.max_message_bytes = int,
+        "max.decompressed.message.bytes" => config.max_decompressed_message_bytes = int,
         "message.timestamp.type" => config.message_timestamp_type = timestamp_type(text),
         "message.timestamp.before.max.ms" => config.message_timestamp_before_max_ms = long,
         "message.timestamp.after.max.ms" => config.message_timestamp_after_max_ms = long,
@@ -113,6 +117,8 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
         "flush.ms" => config.flush_ms = long,
         "remote.storage.enable" => config.remote_storage_enable = value.as_bool() == Some(true),
         "remote.log.copy.disable" => config.remote_log_copy_disable = value.as_bool() == Some(true),
+        "remote.copy.lag.ms" => config.remote_copy_lag_ms = long,
+        "remote.copy.lag.bytes" => config.remote_copy_lag_bytes = long,
         "local.retention.ms" => config.local_retention_ms = long,
         "local.retention.bytes" => config.local_retention_bytes = long,
         _ => {}
@@ -169,6 +175,7 @@ mod tests {
             ("log.segment.bytes", "3000000"),
             ("log.roll.hours", "3"),
             ("log.flush.interval.messages", "1"),
+            ("log.remote.copy.lag.ms", "6"),
         ]);
         let own = [
             ("segment.ms", "5"),
@@ -176,12 +183,17 @@ mod tests {
             ("compression.type", "zstd"),
             ("message.timestamp.type", "LogAppendTime"),
             ("max.message.bytes", "many"),
+            ("max.decompressed.message.bytes", "7"),
+            ("remote.copy.lag.bytes", "8"),
         ];
         let expected = LogConfig {
             retention_ms: 7_200_000,
             segment_bytes: 3_000_000,
             segment_ms: 5,
             flush_messages: 1,
+            remote_copy_lag_ms: 6,
+            max_decompressed_message_bytes: 7,
+            remote_copy_lag_bytes: 8,
             cleanup_policy: CleanupPolicy { delete: true, compact: true },
             compression_type: CompressionType::Zstd,
             message_timestamp_type: TimestampType::LogAppendTime,

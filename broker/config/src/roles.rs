@@ -1,4 +1,4 @@
-//! What `process.roles` asks of other keys: `KafkaConfig.validateValues` of 4.3.1, in its words.
+//! What `process.roles` asks of other keys: `KafkaConfig.validateValues` of 4.4.0, in its words.
 //!
 //! Absent: what a broker must advertise (`listeners`).
 

@@ -1,8 +1,10 @@
-//! Rules that hold between keys: `KafkaConfig.validateValues` and the group coordinator's, of 4.3.1 and in its words.
+//! Rules that hold between keys: `KafkaConfig.validateValues` and the group coordinator's, of 4.4.0 and in its words.
 //!
 //! [`check`] refuses what would harm. [`oddities`] are values that Kafka refuses and that harm nobody here.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use milena_coordinator::group::consumer::assignor::Assignor;
 
 use super::{ConfigError, log_config, values::Values};
 
@@ -105,6 +107,8 @@ pub(super) fn oddities(values: &Values) -> Vec<String> {
     reasons.extend(
         [
             ("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
+            ("group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"),
+            ("group.streams.min.task.offset.interval.ms", "group.streams.task.offset.interval.ms"),
             ("group.share.max.size", "group.share.max.share.sessions"),
             ("group.share.min.record.lock.duration.ms", "group.share.record.lock.duration.ms"),
             ("group.share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"),
@@ -127,6 +131,11 @@ pub(super) fn oddities(values: &Values) -> Vec<String> {
     }
     if !values.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "classic") {
         reasons.push("Disabling the 'classic' protocol is not supported.".to_owned());
+    }
+    let assignors = values.list("group.consumer.assignors").iter().filter_map(|name| Assignor::named(name));
+    let mut names = BTreeSet::new();
+    if let Some(name) = assignors.map(Assignor::name).find(|name| !names.insert(*name)) {
+        reasons.push(format!("group.consumer.assignors names the assignor {name} twice"));
     }
     reasons
 }

@@ -276,6 +276,18 @@ fn groups(values: &Values) -> GroupSettings {
             min: 0,
             max: values.int("group.streams.max.standby.replicas"),
         },
+        group_streams_num_warmup_replicas: group::Bounded {
+            value: values.int("group.streams.num.warmup.replicas"),
+            min: 0,
+            max: values.int("group.streams.max.warmup.replicas"),
+        },
+        group_streams_task_offset_interval_ms: group::Bounded {
+            value: values.int("group.streams.task.offset.interval.ms"),
+            min: values.int("group.streams.min.task.offset.interval.ms"),
+            max: i32::MAX,
+        },
+        group_streams_acceptable_recovery_lag: values.long("group.streams.acceptable.recovery.lag"),
+        group_streams_rack_aware_assignment_tags: values.list("group.streams.rack.aware.assignment.tags").to_vec(),
         offset_metadata_max_bytes: values.int("offset.metadata.max.bytes"),
         offsets_retention_minutes: values.int("offsets.retention.minutes"),
         offsets_retention_check_interval_ms: values.long("offsets.retention.check.interval.ms"),
@@ -306,6 +318,8 @@ fn share(values: &Values) -> ShareSettings {
             "group.share.max.partition.max.record.locks",
         ),
         max_share_sessions: values.int("group.share.max.share.sessions"),
+        deadletterqueue_auto_create_topics_enable: values.boolean("errors.deadletterqueue.auto.create.topics.enable"),
+        deadletterqueue_topic_name_prefix: values.text("errors.deadletterqueue.topic.name.prefix").to_owned(),
     }
 }
 

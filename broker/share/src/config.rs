@@ -16,14 +16,16 @@ pub struct Bounded {
     pub max: i32,
 }
 
-/// The broker's keys `group.share.*` that concern the delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The broker's keys `group.share.*` and `errors.*` that concern the delivery.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each field is named as its key")]
 pub struct ShareSettings {
     pub record_lock_duration_ms: Bounded,
     pub delivery_count_limit: Bounded,
     pub partition_max_record_locks: Bounded,
     pub max_share_sessions: i32,
+    pub deadletterqueue_auto_create_topics_enable: bool,
+    pub deadletterqueue_topic_name_prefix: String,
 }
 
 /// The keys `share.*` of a group that concern the delivery.
@@ -62,5 +64,31 @@ impl ShareConfig {
                 .is_some_and(|value| value.eq_ignore_ascii_case("false")),
             is_read_committed: own("share.isolation.level") == Some("read_committed"),
         }
+    }
+}
+
+/// The keys `errors.deadletterqueue.*` of a group that names a dead-letter topic, and of that topic (KIP-1191).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetterConfig {
+    /// The group's `errors.deadletterqueue.topic.name`. The topic may not exist, and the name may be invalid.
+    pub topic_name: Arc<str>,
+    /// The group's `errors.deadletterqueue.copy.record.enable`.
+    pub copy_record_enable: bool,
+    /// The topic's `errors.deadletterqueue.group.enable`.
+    pub group_enable: bool,
+}
+
+impl DeadLetterConfig {
+    /// What holds for this group now; `None` if it names no topic.
+    pub fn of(group: &Arc<str>, image: &MetadataImage) -> Option<Self> {
+        let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };
+        let configs = image.configs.get(&resource);
+        let topic_name = configs.get("errors.deadletterqueue.topic.name")?.trim();
+        let is_set = |value: Option<&Arc<str>>| value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        (!topic_name.is_empty()).then(|| Self {
+            topic_name: topic_name.into(),
+            copy_record_enable: is_set(configs.get("errors.deadletterqueue.copy.record.enable")),
+            group_enable: is_set(image.configs.topic(topic_name).get("errors.deadletterqueue.group.enable")),
+        })
     }
 }

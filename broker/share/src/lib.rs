@@ -10,7 +10,7 @@ mod origin;
 mod session;
 mod window;
 
-pub use config::{Bounded, ShareConfig, ShareSettings};
+pub use config::{Bounded, DeadLetterConfig, ShareConfig, ShareSettings};
 pub use origin::Origin;
 pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
 pub use window::{Ask, Batch, Change, Counted, Refusal, Window, are_well_formed};

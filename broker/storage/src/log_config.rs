@@ -53,6 +53,8 @@ pub struct LogConfig {
     pub index_interval_bytes: i32,
     /// `max.message.bytes`: a whole batch, its 12 bytes of overhead included.
     pub max_message_bytes: i32,
+    /// `max.decompressed.message.bytes`: one record of a compressed batch, without the field that holds its size.
+    pub max_decompressed_message_bytes: i32,
     /// `message.timestamp.type`.
     pub message_timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`.
@@ -85,6 +87,10 @@ pub struct LogConfig {
     pub remote_storage_enable: bool,
     /// `remote.log.copy.disable`.
     pub remote_log_copy_disable: bool,
+    /// `remote.copy.lag.ms`; -1: as the local retention.
+    pub remote_copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`; -1: as the local retention.
+    pub remote_copy_lag_bytes: i64,
     /// `local.retention.ms`; -2: as `retention.ms`.
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2: as `retention.bytes`.
@@ -103,6 +109,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10_485_760,
             index_interval_bytes: 4096,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: 2_147_483_639,
             message_timestamp_type: TimestampType::CreateTime,
             message_timestamp_before_max_ms: i64::MAX,
             message_timestamp_after_max_ms: 3_600_000,
@@ -119,6 +126,8 @@ impl Default for LogConfig {
             flush_ms: i64::MAX,
             remote_storage_enable: false,
             remote_log_copy_disable: false,
+            remote_copy_lag_ms: 0,
+            remote_copy_lag_bytes: -1,
             local_retention_ms: -2,
             local_retention_bytes: -2,
         }
@@ -126,6 +135,20 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// The milliseconds and the bytes that a tiered log keeps on its disk; -1: no limit.
+    pub fn local_retention(&self) -> (i64, i64) {
+        let or_total = |local, total| if local == -2 { total } else { local };
+        (
+            or_total(self.local_retention_ms, self.retention_ms),
+            or_total(self.local_retention_bytes, self.retention_bytes),
+        )
+    }
+
+    /// `max.decompressed.message.bytes` as a size.
+    pub fn record_bytes_max(&self) -> usize {
+        usize::try_from(self.max_decompressed_message_bytes).unwrap_or(usize::MAX)
+    }
+
     /// After how long a segment is closed: what is compacted may not wait in the active one for longer than `max.compaction.lag.ms`.
     pub(crate) fn segment_ms_max(&self) -> i64 {
         match self.max_compaction_lag_ms {

@@ -1,5 +1,5 @@
 //! Broker configs while the broker runs: how they are described, altered, and take effect. The answers in `data` are
-//! those of Apache Kafka 4.3.1.
+//! those of Apache Kafka.
 
 use milena::config::{
     AlterOperation, Alteration, BrokerScope, ConfigEntry, InvalidAlteration, LiveConfig, ServerConfig, describe_broker,
@@ -91,7 +91,7 @@ fn broker_configs_are_described_as_kafka_does() {
     ]);
     let own = describe_broker(&image, 1, &config.static_config);
     let default = describe_default_broker(&image);
-    assert_eq!(own.len(), 347);
+    assert_eq!(own.len(), 357);
     let ours: Vec<String> =
         own.iter().map(|entry| shown("1", entry)).chain(default.iter().map(|entry| shown("", entry))).collect();
     let kafkas: Vec<&str> =
@@ -237,6 +237,16 @@ fn alterations_of_a_broker_are_checked_as_kafka_does() {
          log.retention.ms property value: 360000000",
     );
     dynamic(
+        "log.remote.copy.lag.ms=360000001",
+        "Invalid value 360000001 for configuration log.remote.copy.lag.ms: Value must not exceed \
+         log.local.retention.ms (effective value: 360000000)",
+    );
+    dynamic(
+        "log.retention.bytes=5 | log.remote.copy.lag.bytes=6",
+        "Invalid value 6 for configuration log.remote.copy.lag.bytes: Value must not exceed \
+         log.local.retention.bytes (effective value: 5)",
+    );
+    dynamic(
         "metric.reporters=foo.Bar",
         "Validation of dynamic config update of Set(metric.reporters) failed with class class \
          kafka.server.DynamicMetricsReporters",
@@ -258,6 +268,7 @@ fn alterations_of_a_broker_are_checked_as_kafka_does() {
         (ThisBroker, Set, "num.io.threads=16"),
         (ThisBroker, Set, "log.local.retention.ms=360000000"),
         (ThisBroker, Set, "log.local.retention.bytes=-1"),
+        (ThisBroker, Set, "log.remote.copy.lag.ms=360000000 | log.remote.copy.lag.bytes=6"),
         (ThisBroker, Set, "metric.reporters=org.apache.kafka.common.metrics.JmxReporter"),
         (ThisBroker, Set, "listeners=PLAINTEXT://:39092,CONTROLLER://:39093"),
         (ThisBroker, Set, "group.share.assignment.interval.ms=15000"),
@@ -356,6 +367,18 @@ fn configs_that_an_older_kafka_stored_can_be_deleted_and_block_nothing() {
     for (name, _) in keys(stored) {
         check(BrokerScope::ThisBroker, &name, AlterOperation::Delete, None);
     }
+}
+
+/// Milena 0.6.0 stored the keys of Kafka 4.4 unchecked.
+#[test]
+fn a_stored_copy_lag_above_the_retention_blocks_no_change_that_leaves_the_logs_alone() {
+    let stored = image(&[("", "log.remote.copy.lag.ms=999999999999 | max.decompressed.message.bytes=0")]);
+    let alter = |name, operation, value| {
+        let alterations = [Alteration { name, operation, value }];
+        validate_broker_alter(&described_config(), &stored, BrokerScope::ClusterDefault, &alterations)
+    };
+    assert_eq!(alter("max.connections", AlterOperation::Set, Some("5")), Ok(()));
+    assert_eq!(alter("log.remote.copy.lag.ms", AlterOperation::Delete, None), Ok(()));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 //! within the broker's bounds when it is set; coordinators cut it to them, for they may have changed since.
 //! Source: `GroupConfig`, `ConfigHelper.createGroupConfigEntry`.
 
+use std::collections::BTreeSet;
+
 use milena_protocol::iso_duration;
 
 use crate::config_def::{ConfigDef, ConfigType, InvalidConfig, Validator, Value};
@@ -19,13 +21,19 @@ struct Key {
     min: Option<(&'static str, i64)>,
     /// The broker's key for the greatest value, and its default.
     max: Option<(&'static str, i64)>,
+    /// Described only where the group or the broker sets it.
+    is_internal: bool,
 }
 
 /// What the keys mean, as DescribeConfigs tells it.
-const DOCUMENTATION: [(&str, &str); 17] = [
+const DOCUMENTATION: [(&str, &str); 27] = [
     (
         "consumer.assignment.interval.ms",
         "Shortest time in milliseconds between two new assignments of this consumer group (KIP-848).",
+    ),
+    (
+        "consumer.assignor.offload.enable",
+        "Whether background threads compute the assignments of this consumer group. It has no effect.",
     ),
     (
         "consumer.heartbeat.interval.ms",
@@ -35,7 +43,19 @@ const DOCUMENTATION: [(&str, &str); 17] = [
         "consumer.session.timeout.ms",
         "Time in milliseconds without a heartbeat after which a member leaves this consumer group (KIP-848).",
     ),
+    (
+        "errors.deadletterqueue.copy.record.enable",
+        "Whether a dead letter of this share group has the key and the value of its record, or only headers that say where the record is. It has no effect.",
+    ),
+    (
+        "errors.deadletterqueue.topic.name",
+        "Topic that gets the records that this share group rejects or gives up; empty means none. It has no effect.",
+    ),
     ("share.assignment.interval.ms", "Shortest time in milliseconds between two new assignments of this share group."),
+    (
+        "share.assignor.offload.enable",
+        "Whether background threads compute the assignments of this share group. It has no effect.",
+    ),
     (
         "share.auto.offset.reset",
         "Where this share group begins to read: \"earliest\", \"latest\", or \"by_duration:\" with a duration such as PT1H before now.",
@@ -63,8 +83,17 @@ const DOCUMENTATION: [(&str, &str); 17] = [
         "Time in milliseconds without a heartbeat after which a member leaves this share group.",
     ),
     (
+        "streams.acceptable.recovery.lag",
+        "Most offsets by which the state of a task may lag on a member that still counts as caught up. It has no effect.",
+    ),
+    (
         "streams.assignment.interval.ms",
         "Shortest time in milliseconds between two new assignments of this streams group.",
+    ),
+    ("streams.assignor.name", "Assignor of this streams group. The only one is sticky."),
+    (
+        "streams.assignor.offload.enable",
+        "Whether background threads compute the assignments of this streams group. It has no effect.",
     ),
     ("streams.heartbeat.interval.ms", "Time in milliseconds between two heartbeats of a member of this streams group."),
     (
@@ -73,69 +102,120 @@ const DOCUMENTATION: [(&str, &str); 17] = [
     ),
     ("streams.num.standby.replicas", "Number of standby copies of each task's state in this streams group."),
     (
+        "streams.num.warmup.replicas",
+        "Most extra copies of tasks that this streams group warms up at a time. It has no effect.",
+    ),
+    (
+        "streams.rack.aware.assignment.tags",
+        "Client tags by which this streams group spreads its standby copies, such as zone. It has no effect.",
+    ),
+    (
         "streams.session.timeout.ms",
         "Time in milliseconds without a heartbeat after which a member leaves this streams group.",
     ),
+    (
+        "streams.task.offset.interval.ms",
+        "Time in milliseconds between two reports of a member's task offsets. It has no effect.",
+    ),
 ];
 
-/// Sorted by name.
-static KEYS: [Key; 17] = [
-    number("consumer.assignment.interval.ms", "1000", 0, "group.consumer.assignment.interval.ms").within(
-        ("group.consumer.min.assignment.interval.ms", 0),
-        ("group.consumer.max.assignment.interval.ms", 15_000),
-    ),
+const ASSIGNOR_NAME: &str = "streams.assignor.name";
+/// The only assignor of streams groups.
+const STICKY: &str = "sticky";
+const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// In the order in which Kafka checks their bounds.
+static KEYS: [Key; 27] = [
     number("consumer.heartbeat.interval.ms", "5000", 1, "group.consumer.heartbeat.interval.ms").within(
         ("group.consumer.min.heartbeat.interval.ms", 5_000),
         ("group.consumer.max.heartbeat.interval.ms", 15_000),
     ),
     number("consumer.session.timeout.ms", "45000", 1, "group.consumer.session.timeout.ms")
         .within(("group.consumer.min.session.timeout.ms", 45_000), ("group.consumer.max.session.timeout.ms", 60_000)),
-    number("share.assignment.interval.ms", "1000", 0, "group.share.assignment.interval.ms")
-        .within(("group.share.min.assignment.interval.ms", 0), ("group.share.max.assignment.interval.ms", 15_000)),
-    other("share.auto.offset.reset", ConfigType::String, "latest", Validator::Custom(offset_reset)),
-    number("share.delivery.count.limit", "5", 2, "group.share.delivery.count.limit")
-        .within(("group.share.min.delivery.count.limit", 2), ("group.share.max.delivery.count.limit", 10)),
+    number("consumer.assignment.interval.ms", "1000", 0, "group.consumer.assignment.interval.ms").within(
+        ("group.consumer.min.assignment.interval.ms", 0),
+        ("group.consumer.max.assignment.interval.ms", 15_000),
+    ),
+    offload("consumer.assignor.offload.enable", "group.consumer.assignor.offload.enable"),
     number("share.heartbeat.interval.ms", "5000", 1, "group.share.heartbeat.interval.ms")
         .within(("group.share.min.heartbeat.interval.ms", 5_000), ("group.share.max.heartbeat.interval.ms", 15_000)),
+    number("share.session.timeout.ms", "45000", 1, "group.share.session.timeout.ms")
+        .within(("group.share.min.session.timeout.ms", 45_000), ("group.share.max.session.timeout.ms", 60_000)),
+    number("share.record.lock.duration.ms", "30000", 1_000, "group.share.record.lock.duration.ms").within(
+        ("group.share.min.record.lock.duration.ms", 15_000),
+        ("group.share.max.record.lock.duration.ms", 60_000),
+    ),
+    number("share.delivery.count.limit", "5", 2, "group.share.delivery.count.limit")
+        .within(("group.share.min.delivery.count.limit", 2), ("group.share.max.delivery.count.limit", 10)),
+    number("share.partition.max.record.locks", "2000", 100, "group.share.partition.max.record.locks").within(
+        ("group.share.min.partition.max.record.locks", 100),
+        ("group.share.max.partition.max.record.locks", 4_000),
+    ),
+    other("share.auto.offset.reset", ConfigType::String, "latest", Validator::Custom(offset_reset)),
     other(
         "share.isolation.level",
         ConfigType::String,
         "read_uncommitted",
         Validator::OneOf(&["read_committed", "read_uncommitted"]),
     ),
-    number("share.partition.max.record.locks", "2000", 100, "group.share.partition.max.record.locks").within(
-        ("group.share.min.partition.max.record.locks", 100),
-        ("group.share.max.partition.max.record.locks", 4_000),
-    ),
-    number("share.record.lock.duration.ms", "30000", 1_000, "group.share.record.lock.duration.ms").within(
-        ("group.share.min.record.lock.duration.ms", 15_000),
-        ("group.share.max.record.lock.duration.ms", 60_000),
-    ),
     other("share.renew.acknowledge.enable", ConfigType::Boolean, "true", Validator::None),
-    number("share.session.timeout.ms", "45000", 1, "group.share.session.timeout.ms")
-        .within(("group.share.min.session.timeout.ms", 45_000), ("group.share.max.session.timeout.ms", 60_000)),
-    number("streams.assignment.interval.ms", "1000", 0, "group.streams.assignment.interval.ms")
-        .within(("group.streams.min.assignment.interval.ms", 0), ("group.streams.max.assignment.interval.ms", 15_000)),
+    number("share.assignment.interval.ms", "1000", 0, "group.share.assignment.interval.ms")
+        .within(("group.share.min.assignment.interval.ms", 0), ("group.share.max.assignment.interval.ms", 15_000)),
+    offload("share.assignor.offload.enable", "group.share.assignor.offload.enable"),
     number("streams.heartbeat.interval.ms", "5000", 1, "group.streams.heartbeat.interval.ms").within(
         ("group.streams.min.heartbeat.interval.ms", 5_000),
         ("group.streams.max.heartbeat.interval.ms", 15_000),
     ),
-    number("streams.initial.rebalance.delay.ms", "3000", 0, "group.streams.initial.rebalance.delay.ms"),
+    number("streams.session.timeout.ms", "45000", 1, "group.streams.session.timeout.ms")
+        .within(("group.streams.min.session.timeout.ms", 45_000), ("group.streams.max.session.timeout.ms", 60_000)),
     Key {
         max: Some(("group.streams.max.standby.replicas", 2)),
         ..number("streams.num.standby.replicas", "0", 0, "group.streams.num.standby.replicas")
     },
-    number("streams.session.timeout.ms", "45000", 1, "group.streams.session.timeout.ms")
-        .within(("group.streams.min.session.timeout.ms", 45_000), ("group.streams.max.session.timeout.ms", 60_000)),
+    number("streams.initial.rebalance.delay.ms", "3000", 0, "group.streams.initial.rebalance.delay.ms"),
+    number("streams.assignment.interval.ms", "1000", 0, "group.streams.assignment.interval.ms")
+        .within(("group.streams.min.assignment.interval.ms", 0), ("group.streams.max.assignment.interval.ms", 15_000)),
+    offload("streams.assignor.offload.enable", "group.streams.assignor.offload.enable"),
+    Key {
+        min: Some(("group.streams.min.task.offset.interval.ms", 15_000)),
+        is_internal: true,
+        ..number("streams.task.offset.interval.ms", "60000", 1, "group.streams.task.offset.interval.ms")
+    },
+    Key {
+        max: Some(("group.streams.max.warmup.replicas", 20)),
+        is_internal: true,
+        ..number("streams.num.warmup.replicas", "2", 0, "group.streams.num.warmup.replicas")
+    },
+    Key {
+        synonym: Some("group.streams.rack.aware.assignment.tags"),
+        ..other(RACK_AWARE_TAGS, ConfigType::List, "", Validator::List { allowed: &[], empty_allowed: true })
+    },
+    Key {
+        synonym: Some("group.streams.acceptable.recovery.lag"),
+        is_internal: true,
+        ..other("streams.acceptable.recovery.lag", ConfigType::Long, "10000", Validator::AtLeast(0))
+    },
+    // Kafka defines no default, and describes the broker's first assignor.
+    Key {
+        synonym: Some("group.streams.assignors"),
+        ..other(ASSIGNOR_NAME, ConfigType::String, STICKY, Validator::None)
+    },
+    other(DEAD_LETTER_TOPIC, ConfigType::String, "", Validator::None),
+    other("errors.deadletterqueue.copy.record.enable", ConfigType::Boolean, "false", Validator::None),
 ];
 
 const fn number(name: &'static str, default: &'static str, at_least: i64, synonym: &'static str) -> Key {
-    let definition = ConfigDef::new(name, ConfigType::Int, Some(default)).valid(Validator::AtLeast(at_least));
-    Key { definition, synonym: Some(synonym), min: None, max: None }
+    Key { synonym: Some(synonym), ..other(name, ConfigType::Int, default, Validator::AtLeast(at_least)) }
+}
+
+const fn offload(name: &'static str, synonym: &'static str) -> Key {
+    Key { synonym: Some(synonym), is_internal: true, ..other(name, ConfigType::Boolean, "true", Validator::None) }
 }
 
 const fn other(name: &'static str, kind: ConfigType, default: &'static str, validator: Validator) -> Key {
-    Key { definition: ConfigDef::new(name, kind, Some(default)).valid(validator), synonym: None, min: None, max: None }
+    let definition = ConfigDef::new(name, kind, Some(default)).valid(validator);
+    Key { definition, synonym: None, min: None, max: None, is_internal: false }
 }
 
 impl Key {
@@ -143,6 +223,19 @@ impl Key {
         self.min = Some(min);
         self.max = Some(max);
         self
+    }
+
+    fn check_bounds(&self, value: i64, layers: &Layers<'_>) -> Result<(), InvalidConfig> {
+        let [min, max] = [self.min, self.max].map(|key| key.map(|(key, default)| broker_number(key, default, layers)));
+        let reason = match (min, max) {
+            (Some(min), Some(max)) if !(min..=max).contains(&value) => {
+                format!("in the range {min} to {max} inclusive.")
+            }
+            (Some(min), None) if value < min => format!("greater than or equal to {min}"),
+            (None, Some(max)) if value > max => format!("less than or equal to {max}"),
+            _ => return Ok(()),
+        };
+        Err(InvalidConfig(format!("{} must be {reason}", self.definition.name)))
     }
 }
 
@@ -180,52 +273,72 @@ fn offset_reset(_name: &str, value: &Value) -> Result<(), String> {
     }
 }
 
+/// Whether a list of tags has an element twice. Parsing a list would drop the second one.
+pub fn has_duplicates(list: &str) -> bool {
+    let mut seen = BTreeSet::new();
+    !list.split(',').all(|item| seen.insert(item.trim()))
+}
+
 /// Checks all keys that a group would have: names, values, the broker's bounds, and that a session is longer than the time between
 /// two heartbeats.
 pub fn validate(group: &ConfigMap, layers: &Layers<'_>) -> Result<(), InvalidConfig> {
     if let Some(unknown) = group.keys().find(|name| KEYS.iter().all(|key| key.definition.name != &***name)) {
         return Err(InvalidConfig(format!("Unknown group config name: {unknown}")));
     }
-    for key in &KEYS {
-        let name = key.definition.name;
-        let Some(text) = group.get(name) else { continue };
-        let value = key.definition.parse(text)?.as_i64().unwrap_or_default();
-        if let Some((min, _)) = key.min.filter(|(min, default)| value < broker_number(min, *default, layers)) {
-            return Err(InvalidConfig(format!("{name} must be greater than or equal to {min}")));
-        }
-        if let Some((max, _)) = key.max.filter(|(max, default)| value > broker_number(max, *default, layers)) {
-            return Err(InvalidConfig(format!("{name} must be less than or equal to {max}")));
-        }
+    let own = |name: &str| group.get(name).map(|value| value.trim());
+    if own(RACK_AWARE_TAGS).is_some_and(has_duplicates) {
+        return Err(InvalidConfig(format!("{RACK_AWARE_TAGS} must not contain duplicate tag keys.")));
     }
+
+    let mut values = Vec::new();
+    for key in &KEYS {
+        let Some(text) = group.get(key.definition.name) else { continue };
+        values.push((key, key.definition.parse(text)?));
+    }
+    for (key, value) in values {
+        key.check_bounds(value.as_i64().unwrap_or_default(), layers)?;
+    }
+    if let Some(name) = own(ASSIGNOR_NAME).filter(|name| *name != STICKY) {
+        return Err(InvalidConfig(format!(
+            "{ASSIGNOR_NAME} '{name}' is not a registered task assignor. Registered assignors are: [{STICKY}]."
+        )));
+    }
+
     let number = |name: &str| {
         let key = KEYS.iter().find(|key| key.definition.name == name);
         key.and_then(|key| effective_value(key, group, layers).parse::<i64>().ok()).unwrap_or_default()
     };
     for kind in ["consumer", "share", "streams"] {
         let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
-        if number(&session) <= number(&heartbeat) {
+        if (own(&session).is_some() || own(&heartbeat).is_some()) && number(&session) <= number(&heartbeat) {
             return Err(InvalidConfig(format!("{session} must be greater than {heartbeat}")));
         }
+    }
+    if own(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.starts_with("__")) {
+        return Err(InvalidConfig(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")));
     }
     Ok(())
 }
 
 /// The keys as DescribeConfigs answers them, sorted by name, for a group with these keys of its own.
 pub fn describe(group: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> {
-    KEYS.iter()
-        .map(|key| {
-            let value = effective_value(key, group, layers);
-            let default = key.definition.default.unwrap_or_default();
-            let name = key.synonym.unwrap_or(key.definition.name);
-            let mut synonyms = broker_values(key, layers);
-            synonyms.push((name.to_owned(), default.to_owned(), ConfigSource::DefaultConfig));
-            if group.contains_key(key.definition.name) {
-                synonyms.insert(0, (key.definition.name.to_owned(), value.clone(), ConfigSource::GroupConfig));
-            }
-            let source = synonyms.first().map_or(ConfigSource::DefaultConfig, |(_, _, source)| *source);
-            EffectiveConfig { definition: &key.definition, value, source, synonyms }
-        })
-        .collect()
+    let mut configs = Vec::new();
+    for key in &KEYS {
+        let value = effective_value(key, group, layers);
+        let mut synonyms = broker_values(key, layers);
+        if group.contains_key(key.definition.name) {
+            synonyms.insert(0, (key.definition.name.to_owned(), value.clone(), ConfigSource::GroupConfig));
+        }
+        if key.is_internal && synonyms.is_empty() {
+            continue;
+        }
+        let (name, default) = (key.synonym.unwrap_or(key.definition.name), key.definition.default.unwrap_or_default());
+        synonyms.push((name.to_owned(), default.to_owned(), ConfigSource::DefaultConfig));
+        let source = synonyms.first().map_or(ConfigSource::DefaultConfig, |(_, _, source)| *source);
+        configs.push(EffectiveConfig { definition: &key.definition, value, source, synonyms });
+    }
+    configs.sort_by_key(|config| config.definition.name);
+    configs
 }
 
 /// What a key of groups means; `None` for any other key.
@@ -234,9 +347,17 @@ pub fn documentation(name: &str) -> Option<String> {
 }
 
 fn effective_value(key: &Key, group: &ConfigMap, layers: &Layers<'_>) -> String {
-    let own = group.get(key.definition.name).map(|value| value.trim().to_owned());
-    let inherited = || broker_values(key, layers).into_iter().next().map(|(_, value, _)| value);
-    own.or_else(inherited).unwrap_or_else(|| key.definition.default.unwrap_or_default().to_owned())
+    let definition = &key.definition;
+    // The broker's list of assignors may name classes, which this broker does not run.
+    let inherited = broker_values(key, layers).into_iter().next().filter(|_| definition.name != ASSIGNOR_NAME);
+    let own = group.get(definition.name).map(|value| &**value);
+    let text = own.or(inherited.as_ref().map(|(_, value, _)| value.as_str())).or(definition.default);
+    let text = text.unwrap_or_default();
+    match definition.parse_type(text) {
+        Ok(value) if !key.is_internal => value.to_string(),
+        // Kafka shows an internal key as it was written.
+        _ => text.to_owned(),
+    }
 }
 
 /// What brokers have for all groups, the strongest first.
@@ -277,17 +398,16 @@ mod tests {
             (&[][..], &[][..], None),
             (&[("consumer.session.timeout.ms", "60000"), ("share.auto.offset.reset", "by_duration:PT1H")], &[], None),
             (&[("a.b", "1")], &[], Some("Unknown group config name: a.b")),
+            (&[("streams.assignor.name", " sticky")], &[("group.share.session.timeout.ms", "1")], None),
             (
                 &[("consumer.session.timeout.ms", "44999")],
                 &[],
-                Some(
-                    "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
-                ),
+                Some("consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."),
             ),
             (
                 &[("consumer.session.timeout.ms", "60000")],
                 narrow,
-                Some("consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms"),
+                Some("consumer.session.timeout.ms must be in the range 45000 to 50000 inclusive."),
             ),
             (
                 &[("consumer.heartbeat.interval.ms", "0")],
@@ -305,9 +425,43 @@ mod tests {
         }
     }
 
+    /// The texts are those of a running Kafka 4.4.0, without the key's name in front.
+    #[test]
+    fn refuses_the_keys_of_streams_and_dead_letters_in_kafkas_words() {
+        for (key, value, reason) in [
+            ("streams.num.standby.replicas", "3", " must be less than or equal to 2"),
+            ("streams.num.warmup.replicas", "21", " must be less than or equal to 20"),
+            ("streams.task.offset.interval.ms", "1", " must be greater than or equal to 15000"),
+            (ASSIGNOR_NAME, "x", " 'x' is not a registered task assignor. Registered assignors are: [sticky]."),
+            (RACK_AWARE_TAGS, "a, a", " must not contain duplicate tag keys."),
+            (DEAD_LETTER_TOPIC, "__x", ": DLQ topic name must not start with '__'"),
+        ] {
+            let refused = with_layers(&[], |layers| validate(&group(&[(key, value)]), layers));
+            assert_eq!(refused, Err(InvalidConfig(format!("{key}{reason}"))));
+        }
+    }
+
     #[test]
     fn every_key_is_documented() {
-        assert!(KEYS.iter().map(|key| key.definition.name).eq(DOCUMENTATION.iter().map(|(name, _)| *name)));
+        let names: BTreeSet<_> = KEYS.iter().map(|key| key.definition.name).collect();
+        assert!(names.into_iter().eq(DOCUMENTATION.iter().map(|(name, _)| *name)));
+    }
+
+    #[test]
+    fn shows_parsed_values_and_an_internal_key_only_where_it_is_set() {
+        let static_config = [("group.streams.num.warmup.replicas", "3"), ("group.streams.assignors", "a.B,sticky")];
+        let own = group(&[("streams.acceptable.recovery.lag", "5"), (RACK_AWARE_TAGS, "a, b")]);
+        let configs = with_layers(&static_config, |layers| describe(&own, layers));
+        for (name, expected) in [
+            ("streams.num.warmup.replicas", Some("3")),
+            ("streams.acceptable.recovery.lag", Some("5")),
+            ("streams.task.offset.interval.ms", None),
+            (RACK_AWARE_TAGS, Some("a,b")),
+            (ASSIGNOR_NAME, Some("sticky")),
+        ] {
+            let config = configs.iter().find(|config| config.definition.name == name);
+            assert_eq!(config.map(|config| config.value.as_str()), expected, "{name}");
+        }
     }
 
     #[test]

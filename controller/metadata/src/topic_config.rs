@@ -1,6 +1,6 @@
 //! The configuration of topics: definitions, checks, and what is in force.
 //!
-//! The 33 keys of Kafka 4.3 and `internal.segment.bytes` (`LogConfig`), with the broker keys they inherit from
+//! The 37 keys of Kafka 4.4 and `internal.segment.bytes` (`LogConfig`), with the broker keys they inherit from
 //! (`ServerTopicConfigSynonyms`). A topic's own value goes before a broker's dynamic one, the dynamic default of all
 //! brokers, what stands in `server.properties`, and the default, in this order.
 

@@ -9,7 +9,7 @@ use milena_metadata::image::{ConfigMap, ConfigResource, ConfigResourceType};
 use milena_protocol::Timestamp;
 
 use super::At;
-use super::settings::Bounded;
+use super::settings::{Bounded, GroupSettings};
 
 /// The kinds of groups whose coordinator assigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +66,35 @@ impl GroupConfig {
     }
 }
 
+/// The keys `streams.*` of a group that say how its tasks catch up, and where their standby copies go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each field is named as its key")]
+pub struct TaskConfig {
+    pub num_warmup_replicas: i32,
+    pub task_offset_interval_ms: i32,
+    pub acceptable_recovery_lag: i64,
+    pub rack_aware_assignment_tags: Vec<String>,
+}
+
+impl TaskConfig {
+    /// What holds for a group with these configs of its own.
+    pub fn of(configs: &ConfigMap, settings: &GroupSettings) -> Self {
+        let interval = settings.group_streams_task_offset_interval_ms;
+        let warmup = settings.group_streams_num_warmup_replicas;
+        let lag = configs.get("streams.acceptable.recovery.lag").and_then(|lag| lag.trim().parse().ok());
+        let tags = match configs.get("streams.rack.aware.assignment.tags") {
+            Some(tags) => tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()).map(str::to_owned).collect(),
+            None => settings.group_streams_rack_aware_assignment_tags.clone(),
+        };
+        Self {
+            num_warmup_replicas: value(configs, "streams.num.warmup.replicas", warmup),
+            task_offset_interval_ms: value(configs, "streams.task.offset.interval.ms", interval),
+            acceptable_recovery_lag: lag.unwrap_or(settings.group_streams_acceptable_recovery_lag),
+            rack_aware_assignment_tags: tags,
+        }
+    }
+}
+
 /// The standby replicas of each stateful task of a streams group.
 pub(super) fn standby_replicas(group: &Arc<str>, at: At<'_>) -> i32 {
     value(configs(group, at), "streams.num.standby.replicas", at.settings.group_streams_num_standby_replicas)
@@ -84,4 +113,26 @@ fn configs<'a>(group: &Arc<str>, at: At<'a>) -> &'a ConfigMap {
 fn value(configs: &ConfigMap, key: &str, broker: Bounded) -> i32 {
     let own = configs.get(key).and_then(|value| value.trim().parse::<i32>().ok());
     own.map_or(broker.value, |value| value.min(broker.max).max(broker.min))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_groups_keys_for_tasks_go_before_the_brokers_within_its_bounds() {
+        let own = [
+            ("streams.num.warmup.replicas", "21"),
+            ("streams.task.offset.interval.ms", "1"),
+            ("streams.rack.aware.assignment.tags", "zone, row"),
+        ];
+        let own: ConfigMap = own.iter().map(|&(key, value)| (Arc::<str>::from(key), Arc::<str>::from(value))).collect();
+        let expected = TaskConfig {
+            num_warmup_replicas: 20,
+            task_offset_interval_ms: 15_000,
+            acceptable_recovery_lag: 10_000,
+            rack_aware_assignment_tags: vec!["zone".into(), "row".into()],
+        };
+        assert_eq!(TaskConfig::of(&own, &GroupSettings::default()), expected);
+    }
 }

@@ -7,7 +7,7 @@
 //! Source: `GroupCoordinatorShard`, `GroupMetadataManager`, `OffsetMetadataManager`.
 
 pub mod classic;
-mod config;
+pub mod config;
 pub mod consumer;
 mod consumer_protocol;
 mod deadlines;

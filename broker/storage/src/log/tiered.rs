@@ -29,12 +29,8 @@ impl Log {
             Err(error) if error.is_full() => {}
             written => written.map_err(|error| self.broken(error))?,
         }
-        let or_total = |local, total| if local == -2 { total } else { local };
-        let limits = LogConfig {
-            retention_ms: or_total(self.config.local_retention_ms, self.config.retention_ms),
-            retention_bytes: or_total(self.config.local_retention_bytes, self.config.retention_bytes),
-            ..LogConfig::default()
-        };
+        let (retention_ms, retention_bytes) = self.config.local_retention();
+        let limits = LogConfig { retention_ms, retention_bytes, ..LogConfig::default() };
         // A timestamp in the future must not keep a segment on the disk for ever (KAFKA-20609).
         let timestamp = |segment: &Segment| match segment.retention_timestamp()? {
             timestamp if timestamp > now => segment.last_modified(),

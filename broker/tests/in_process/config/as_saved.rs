@@ -193,8 +193,8 @@ fn a_refused_value_is_found_by_its_place() {
     );
     assert_eq!(
         with_file(COMPLETE, "KAFKA_BROKER_ID=8").unwrap_err(),
-        "You must set `node.id` to the same value as `broker.id`. (node.id is set in line 1 of FILE, broker.id is set in \
-         the variable KAFKA_BROKER_ID)"
+        "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` \
+         instead. (node.id is set in line 1 of FILE, broker.id is set in the variable KAFKA_BROKER_ID)"
     );
 }
 

@@ -1,4 +1,4 @@
-//! What a configuration becomes, and in which words it is refused. The texts are those of Apache Kafka 4.3.1's
+//! What a configuration becomes, and in which words it is refused. The texts are those of Apache Kafka 4.4.0's
 //! `KafkaConfig`, without the "requirement failed: " that a reader of a terminal has no use for.
 
 mod as_saved;
@@ -117,7 +117,11 @@ fn refuses_bad_values_in_kafkas_words() {
 
 #[test]
 fn refuses_what_two_keys_together_forbid() {
-    refused("broker.id=2", "You must set `node.id` to the same value as `broker.id`.");
+    refused(
+        "broker.id=2",
+        "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` \
+         instead.",
+    );
     refused("log.retention.ms=0", "log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
     refused("log.retention.hours=0", "log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
     refused(
@@ -463,6 +467,15 @@ fn a_relation_between_keys_that_kafka_refuses_is_refused_where_it_harms_and_told
             "group.streams.assignment.interval.ms must be less than or equal to group.streams.max.assignment.interval.ms",
         ),
         ("group.coordinator.rebalance.protocols=consumer", "Disabling the 'classic' protocol is not supported."),
+        (
+            "group.streams.task.offset.interval.ms=1",
+            "group.streams.task.offset.interval.ms must be greater than or equal to \
+             group.streams.min.task.offset.interval.ms",
+        ),
+        (
+            "group.consumer.assignors=range,org.apache.kafka.coordinator.group.assignor.RangeAssignor",
+            "group.consumer.assignors names the assignor range twice",
+        ),
     ] {
         let warnings = load(&sources("", overrides)).unwrap().warnings;
         let expected = format!("Kafka refuses this configuration: {reason}");
@@ -470,6 +483,24 @@ fn a_relation_between_keys_that_kafka_refuses_is_refused_where_it_harms_and_told
     }
     let idle_for_ever = load(&sources("", "connections.max.idle.ms=-1")).unwrap();
     assert_eq!(idle_for_ever.warnings, Vec::<String>::new());
+}
+
+/// Milena 0.6.0 ignored these keys, whatever their values were.
+#[test]
+fn no_value_of_a_key_that_kafka_4_4_added_prevents_a_start() {
+    for (key, value, warning) in [
+        ("max.decompressed.message.bytes", "0", "is ignored"),
+        ("log.remote.copy.lag.ms", "an hour", "is ignored"),
+        ("sasl.oauthbearer.allow.unverified.issuer", "yes", "is ignored"),
+        ("group.streams.assignors", "", "is ignored"),
+        ("group.streams.assignors", "com.example.Assignor", "without effect"),
+        ("group.streams.topology.description.plugin.class", "com.example.Store", "without effect"),
+        ("group.streams.rack.aware.assignment.tags", "zone,zone", "twice"),
+    ] {
+        let Loaded { config, warnings, .. } = with_file(format!("{COMPLETE}{key}={value}\n"), "").unwrap();
+        assert!(warnings.iter().any(|line| line.contains(key) && line.contains(warning)), "{key}: {warnings:#?}");
+        assert_eq!(config.static_config.contains_key(key), warning != "is ignored", "{key}");
+    }
 }
 
 #[test]

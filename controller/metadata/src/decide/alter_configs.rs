@@ -98,6 +98,7 @@ fn broker_list_default(key: &str) -> Option<&'static str> {
         | "controller.quorum.voters"
         | "cordoned.log.dirs"
         | "early.start.listeners"
+        | "group.streams.rack.aware.assignment.tags"
         | "kafka.metrics.reporters"
         | "log.dirs"
         | "process.roles"
@@ -106,6 +107,7 @@ fn broker_list_default(key: &str) -> Option<&'static str> {
         "group.consumer.assignors" => Some("uniform,range"),
         "group.coordinator.rebalance.protocols" => Some("classic,consumer,streams"),
         "group.share.assignors" => Some("simple"),
+        "group.streams.assignors" => Some("sticky"),
         "listeners" => Some("PLAINTEXT://:9092"),
         "log.cleanup.policy" => Some("delete"),
         "log.dir" => Some("/tmp/kafka-logs"),

@@ -25,6 +25,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new("delete.retention.ms", ConfigType::Long, Some("86400000"))
         .valid(Validator::AtLeast(0))
         .doc("Time in milliseconds for which compaction keeps the marks of deleted keys. A consumer that reads from the beginning must get past them in this time to see every deletion."),
+    ConfigDef::new("errors.deadletterqueue.group.enable", ConfigType::Boolean, Some("false"))
+        .doc("Whether share groups may use this topic as their dead-letter topic. Dead-letter topics are not served, so it has no effect."),
     ConfigDef::new("file.delete.delay.ms", ConfigType::Long, Some("60000"))
         .valid(Validator::AtLeast(0))
         .doc("Time in milliseconds between the deletion of a segment and the removal of its files, so that consumers can finish reading. On a full disk they are removed at once."),
@@ -52,6 +54,9 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new("max.compaction.lag.ms", ConfigType::Long, Some("9223372036854775807"))
         .valid(Validator::AtLeast(1))
         .doc("Longest time in milliseconds for which a record can wait before the log becomes due for compaction."),
+    ConfigDef::new("max.decompressed.message.bytes", ConfigType::Int, Some("2147483639"))
+        .valid(Validator::Between(1, 2_147_483_639))
+        .doc("Largest single record in a compressed batch, in bytes after decompression. Larger ones are refused. A stored one that is larger stops compaction, and fails searches by timestamp that reach it."),
     ConfigDef::new("max.message.bytes", ConfigType::Int, Some("1048588"))
         .valid(Validator::AtLeast(0))
         .doc("Largest batch of records in bytes, as compressed by the producer. Larger ones are refused."),
@@ -75,6 +80,12 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .doc("Number of in-sync replicas without which a write with acks=all is refused, the leader included. A topic with fewer replicas needs all of them."),
     ConfigDef::new("preallocate", ConfigType::Boolean, Some("false"))
         .doc("Whether new segments take their whole size on disk at once. Segments of this broker always grow with their data, so it has no effect."),
+    ConfigDef::new("remote.copy.lag.bytes", ConfigType::Long, Some("-1"))
+        .valid(Validator::AtLeast(-1))
+        .doc("Bytes of newer records at which a closed segment is uploaded to remote storage, even if it is younger than remote.copy.lag.ms; -1 means the local retention in bytes."),
+    ConfigDef::new("remote.copy.lag.ms", ConfigType::Long, Some("0"))
+        .valid(Validator::AtLeast(-1))
+        .doc("Age in milliseconds at which a closed segment is uploaded to remote storage; 0 uploads it at once, and -1 means the local retention time."),
     ConfigDef::new("remote.log.copy.disable", ConfigType::Boolean, Some("false"))
         .doc("Whether copying to remote storage has ended for this topic while what lies there can still be read."),
     ConfigDef::new("remote.log.delete.on.disable", ConfigType::Boolean, Some("false"))
@@ -154,6 +165,7 @@ pub fn synonyms(topic_config: &str) -> &'static [Synonym] {
         "local.retention.bytes" => synonyms!["log.local.retention.bytes"],
         "local.retention.ms" => synonyms!["log.local.retention.ms"],
         "max.compaction.lag.ms" => synonyms!["log.cleaner.max.compaction.lag.ms"],
+        "max.decompressed.message.bytes" => synonyms!["max.decompressed.message.bytes"],
         "max.message.bytes" => synonyms!["message.max.bytes"],
         "message.timestamp.after.max.ms" => synonyms!["log.message.timestamp.after.max.ms"],
         "message.timestamp.before.max.ms" => synonyms!["log.message.timestamp.before.max.ms"],
@@ -162,6 +174,8 @@ pub fn synonyms(topic_config: &str) -> &'static [Synonym] {
         "min.compaction.lag.ms" => synonyms!["log.cleaner.min.compaction.lag.ms"],
         "min.insync.replicas" => synonyms!["min.insync.replicas"],
         "preallocate" => synonyms!["log.preallocate"],
+        "remote.copy.lag.bytes" => synonyms!["log.remote.copy.lag.bytes"],
+        "remote.copy.lag.ms" => synonyms!["log.remote.copy.lag.ms"],
         "retention.bytes" => synonyms!["log.retention.bytes"],
         "retention.ms" => {
             synonyms!["log.retention.ms", "log.retention.minutes" * MinutesToMs, "log.retention.hours" * HoursToMs]
@@ -240,6 +254,7 @@ pub(super) const DEFINITION_ORDER: &[&str] = &[
     "retention.bytes",
     "retention.ms",
     "max.message.bytes",
+    "max.decompressed.message.bytes",
     "index.interval.bytes",
     "delete.retention.ms",
     "min.compaction.lag.ms",
@@ -263,6 +278,9 @@ pub(super) const DEFINITION_ORDER: &[&str] = &[
     "local.retention.ms",
     "local.retention.bytes",
     "remote.log.copy.disable",
+    "remote.copy.lag.ms",
+    "remote.copy.lag.bytes",
     "remote.log.delete.on.disable",
+    "errors.deadletterqueue.group.enable",
     INTERNAL_SEGMENT_BYTES,
 ];

@@ -45,7 +45,7 @@ pub fn effective(name: &str, topic: &ConfigMap, layers: &Layers<'_>) -> Option<V
     definition(name).map(|def| effective_value(def, topic, layers))
 }
 
-/// The 33 keys as CreateTopics answers them, sorted by name, for a topic with these keys of its own.
+/// The keys as CreateTopics answers them, sorted by name, for a topic with these keys of its own.
 pub fn resolve(topic: &ConfigMap, layers: &Layers<'_>) -> Vec<ResolvedConfig> {
     TOPIC_CONFIGS
         .iter()

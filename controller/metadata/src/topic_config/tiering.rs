@@ -55,6 +55,16 @@ pub(crate) fn validate_tiering(
         };
         return refuse(&format!("Invalid value {local} for configuration {local_key}: {reason}"));
     }
+    for (lag_key, local_key, key) in [
+        ("remote.copy.lag.bytes", "local.retention.bytes", "retention.bytes"),
+        ("remote.copy.lag.ms", "local.retention.ms", "retention.ms"),
+    ] {
+        let (lag, local) = (long(lag_key), if long(local_key) == -2 { long(key) } else { long(local_key) });
+        if (0..lag).contains(&local) {
+            let reason = format!("Value must not exceed {local_key} (effective value: {local})");
+            return Err(InvalidConfig::new(lag_key, &lag.to_string(), &reason));
+        }
+    }
     match limits.clone().find(|(_, local, _, total)| local != total) {
         Some((local_key, _, key, _)) if is_set(topic, "remote.log.copy.disable") => refuse(&format!(
             "When `remote.log.copy.disable` is set to true, the `{local_key}` and `{key}` must be set to the identical value \

@@ -68,6 +68,11 @@ fn values_are_refused_in_kafkas_words() {
     check("compression.type", "foo", "String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer");
     check("compression.gzip.level", "0", "Value must be between 1 and 9 or equal to -1");
     check("compression.lz4.level", "18", "Value must be no more than 17");
+    check("max.decompressed.message.bytes", "0", "Value must be at least 1");
+    check("max.decompressed.message.bytes", "2147483640", "Value must be no more than 2147483639");
+    check("remote.copy.lag.ms", "-2", "Value must be at least -1");
+    check("remote.copy.lag.bytes", "-2", "Value must be at least -1");
+    check("errors.deadletterqueue.group.enable", "yes", "Expected value to be either true or false");
     check("compression.zstd.level", "-131073", "Value must be at least -131072");
     check("min.cleanable.dirty.ratio", "x", "Not a number of type DOUBLE");
     check("preallocate", "yes", "Expected value to be either true or false");
@@ -100,7 +105,7 @@ fn names_are_checked_first_then_values_then_what_they_say_together() {
 
 #[test]
 fn definitions_are_sorted_and_their_defaults_are_valid() {
-    assert_eq!(TOPIC_CONFIGS.len(), 33);
+    assert_eq!(TOPIC_CONFIGS.len(), 37);
     assert!(TOPIC_CONFIGS.is_sorted_by_key(|def| def.name));
     for def in TOPIC_CONFIGS {
         assert_eq!(def.parse(def.default.unwrap()).unwrap().to_string(), def.default.unwrap(), "{}", def.name);
@@ -177,15 +182,15 @@ fn creation_answers_the_source_of_converted_values() {
     let resolved = topic_config::resolve(&map(&[]), &inherited.layers());
     let retention = resolved.iter().find(|config| config.name == "retention.ms").unwrap();
     assert_eq!((retention.value.as_str(), retention.source), ("7200000", ConfigSource::StaticBrokerConfig));
-    assert_eq!(resolved.len(), 33);
+    assert_eq!(resolved.len(), 37);
 }
 
 #[test]
 fn an_internal_key_is_described_only_when_it_is_set() {
     let inherited = Inherited::new(&[], &[], &[]);
-    assert_eq!(topic_config::describe(&map(&[]), &inherited.layers()).len(), 33);
+    assert_eq!(topic_config::describe(&map(&[]), &inherited.layers()).len(), 37);
     let described = topic_config::describe(&map(&[("internal.segment.bytes", "5")]), &inherited.layers());
-    assert_eq!(described.len(), 34);
+    assert_eq!(described.len(), 38);
 }
 
 type Change<'a> = (&'a str, i8, Option<&'a str>);

@@ -73,6 +73,13 @@ fn a_tiered_topic_needs_the_brokers_key_and_fitting_configs() {
     assert!(refusal(with_store(), "__consumer_offsets", fitting).contains("Internal topics"));
     assert!(refusal(with_store(), "t", ("cleanup.policy", "compact")).contains("cleanup.policy=delete"));
     assert!(refusal(with_store(), "t", ("local.retention.ms", "-1")).contains("must not be -1"));
+    assert_eq!(refusal(with_store(), "t", ("remote.copy.lag.ms", "604800000")), "");
+    assert_eq!(refusal(with_store(), "t", ("remote.copy.lag.bytes", "1")), "");
+    assert_eq!(
+        refusal(with_store(), "t", ("remote.copy.lag.ms", "604800001")),
+        "Invalid value 604800001 for configuration remote.copy.lag.ms: Value must not exceed local.retention.ms \
+         (effective value: 604800000)"
+    );
 }
 
 #[test]

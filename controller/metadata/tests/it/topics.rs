@@ -196,7 +196,7 @@ fn a_created_topic_is_led_and_described() {
     assert_eq!((partition.leader, partition.leader_epoch, partition.partition_epoch), (1, 0, 0));
     assert_eq!((&*partition.isr, &*partition.directories), (&[1][..], &[directory(1)][..]));
     let configs: Vec<_> = row.configs.as_ref().unwrap().iter().collect();
-    assert_eq!(configs.len(), 33);
+    assert_eq!(configs.len(), 37);
     let source = |key: &str| {
         let config = configs.iter().find(|config| config.name.as_str() == key).unwrap();
         (config.value.as_deref().unwrap().to_owned(), config.config_source)
