@@ -8,7 +8,7 @@ mod snapshot;
 use milena_metadata::acl::AclOperation;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
-use milena_metadata::{ConfigResourceType, MetadataImage, topic_config};
+use milena_metadata::{ConfigResourceType, MetadataImage, later_keys, topic_config};
 
 use crate::names::Names;
 use crate::{Findings, Refusal, networks};
@@ -39,15 +39,6 @@ const KAFKA_4_0: i16 = 22;
 pub(crate) const KAFKA_4_1: i16 = 26;
 const KAFKA_4_2: i16 = 28;
 const KAFKA_4_4: i16 = 31;
-
-/// Parts of the names of the dynamic configs that came with Kafka 4.4.
-const KEYS_OF_KAFKA_4_4: [&str; 5] = [
-    "errors.deadletterqueue.",
-    "max.decompressed.message.bytes",
-    "remote.copy.lag.",
-    "streams.assignor.name",
-    "streams.rack.aware.assignment.tags",
-];
 
 /// What forbids a release, and what Kafka will not understand. Pure.
 pub fn check(image: &MetadataImage) -> Findings {
@@ -151,13 +142,13 @@ fn release_of(level: i16) -> &'static str {
 /// The first release that knows a dynamic config.
 fn known_since(resource_type: ConfigResourceType, key: &str) -> i16 {
     match (resource_type, key) {
+        _ if later_keys::is_of_kafka_4_4(key) => KAFKA_4_4,
         (ConfigResourceType::Topic, "message.timestamp.before.max.ms" | "message.timestamp.after.max.ms") => KAFKA_3_6,
         (ConfigResourceType::ClientMetrics, _) => KAFKA_3_7,
         (ConfigResourceType::Topic, "compression.gzip.level" | "compression.lz4.level" | "compression.zstd.level") => {
             KAFKA_3_8
         }
         (ConfigResourceType::Topic, "remote.log.copy.disable" | "remote.log.delete.on.disable") => KAFKA_3_9,
-        (_, key) if KEYS_OF_KAFKA_4_4.iter().any(|part| key.contains(part)) => KAFKA_4_4,
         (ConfigResourceType::Group, _) => KAFKA_4_0,
         _ => 0,
     }

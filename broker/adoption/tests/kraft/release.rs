@@ -194,6 +194,18 @@ fn features_and_voters_raise_the_oldest_kafka_and_configs_do_not() {
 }
 
 #[test]
+fn a_config_of_kafka_4_4_is_named_in_a_release_to_4_3() {
+    for (resource_type, name, key) in [
+        (2, "t", "max.decompressed.message.bytes"),
+        (4, "1", "log.remote.copy.lag.ms"),
+        (32, "g", "errors.deadletterqueue.topic.name"),
+    ] {
+        let image = cluster(30, partition(&[1], &[1]), &[config(resource_type, name, key, "5")]);
+        assert_says(&check(&image).warnings, &[&format!("Kafka 4.3 ignores these configs: {key} of {name}")]);
+    }
+}
+
+#[test]
 fn a_topic_config_that_only_kafka_3_accepts_forbids_a_release_to_kafka_4() {
     let small_segments = |level| {
         let image = cluster(level, partition(&[1], &[1]), &[]);
