@@ -125,6 +125,16 @@ pub fn records(bytes: &[u8], count: i32) -> Records<'_> {
     Records { bytes, left: count.max(0) as u32, ended: false }
 }
 
+/// The largest size that the first `count` records declare. `bytes` may end anywhere, even inside such a record.
+pub fn largest_size(mut bytes: &[u8], count: usize) -> usize {
+    let sizes = std::iter::from_fn(|| {
+        let size = usize::try_from(read_varint(&mut bytes)?).ok()?;
+        bytes = bytes.get(size..).unwrap_or_default();
+        Some(size)
+    });
+    sizes.take(count).max().unwrap_or(0)
+}
+
 /// What holds for all records of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survey {

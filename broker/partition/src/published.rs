@@ -34,6 +34,9 @@ pub enum Refusal {
     /// OFFSET_NOT_AVAILABLE.
     #[error("the high watermark has not reached the start of this leader epoch yet")]
     OffsetNotAvailable,
+    /// INVALID_RECORD: a search by timestamp has met a record above `max.decompressed.message.bytes`.
+    #[error("a record exceeds max.decompressed.message.bytes")]
+    RecordTooLarge,
 }
 
 /// Who serves the partition, as this broker knows it.

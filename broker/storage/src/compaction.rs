@@ -37,7 +37,7 @@ use crate::transaction_index::AbortedTransaction;
 
 use ahead::Ahead;
 use dirtiness::{Bounds, SegmentAge, dirtiness};
-use filter::{Filter, Scratch, Undecodable, control_kind, plain_records};
+use filter::{Filter, Scratch, Undecodable, control_kind, inner_messages, plain_records};
 use groups::group;
 use key_map::KeyMap;
 use transactions::Transactions;
@@ -241,6 +241,7 @@ impl Cleaner {
         let mut transactions = Transactions::default();
         transactions.announce(aborted_transactions(log, start, end)?);
         let dirty = log.segments_between(start, end);
+        let record_bytes_max = log.config.record_bytes_max();
         for (index, segment) in dirty.iter().enumerate() {
             let position = segment.find(start, segment.size())?.map_or(segment.size(), |found| found.position);
             let file = segment.log_file()?;
@@ -253,7 +254,8 @@ impl Cleaner {
                 let header = &scanned.header;
                 stats.map_bytes_read += header.size_in_bytes() as u64;
                 stats.map_records_read += i64::from(header.records_count);
-                if !read_batch_keys(&scanned, start, keys, &mut transactions, &mut self.scratch, &mut self.ahead)
+                let (scratch, ahead) = (&mut self.scratch, &mut self.ahead);
+                if !read_batch_keys(&scanned, start, record_bytes_max, keys, &mut transactions, scratch, ahead)
                     .map_err(|error| undecodable(segment, scanned.position, &error))?
                 {
                     return Ok(());
@@ -277,6 +279,7 @@ impl Cleaner {
 fn read_batch_keys(
     scanned: &ScannedBatch<'_>,
     start: Offset,
+    record_bytes_max: usize,
     keys: &mut KeyMap,
     transactions: &mut Transactions,
     scratch: &mut Scratch,
@@ -299,7 +302,7 @@ fn read_batch_keys(
         }
         Some(batch) => {
             if !transactions.on_data(header) {
-                let (_alone, plain) = plain_records(batch, &mut scratch.plain)?;
+                let (_alone, plain) = plain_records(batch, record_bytes_max, &mut scratch.plain)?;
                 let mut rest = records(plain, header.records_count);
                 loop {
                     ahead.before_record(keys, header, &rest);
@@ -314,7 +317,7 @@ fn read_batch_keys(
         }
         None => {
             let message = MessageView::parse(scanned.bytes).map_err(MessageSetError::Frame)?;
-            for record in message.records(filter::DECOMPRESSED_BYTES_MAX, &mut scratch.plain)? {
+            for record in inner_messages(&message, record_bytes_max, &mut scratch.plain)? {
                 let record = record?;
                 if record.message.key()?.is_some_and(|key| !put(keys, ahead, record.offset, key)) {
                     return Ok(false);
@@ -400,6 +403,7 @@ impl Round<'_> {
                 last_records,
                 now: self.now,
                 delete_retention_ms: config.delete_retention_ms,
+                record_bytes_max: config.record_bytes_max(),
                 retains_old_tombstones: source.last_modified()? > self.clean_until,
                 cleaned_everywhere: self.log.cleaned_everywhere,
                 end_offset: self.end,

@@ -35,7 +35,7 @@ use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 
-pub use self::error::{RecordFault, RecordRejection, Rejections, ValidationError};
+pub use self::error::{RecordFault, RecordRejection, RecordTooLarge, Rejections, ValidationError};
 use self::walk::{Walked, walk};
 use crate::append_origin::AppendOrigin;
 use crate::log_config::{CompressionType, LogConfig};
@@ -101,6 +101,8 @@ pub struct ValidateConfig<'a> {
     pub segment_bytes: usize,
     /// Maximum decompressed size of a batch. Kafka has no such limit, because it decompresses in a stream.
     pub decompressed_bytes_max: usize,
+    /// `max.decompressed.message.bytes`: one record of a batch that comes compressed.
+    pub record_bytes_max: usize,
 }
 
 impl<'a> ValidateConfig<'a> {
@@ -126,6 +128,7 @@ impl<'a> ValidateConfig<'a> {
             max_message_bytes,
             segment_bytes: usize::try_from(config.segment_bytes).unwrap_or(0),
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX.max(max_message_bytes),
+            record_bytes_max: config.record_bytes_max(),
         }
     }
 }
@@ -235,7 +238,7 @@ pub fn prepare(
     let (walked, rebuilt) = if source == Codec::None {
         walk_then_rebuild(view.record_bytes())?
     } else {
-        with_decompressed(source, view.record_bytes(), config, walk_then_rebuild)?
+        with_decompressed(source, &view, config, walk_then_rebuild)?
     };
     let is_rebuilt = rebuilt.is_some();
     if let Some(batch) = rebuilt {
@@ -402,12 +405,15 @@ fn set_timestamps(batch: &mut [u8], walked: &Walked, timestamp_type: TimestampTy
 /// Run `then` over the decompressed records, in a buffer that this thread uses again and again.
 fn with_decompressed<T>(
     codec: Codec,
-    compressed: &[u8],
+    batch: &BatchView<'_>,
     config: &ValidateConfig<'_>,
     then: impl Fn(&[u8]) -> Result<T, ValidationError>,
 ) -> Result<T, ValidationError> {
     with_scratch(config, |bytes_max, scratch| {
-        match compression::decompress_into(codec, compressed, bytes_max, scratch) {
+        let decompressed = compression::decompress_into(codec, batch.record_bytes(), bytes_max, scratch);
+        // Also after a failure: the size of a record stands before it, so the rest need not be decompressed.
+        RecordTooLarge::check_records(scratch, batch.header().records_count, config.record_bytes_max)?;
+        match decompressed {
             Ok(()) => then(scratch),
             Err(CompressionError::TooLarge { max_output, .. }) => {
                 Err(ValidationError::DecompressedTooLarge { decompressed_bytes_max: max_output })

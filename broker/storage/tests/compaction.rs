@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use milena_protocol::compression::{Codec, Level};
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
@@ -264,6 +265,30 @@ fn a_damaged_batch_ends_a_cleaning_and_changes_nothing() {
     let error = clean(&mut log, &disk, NOW).unwrap_err();
     assert!(error.contains("wrong checksum"), "{error}");
     assert_eq!(disk.bytes(path).unwrap(), bytes);
+}
+
+#[test]
+fn a_lowered_record_limit_stops_cleaning_and_neither_replication_nor_recovery() {
+    let compressed = BatchBuilder::new().compression(Codec::Gzip, Level::DEFAULT).leader_epoch(0);
+    let large = "0".repeat(100);
+    let stored = keyed_by(compressed, &[("a", Some(large.as_str())), ("a", Some("2"))]);
+    let disk = SimDisk::new(1);
+    let limited = Opener { config: LogConfig { max_decompressed_message_bytes: 99, ..config() }, ..opener(&disk) };
+    let mut log = limited.open();
+    assert!(append_batch(&mut log, stored.clone()).is_err());
+    log.append_as_follower(&stored, NOW).unwrap();
+    log.roll(NOW).unwrap();
+    log.flush(NOW).unwrap();
+    drop(log);
+
+    let mut log = limited.open();
+    let error = clean(&mut log, &disk, NOW).unwrap_err();
+    assert!(error.contains("exceeds max.decompressed.message.bytes=99"), "{error}");
+    assert_eq!(read_bytes(&log.reader(), 0), stored.to_vec());
+
+    log.set_config(Arc::new(config()));
+    let stats = clean(&mut log, &disk, NOW).unwrap();
+    assert_eq!((stats.records_read, stats.records_written), (2, 1));
 }
 
 #[test]

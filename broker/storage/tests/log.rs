@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_protocol::compression::{Codec, Level};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{Offset, Timestamp};
 use milena_storage::disk::{Crash, Fault};
@@ -434,6 +435,20 @@ fn records_are_found_by_their_timestamps() {
         Opener::on(Arc::new(SimDisk::new(1)), Path::new("/d/t-0")).open().reader().max_timestamp_offset().unwrap(),
         None
     );
+}
+
+#[test]
+fn a_search_names_the_largest_compressed_record_on_its_way() {
+    for (codec, expected) in [(Codec::None, [0, 0, 0]), (Codec::Gzip, [7, 16, 16])] {
+        let mut log = Opener::sim(&SimDisk::new(1)).open();
+        let mut builder = BatchBuilder::new().compression(codec, Level::DEFAULT);
+        for (timestamp, value) in [(1, "a"), (2, "0123456789"), (3, "b")] {
+            builder.append(timestamp, None, Some(value.as_bytes()), []);
+        }
+        append_batch(&mut log, builder.build().unwrap()).unwrap();
+        let found = [1, 2, 3].map(|timestamp| log.reader().offset_for_timestamp(timestamp, 3).unwrap().unwrap());
+        assert_eq!(found.map(|found| found.largest_decompressed), expected);
+    }
 }
 
 #[test]

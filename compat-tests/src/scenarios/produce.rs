@@ -10,13 +10,14 @@ use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{Scenario, shared};
+use super::{Scenario, configs::alter_one, groups::settings::until_coordinators_know, shared};
 use crate::{
     Outcome,
     context::Context,
     raw::{
         Batch, Connection,
         groups::coordinator_of,
+        message_set::Codec,
         requests::{Topic, fetch, from_offset, list_offsets, produce},
         text,
     },
@@ -38,6 +39,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("produce/transactional", transactional),
     shared("produce/several-partitions", several_partitions),
     shared("produce/compressed", compressed),
+    shared("produce/decompressed-size", decompressed_size),
 ];
 
 /// A time that lies in the past for all tests and after any bound that the defaults set.
@@ -205,6 +207,34 @@ fn zstd_batch() -> Bytes {
     let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0x20, 8, 0x41, 0, 0];
     frame.extend_from_slice(&records);
     Batch::new(A_TIME, &["z"]).with(|batch| batch.attributes = 4).encode_around(&frame)
+}
+
+/// `max.decompressed.message.bytes`, first for new records, then lowered below stored ones.
+fn decompressed_size(context: &mut Context<'_>) -> Outcome {
+    const KEY: &str = "max.decompressed.message.bytes";
+    const BATCH_HEADER_BYTES: usize = 61;
+    let name = "produce-decompressed";
+    let topic = Topic { name, id: context.create_topic(name, 1, &[(KEY, "1007")])? };
+    let mut connection = context.connect()?;
+
+    // A record is seven bytes larger than such a value.
+    let batch = |time, value_bytes| Batch::new(time, &["small", &"x".repeat(value_bytes), "small"]);
+    let gzip = |batch: Batch| {
+        let records = Codec::Gzip.compress(&batch.encode()[BATCH_HEADER_BYTES..]);
+        batch.with(|batch| batch.attributes = 1).encode_around(&records)
+    };
+    one(context, &mut connection, topic, "uncompressed", &batch(A_TIME, 2000).encode())?;
+    one(context, &mut connection, topic, "at-the-limit", &gzip(batch(A_TIME + 10, 1000)))?;
+    one(context, &mut connection, topic, "above-the-limit", &gzip(batch(A_TIME + 20, 1001)))?;
+
+    context.ask("lowered", &mut connection, 1, &alter_one(name, KEY, "1006"))?;
+    until_coordinators_know(context)?;
+    for (step, time) in [("uncompressed", 2), ("before", 10), ("at", 11), ("behind", 12), ("none", 13)] {
+        context.ask(format!("search:{step}"), &mut connection, 7, &list_offsets(name, &[(0, A_TIME + time)]))?;
+    }
+    context.ask("search:largest", &mut connection, 7, &list_offsets(name, &[(0, -3)]))?;
+    context.ask("read-back", &mut connection, 11, &fetch(11, topic, vec![from_offset(0, 3)]))?;
+    Ok(())
 }
 
 fn compressed(context: &mut Context<'_>) -> Outcome {

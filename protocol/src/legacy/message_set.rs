@@ -375,6 +375,18 @@ pub struct MessageRecord<'a> {
     pub message: MessageView<'a>,
 }
 
+impl MessageRecords<'_> {
+    /// The largest size that a message inside a wrapper declares; 0 without a wrapper.
+    pub fn largest_inner_size(&self) -> usize {
+        match self.wrapper {
+            Wrapper::None => 0,
+            Wrapper::Around { .. } => {
+                self.clone().flatten().map(|record| record.message.bytes.len() - LOG_OVERHEAD).max().unwrap_or(0)
+            }
+        }
+    }
+}
+
 impl<'a> Iterator for MessageRecords<'a> {
     type Item = Result<MessageRecord<'a>, MessageSetError>;
 

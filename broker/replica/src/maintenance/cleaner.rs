@@ -144,8 +144,8 @@ fn key(partition: &Partition) -> Key {
 #[derive(Default)]
 struct Logs {
     in_progress: Mutex<BTreeSet<Key>>,
-    /// Their records cannot be decoded; with their log dir.
-    uncleanable: Mutex<BTreeMap<Key, usize>>,
+    /// Their records cannot be decoded; with their log dir, and the `max.decompressed.message.bytes` of that attempt.
+    uncleanable: Mutex<BTreeMap<Key, (usize, usize)>>,
     /// There was no room to clean them; said once.
     without_room: Mutex<BTreeSet<Key>>,
 }
@@ -248,7 +248,7 @@ impl Shared {
             }
             Ok(Outcome::Aborted) => false,
             Err(error) => {
-                self.on_failure(partition, error);
+                self.on_failure(partition, &log, error);
                 false
             }
         }
@@ -277,7 +277,7 @@ impl Shared {
             let dirtiness = match log.dirtiness(partition.last_stable_offset(), now) {
                 Ok(dirtiness) => dirtiness,
                 Err(error) => {
-                    self.on_failure(&partition, error.into());
+                    self.on_failure(&partition, &log, error.into());
                     continue;
                 }
             };
@@ -352,7 +352,7 @@ impl Shared {
     }
 
     /// A disk or a log that fails here fails as where it is read; what only a cleaner looks into is left alone from now on.
-    fn on_failure(&self, partition: &Partition, error: CleaningError) {
+    fn on_failure(&self, partition: &Partition, log: &Cleanable, error: CleaningError) {
         let name = &partition.topic_partition;
         match error {
             CleaningError::Stopped | CleaningError::Read(ReadError::OffsetOutOfRange(_)) => {}
@@ -365,7 +365,8 @@ impl Shared {
             CleaningError::Read(ReadError::Corrupt(damage)) => _ = partition.on_damage(&damage),
             CleaningError::Read(ReadError::Undecodable(reason)) => {
                 tracing::warn!(target: TARGET, "{name} is marked as uncleanable until the next start: {reason}");
-                self.logs.uncleanable.lock().insert(key(partition), partition.log_dir());
+                let attempt = (partition.log_dir(), log.config().record_bytes_max());
+                self.logs.uncleanable.lock().insert(key(partition), attempt);
             }
         }
     }
@@ -375,8 +376,11 @@ impl Shared {
         let partitions = self.node.replicas.all();
         {
             let mut uncleanable = self.logs.uncleanable.lock();
-            uncleanable.retain(|known, _| partitions.iter().any(|partition| key(partition) == *known));
-            self.node.log_cleaner_metrics.uncleanable(uncleanable.values().copied());
+            // A higher limit may let the next attempt succeed.
+            uncleanable.retain(|known, (_, limit)| {
+                partitions.iter().any(|it| key(it) == *known && it.config().record_bytes_max() <= *limit)
+            });
+            self.node.log_cleaner_metrics.uncleanable(uncleanable.values().map(|(log_dir, _)| *log_dir));
         }
         let now = self.node.now();
         for partition in

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use milena_protocol::compression::{Codec, CompressionError, decompress_into};
 use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::legacy::MessageView;
-use milena_protocol::legacy::message_set::{MessageRecord, MessageSetError};
+use milena_protocol::legacy::message_set::{MessageRecord, MessageRecords, MessageSetError};
 use milena_protocol::record_batch::{
     Attributes, BATCH_HEADER_BYTES, BatchHeader, BatchView, LOG_OVERHEAD, recompute_crc,
 };
@@ -22,10 +22,10 @@ use super::CleaningStats;
 use super::ahead::Ahead;
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
-use crate::validate::DECOMPRESSED_BYTES_AT_ONCE;
+use crate::validate::{DECOMPRESSED_BYTES_AT_ONCE, RecordTooLarge};
 
 /// Records of one batch may take this much memory; large ones wait for each other.
-pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 28;
 
 /// Why a batch whose checksum is right cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +38,8 @@ pub(super) enum Undecodable {
     Record(#[from] RecordError),
     #[error(transparent)]
     Message(#[from] MessageSetError),
+    #[error(transparent)]
+    TooLarge(#[from] RecordTooLarge),
 }
 
 /// Room that is used again for every batch.
@@ -71,6 +73,8 @@ pub(super) struct Filter<'a> {
     pub(super) last_records: &'a BTreeMap<ProducerId, LastRecord>,
     pub(super) now: Timestamp,
     pub(super) delete_retention_ms: i64,
+    /// `max.decompressed.message.bytes`.
+    pub(super) record_bytes_max: usize,
     /// Whether tombstones of formats 0 and 1 stay: they have no delete horizon, the age of their segment decides.
     pub(super) retains_old_tombstones: bool,
     /// Tombstones and markers from this offset on stay, however old they are.
@@ -100,6 +104,7 @@ type Alone = Option<MutexGuard<'static, ()>>;
 /// A batch's records, decompressed into `scratch` if need be.
 pub(super) fn plain_records<'b>(
     batch: &BatchView<'b>,
+    record_bytes_max: usize,
     scratch: &'b mut Vec<u8>,
 ) -> Result<(Alone, &'b [u8]), Undecodable> {
     let codec = batch.header().attributes.codec().map_err(Undecodable::Codec)?;
@@ -114,7 +119,19 @@ pub(super) fn plain_records<'b>(
         }
         decompressed => decompressed?,
     }
+    RecordTooLarge::check_records(scratch, batch.header().records_count, record_bytes_max)?;
     Ok((alone, scratch))
+}
+
+/// As [`plain_records`] for a message of format 0 or 1.
+pub(super) fn inner_messages<'b>(
+    message: &MessageView<'b>,
+    record_bytes_max: usize,
+    scratch: &'b mut Vec<u8>,
+) -> Result<MessageRecords<'b>, Undecodable> {
+    let records = message.records(DECOMPRESSED_BYTES_MAX, scratch)?;
+    RecordTooLarge::check(records.largest_inner_size(), record_bytes_max)?;
+    Ok(records)
 }
 
 /// The kind of a control batch; `None` if it has no record any more.
@@ -146,7 +163,7 @@ impl Filter<'_> {
             return Ok(());
         }
         let Scratch { plain, keeps } = scratch;
-        let (_alone, plain) = plain_records(batch, plain)?;
+        let (_alone, plain) = plain_records(batch, self.record_bytes_max, plain)?;
         keeps.clear();
         let mut kept = 0;
         let mut has_tombstones = false;
@@ -202,7 +219,7 @@ impl Filter<'_> {
     ) -> Result<(), Undecodable> {
         let header = message.as_batch_header();
         let verdict = self.judge(&header, || None, transactions);
-        let records = message.records(DECOMPRESSED_BYTES_MAX, &mut scratch.plain)?;
+        let records = inner_messages(message, self.record_bytes_max, &mut scratch.plain)?;
         let mut first_and_last: Option<(Offset, Offset)> = None;
         let mut has_tombstones = false;
         let mut kept = Vec::new();

@@ -5,7 +5,7 @@ use std::fmt;
 use milena_protocol::compression::CompressionError;
 use milena_protocol::legacy::MessageSetError;
 use milena_protocol::record_batch::BatchError;
-use milena_protocol::records::RecordError;
+use milena_protocol::records::{RecordError, largest_size};
 use milena_protocol::types::{Offset, ProducerId, Timestamp, TopicPartition};
 
 /// How many rejected records Kafka names in the message about them.
@@ -87,6 +87,9 @@ pub enum ValidationError {
         /// The bound.
         decompressed_bytes_max: usize,
     },
+    /// 87 INVALID_RECORD.
+    #[error(transparent)]
+    RecordTooLarge(#[from] RecordTooLarge),
     /// -1 UNKNOWN_SERVER_ERROR: the batch could not be compressed as the topic wants it.
     #[error(transparent)]
     Recompression(CompressionError),
@@ -197,6 +200,7 @@ impl ValidationError {
             | ValidationError::MixedMagic { .. }
             | ValidationError::MoreThanOneWrapper
             | ValidationError::Records(_)
+            | ValidationError::RecordTooLarge(_)
             | ValidationError::Rejected { .. } => 87,
         }
     }
@@ -252,6 +256,26 @@ impl ValidationError {
             }
             _ => None,
         }
+    }
+}
+
+/// A record of a compressed batch exceeds `max.decompressed.message.bytes`. Clients do not get the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a record of {size} bytes exceeds max.decompressed.message.bytes={size_max}")]
+pub struct RecordTooLarge {
+    size: usize,
+    size_max: usize,
+}
+
+impl RecordTooLarge {
+    /// Checks one size; equal passes.
+    pub(crate) fn check(size: usize, size_max: usize) -> Result<(), Self> {
+        if size > size_max { Err(Self { size, size_max }) } else { Ok(()) }
+    }
+
+    /// Checks the `count` records of a batch, as far as they are decompressed. With the default limit it reads no byte.
+    pub(crate) fn check_records(plain: &[u8], count: i32, size_max: usize) -> Result<(), Self> {
+        if plain.len() <= size_max { Ok(()) } else { Self::check(largest_size(plain, count.max(0) as usize), size_max) }
     }
 }
 

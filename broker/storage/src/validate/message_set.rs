@@ -12,7 +12,7 @@ use milena_protocol::record_batch::{BATCH_HEADER_BYTES, BatchError, BatchView, T
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::{NO_TIMESTAMP, Timestamp};
 
-use super::error::{RecordFault, Rejections, ValidationError};
+use super::error::{RecordFault, RecordTooLarge, Rejections, ValidationError};
 use super::walk::timestamp_out_of_range;
 use super::{ValidateConfig, check_message_size, with_scratch};
 
@@ -41,6 +41,7 @@ pub(super) fn convert(set: &[u8], config: &ValidateConfig<'_>, now: Timestamp) -
     }
     with_scratch(config, |bytes_max, scratch| {
         let records = wrapper.records(bytes_max, scratch).map_err(message_set)?;
+        RecordTooLarge::check(records.largest_inner_size(), config.record_bytes_max)?;
         check(&wrapper, records.clone(), set.source, config, now)?;
         let mut builder = builder();
         append(&mut builder, records)?;

@@ -172,6 +172,30 @@ fn a_bomb_is_refused_with_a_code_at_which_producers_split() {
 }
 
 #[test]
+fn only_a_compressed_record_is_held_against_its_limit() {
+    let (topic_partition, value) = (t0(), "0".repeat(1000));
+    let limit = |record_bytes_max| ValidateConfig { record_bytes_max, ..config(&topic_partition) };
+    for codec in Codec::ALL {
+        let code = |bytes_max| {
+            let mut records = batch(codec, &["small", &value, &value]);
+            prepare(&mut records, &limit(bytes_max), AppendOrigin::Client, NOW).err().map(|error| error.code())
+        };
+        // The key and the other fields take ten bytes.
+        assert_eq!([code(1010), code(1009)], [None, (codec != Codec::None).then_some(87)], "{codec:?}");
+    }
+}
+
+#[test]
+fn a_record_above_its_limit_is_refused_before_it_is_decompressed_to_its_end() {
+    let topic_partition = t0();
+    let bounded = ValidateConfig { decompressed_bytes_max: 100_000, record_bytes_max: 9, ..config(&topic_partition) };
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let error = refusal(batch(codec, &[&"0".repeat(200_000)]), &bounded);
+        assert!(matches!(error, ValidationError::RecordTooLarge(_)), "{codec:?}: {error}");
+    }
+}
+
+#[test]
 fn batches_that_decompress_to_much_are_validated_too_one_after_the_other() {
     let topic_partition = t0();
     let large = "0".repeat(DECOMPRESSED_BYTES_AT_ONCE);

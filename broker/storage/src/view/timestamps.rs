@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_protocol::compression::{CompressionError, decompress};
+use milena_protocol::compression::{Codec, CompressionError, decompress};
 use milena_protocol::legacy::message_set::{MessageRecord, MessageSetError, MessageView};
 use milena_protocol::record_batch::{BatchError, BatchHeader, BatchView};
-use milena_protocol::records::records;
+use milena_protocol::records::{largest_size, records};
 use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset, Timestamp};
 use parking_lot::Mutex;
 
@@ -33,6 +33,8 @@ pub struct TimestampOffset {
     pub offset: Offset,
     /// Leader epoch of its batch.
     pub leader_epoch: LeaderEpoch,
+    /// Size of the largest record that Kafka decompresses in this batch to find it; 0 in an uncompressed batch.
+    pub largest_decompressed: usize,
 }
 
 impl LogReader {
@@ -198,15 +200,17 @@ fn first_in_batch(
         decompressed => (None, decompressed),
     };
     let plain = decompressed.map_err(|error| undecodable(error.to_string()))?;
-    for record in records(&plain, header.records_count) {
+    for (index, record) in records(&plain, header.records_count).enumerate() {
         let record = record.map_err(|error| undecodable(error.to_string()))?;
         let found = TimestampOffset {
             timestamp: header.record_timestamp(record.timestamp_delta),
             offset: header.base_offset + i64::from(record.offset_delta),
             leader_epoch: header.leader_epoch,
+            largest_decompressed: 0,
         };
         if matches(&found) {
-            return Ok(Some(found));
+            let largest_decompressed = if codec == Codec::None { 0 } else { largest_size(&plain, index + 1) };
+            return Ok(Some(TimestampOffset { largest_decompressed, ..found }));
         }
     }
     Ok(None)
@@ -229,9 +233,10 @@ fn first_in_message(
         }
         records => records?,
     };
+    let largest_decompressed = records.largest_inner_size();
     for record in records {
         let MessageRecord { offset, timestamp, .. } = record?;
-        let found = TimestampOffset { timestamp, offset, leader_epoch: NO_LEADER_EPOCH };
+        let found = TimestampOffset { timestamp, offset, leader_epoch: NO_LEADER_EPOCH, largest_decompressed };
         if matches(&found) {
             return Ok(Some(found));
         }

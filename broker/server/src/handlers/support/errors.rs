@@ -83,6 +83,7 @@ pub(crate) fn code_of_refusal(refusal: Refusal) -> ResponseError {
         Refusal::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
         Refusal::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
         Refusal::OffsetNotAvailable => ResponseError::OffsetNotAvailable,
+        Refusal::RecordTooLarge => ResponseError::InvalidRecord,
     }
 }
 

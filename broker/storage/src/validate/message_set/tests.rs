@@ -101,6 +101,21 @@ fn a_bomb_in_a_wrapper_is_refused() {
     }
 }
 
+#[test]
+fn only_a_message_in_a_wrapper_is_held_against_its_limit() {
+    let (topic_partition, value) = (t0(), "0".repeat(1000));
+    for codec in CODECS {
+        let code = |record_bytes_max| {
+            let limited = ValidateConfig { record_bytes_max, ..config(&topic_partition) };
+            let mut records = set(Magic::V1, codec, &["small", &value]);
+            let validated = validate(&mut records, &limited, AppendOrigin::OldClient, 7, FIRST_OFFSET, NOW);
+            validated.err().map(|error| error.code())
+        };
+        // The key and the other fields take 25 bytes.
+        assert_eq!([code(1025), code(1024)], [None, (codec != Codec::None).then_some(87)], "{codec:?}");
+    }
+}
+
 proptest! {
     /// What a consumer of an old format was sent and sends back is stored as it was, but for what the format cannot say.
     #[test]
