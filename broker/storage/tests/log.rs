@@ -591,6 +591,8 @@ fn an_upload_begins_inside_a_segment_and_ends_at_its_bound() {
     assert_eq!((values_in(&rest.read(1_000).unwrap()), rest.is_read()), (owned(&[(1, "x")]), true));
     let mut whole = reader.closed_segment(2, 5).unwrap().unwrap();
     assert_eq!((values_in(&whole.read(1).unwrap()), whole.is_read()), (owned(&[(2, "x")]), false));
+    let batch_bytes = batch(NOW, &["x"]).len() as u64;
+    assert_eq!((rest.newer_bytes, whole.newer_bytes), (3 * batch_bytes, batch_bytes));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! How a tier and a local log fit together, and where total retention lets both start.
+//! How a tier and a local log fit together, when a segment is uploaded, and where total retention lets both start.
 
 use std::convert::Infallible;
 
@@ -35,6 +35,19 @@ pub fn conflicts(tier: &Tier, log: &LogReader) -> Result<bool, ReadError> {
 /// Whether a log that begins anew at `offset` skips tiered records, and so needs their producers from the tier.
 pub fn needs_restart(tier: &Tier, offset: Offset) -> bool {
     tier.is_on() && offset > tier.start
+}
+
+/// Whether `remote.copy.lag.*` allow the upload of a closed segment, which has `newer_bytes` behind it. One of the two limits
+/// is enough. Source: `RemoteLogManager.isEligibleForUpload`.
+pub fn is_upload_due(config: &LogConfig, timestamp: Timestamp, newer_bytes: u64, now: Timestamp) -> bool {
+    let (local_ms, local_bytes) = config.local_retention();
+    let or_local = |lag: i64, local: i64| if lag == -1 { local } else { lag };
+    let lag_ms = or_local(config.remote_copy_lag_ms, local_ms);
+    let lag_bytes = or_local(config.remote_copy_lag_bytes, local_bytes);
+
+    // A timestamp in the future must not hold a segment back.
+    let is_old_enough = lag_ms >= 0 && !(0..lag_ms).contains(&now.saturating_sub(timestamp));
+    is_old_enough || u64::try_from(lag_bytes).is_ok_and(|lag_bytes| newer_bytes >= lag_bytes)
 }
 
 /// Checks the catalog that is to follow `tier`, before a leader commits it.

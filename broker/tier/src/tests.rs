@@ -205,6 +205,30 @@ fn retention_counts_each_byte_once_and_the_summary_never_deletes_more() {
 }
 
 #[test]
+fn an_upload_waits_until_one_of_its_lags_is_reached() {
+    // Each pair is milliseconds and bytes. The segment is 100 ms old, and 50 bytes are behind it.
+    for (lag, local, total, expected) in [
+        ((0, -1), (-2, -2), (-1, -1), true),
+        ((-1, 0), (-2, -2), (-1, -1), true),
+        ((100, 51), (-2, -2), (-1, -1), true),
+        ((101, 50), (-2, -2), (-1, -1), true),
+        ((101, 51), (-2, -2), (-1, -1), false),
+        ((-1, -1), (-2, -2), (-1, -1), false),
+        ((-1, -1), (100, 51), (-1, -1), true),
+        ((-1, -1), (101, 51), (-1, -1), false),
+        ((-1, -1), (-2, -2), (101, 50), true),
+    ] {
+        let mut config = LogConfig::default();
+        (config.remote_copy_lag_ms, config.remote_copy_lag_bytes) = lag;
+        (config.local_retention_ms, config.local_retention_bytes) = local;
+        (config.retention_ms, config.retention_bytes) = total;
+        assert_eq!(is_upload_due(&config, 900, 50, 1000), expected, "{lag:?} {local:?} {total:?}");
+    }
+    let delayed = LogConfig { remote_copy_lag_ms: 101, ..LogConfig::default() };
+    assert!(is_upload_due(&delayed, 1001, 0, 1000), "a timestamp in the future");
+}
+
+#[test]
 fn only_a_log_that_skips_tiered_records_needs_their_producers() {
     let tier = Tier { start: 10, ..Tier::NONE };
     assert_eq!(

@@ -47,6 +47,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("tiering/delete-records", TIERED, delete_some_records),
     with("tiering/configs", TIERED, configs),
     with("tiering/switching-off", TIERED, switching_off),
+    with("tiering/copy-lag", TIERED, copy_lag),
     with("tiering/lost-objects", TIERED, lost_objects),
     with("tiering/damaged-objects", TIERED, damaged_objects),
 ];
@@ -86,7 +87,7 @@ fn delete_some_records(context: &mut Context<'_>) -> Outcome {
 }
 
 fn configs(context: &mut Context<'_>) -> Outcome {
-    let cases: [(&str, &[(&str, &str)]); 8] = [
+    let cases: [(&str, &[(&str, &str)]); 12] = [
         ("compact", &[("cleanup.policy", "compact")]),
         ("compact-and-delete", &[("cleanup.policy", "compact,delete")]),
         ("no-policy", &[("cleanup.policy", "")]),
@@ -94,6 +95,10 @@ fn configs(context: &mut Context<'_>) -> Outcome {
         ("longer-local-time", &[("retention.ms", "100"), ("local.retention.ms", "101")]),
         ("unlimited-local-time", &[("retention.ms", "100"), ("local.retention.ms", "-1")]),
         ("no-copies", &[("remote.log.copy.disable", "true"), ("retention.ms", "100"), ("local.retention.ms", "99")]),
+        ("longer-lag", &[("retention.ms", "100"), ("remote.copy.lag.ms", "101")]),
+        ("larger-lag", &[("local.retention.bytes", "100"), ("remote.copy.lag.bytes", "101")]),
+        ("equal-lag", &[("local.retention.ms", "100"), ("remote.copy.lag.ms", "100")]),
+        ("lag-without-retention", &[("remote.copy.lag.ms", "100"), ("remote.copy.lag.bytes", "100")]),
         ("equal", &[("remote.log.copy.disable", "true"), ("retention.ms", "100"), ("local.retention.ms", "100")]),
     ];
     for (step, configs) in cases {
@@ -133,6 +138,19 @@ fn switching_off(context: &mut Context<'_>) -> Outcome {
     record_reads(context, "off-fetch", topic, &[29, 30])
 }
 
+/// Without a limit of time, a segment waits until two others are behind it.
+fn copy_lag(context: &mut Context<'_>) -> Outcome {
+    let configs = [("remote.copy.lag.ms", "-1"), ("remote.copy.lag.bytes", "1000000")];
+    let topic = filled_topic(context, "tiering-lag", &configs)?;
+    until_offset(context, topic, LATEST_TIERED, 29)?;
+    until_offset(context, topic, EARLIEST_LOCAL, 30)?;
+    record_offsets(context, "waiting", topic)?;
+
+    alter(context, "at-once", topic.name, &[("remote.copy.lag.ms", "0")])?;
+    until_offset(context, topic, LATEST_TIERED, 39)?;
+    record_reads(context, "fetch", topic, &[0, 30])
+}
+
 fn lost_objects(context: &mut Context<'_>) -> Outcome {
     let topic = tiered_topic(context, "tiering-lost")?;
     objects_of(context, topic).iter().try_for_each(fs::remove_file)?;
@@ -154,7 +172,15 @@ fn damaged_objects(context: &mut Context<'_>) -> Outcome {
 
 /// Creates and fills a topic. Returns when its segments are in their tiers.
 fn tiered_topic(context: &Context<'_>, name: &'static str) -> Outcome<Topic<'static>> {
-    let configs = [ENABLED, ("segment.bytes", "1048576"), ("local.retention.bytes", "1000000")];
+    let topic = filled_topic(context, name, &[])?;
+    until_offset(context, topic, LATEST_TIERED, 39)?;
+    until_offset(context, topic, EARLIEST_LOCAL, 30)?;
+    Ok(topic)
+}
+
+fn filled_topic(context: &Context<'_>, name: &'static str, more: &[(&str, &str)]) -> Outcome<Topic<'static>> {
+    let mut configs = vec![ENABLED, ("segment.bytes", "1048576"), ("local.retention.bytes", "1000000")];
+    configs.extend_from_slice(more);
     let topic = Topic { name, id: context.create_topic(name, 1, &configs)? };
     let value = name.to_owned() + &".".repeat(VALUE_BYTES - name.len());
     for time in TIMES {
@@ -164,9 +190,6 @@ fn tiered_topic(context: &Context<'_>, name: &'static str) -> Outcome<Topic<'sta
             return Err(format!("{answer:?}").into());
         }
     }
-
-    until_offset(context, topic, LATEST_TIERED, 39)?;
-    until_offset(context, topic, EARLIEST_LOCAL, 30)?;
     Ok(topic)
 }
 

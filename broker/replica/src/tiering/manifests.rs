@@ -8,7 +8,9 @@ use milena_protocol::Offset;
 use milena_storage::Reason;
 use milena_storage::planted::{self, Bug};
 use milena_store::Failure;
-use milena_tier::{Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, needs_restart};
+use milena_tier::{
+    Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart,
+};
 use tokio::time::{Instant, sleep};
 
 use super::gap::{self, Verdict};
@@ -153,6 +155,8 @@ impl<'a> Manifests<'a> {
         let (cuts, stable) = (partition.reader().cuts(), partition.last_stable_offset());
         let may_copy = !partition.config().remote_log_copy_disable && partition.reader().closed_from(base).0 > 0;
         let closed = if may_copy { led.read(move |reader| reader.closed_segment(base, stable)).await? } else { None };
+        let now = led.duties.node.now();
+        let closed = closed.filter(|it| is_upload_due(&partition.config(), it.timestamp, it.newer_bytes, now));
         let has_expired = tier.manifest.is_some_and(|it| it.segments > 0 && it.oldest.end <= tier.start);
         if closed.is_none() && !has_expired && !self.garbage.awaits_version(tier.version + 1) {
             self.idle_steps = (self.idle_steps + 1) % STEPS_BETWEEN_CHECKS;

@@ -27,6 +27,8 @@ pub struct ClosedSegment {
     pub end_offset: Offset,
     /// The time by which retention judges it.
     pub timestamp: Timestamp,
+    /// Bytes of all later segments, the active one included.
+    pub newer_bytes: u64,
 }
 
 impl ClosedSegment {
@@ -67,7 +69,8 @@ impl LogReader {
     pub fn closed_segment(&self, start: Offset, bound: Offset) -> Result<Option<ClosedSegment>, ReadError> {
         let view = self.view();
         view.check_in_range(start)?;
-        for (segment, next) in view.segments.iter().zip(view.segments.iter().skip(1)).skip(view.segment_of(start)) {
+        let pairs = view.segments.iter().zip(view.segments.iter().skip(1));
+        for (index, (segment, next)) in pairs.enumerate().skip(view.segment_of(start)) {
             let (size, end_offset) = (segment.size(), next.base_offset());
             if end_offset > bound {
                 break;
@@ -82,6 +85,7 @@ impl LogReader {
                     next_offset,
                     end_offset,
                     timestamp,
+                    newer_bytes: (index + 1..view.segments.len()).map(|later| view.limit(later)).sum(),
                 }));
             }
         }
