@@ -109,6 +109,15 @@ impl Server {
         self.failure_delay
     }
 
+    /// The claims of signed tokens that `sasl.oauthbearer.allow.unverified.*` leaves unchecked: `issuer`, `audience`.
+    pub fn unverified_claims(&self) -> Vec<&'static str> {
+        let signed = self.enabled.iter().filter_map(|enabled| match &enabled.check {
+            Check::OAuthBearer(Validator::Signed(rules)) => Some(rules.unverified()),
+            _ => None,
+        });
+        signed.flatten().collect()
+    }
+
     /// The keys of the identity provider, if OAUTHBEARER is enabled for signed tokens.
     pub fn jwks(&self) -> Option<&Arc<Jwks>> {
         self.enabled.iter().find_map(|enabled| match &enabled.check {

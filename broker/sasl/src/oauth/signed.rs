@@ -1,6 +1,9 @@
 //! Tokens that an identity provider has signed. Source: `BrokerJwtValidator`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use serde_json::Value;
 
 use super::jwks::Jwks;
 use super::jwt::{Jwt, Rejection};
@@ -11,30 +14,54 @@ use crate::settings::{ConfigError, SERVER_HANDLER, Settings, UNSECURED_VALIDATOR
 #[derive(Debug)]
 pub(crate) struct Rules {
     pub(crate) jwks: Arc<Jwks>,
-    issuer: String,
-    audiences: Vec<String>,
+    /// `None` accepts every issuer.
+    issuer: Option<String>,
+    /// `None` accepts every audience.
+    audiences: Option<Vec<String>>,
     user_claim: String,
+    scope_claim: String,
     skew_ms: i64,
 }
 
 impl Rules {
-    /// Keys, issuer and audience are required: a missing setting must not switch a check off (CVE-2026-33557).
+    /// Keys, issuer and audience are required: a missing setting must not switch a check off (CVE-2026-33557). Only
+    /// `sasl.oauthbearer.allow.unverified.*` waives a setting, and one that is there is still checked.
     pub(super) fn configure(settings: Settings<'_>, modules: &Modules) -> Result<Self, ConfigError> {
-        let required = |key| {
-            settings.text(key).ok_or_else(|| {
-                ConfigError(format!(
-                    "OAUTHBEARER needs {key} to check tokens; for development only, \
-                     {SERVER_HANDLER}={UNSECURED_VALIDATOR} accepts unsigned tokens from anybody"
-                ))
-            })
+        const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+        let url = settings.text(URL).ok_or_else(|| {
+            ConfigError(format!(
+                "OAUTHBEARER needs {URL} to check tokens; for development only, \
+                 {SERVER_HANDLER}={UNSECURED_VALIDATOR} accepts unsigned tokens from anybody"
+            ))
+        })?;
+        let expected = |claim: &str, key: &str, waiver: &str| {
+            let is_waived = settings.text(waiver).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+            match settings.text(key) {
+                None if !is_waived => Err(ConfigError(format!(
+                    "OAUTHBEARER needs {key} to check tokens; {waiver}=true accepts tokens with any {claim}"
+                ))),
+                value => Ok(value),
+            }
         };
+        let issuer =
+            expected("issuer", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.allow.unverified.issuer")?;
+        let audiences =
+            expected("audience", "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience")?;
         Ok(Self {
-            jwks: Arc::new(Jwks::configure(required("sasl.oauthbearer.jwks.endpoint.url")?, settings, modules)?),
-            issuer: required("sasl.oauthbearer.expected.issuer")?.to_owned(),
-            audiences: list(required("sasl.oauthbearer.expected.audience")?).map(str::to_owned).collect(),
+            jwks: Arc::new(Jwks::configure(url, settings, modules)?),
+            issuer: issuer.map(str::to_owned),
+            audiences: audiences.map(|audiences| list(audiences).map(str::to_owned).collect()),
             user_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            scope_claim: settings.text("sasl.oauthbearer.scope.claim.name").unwrap_or("scope").to_owned(),
             skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
         })
+    }
+
+    /// The claims that are not compared with an expected value.
+    pub(crate) fn unverified(&self) -> impl Iterator<Item = &'static str> {
+        [self.issuer.is_none().then_some("issuer"), self.audiences.is_none().then_some("audience")]
+            .into_iter()
+            .flatten()
     }
 
     pub(super) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<Identity, Rejection> {
@@ -42,13 +69,43 @@ impl Rules {
         if jwt.header.get("crit").is_some() {
             return Err("the token needs an unknown extension".into());
         }
-        if jwt.claims["iss"] != self.issuer {
+        if self.issuer.as_ref().is_some_and(|issuer| jwt.claims["iss"] != *issuer) {
             return Err("the token is of another issuer".into());
         }
-        if !self.audiences.iter().any(|audience| jwt.contains("aud", audience)) {
+        if self.audiences.as_ref().is_some_and(|all| !all.iter().any(|audience| jwt.contains("aud", audience))) {
             return Err("the token is for another audience".into());
         }
-        jwt.time_ms("iat")?.ok_or("the token has no time of issue")?;
-        jwt.identity(&self.user_claim, "nbf", now_ms, self.skew_ms)
+        let issued_ms = jwt.time_ms("iat")?.ok_or("the token has no time of issue")?;
+        let identity = jwt.identity(&self.user_claim, "nbf", now_ms, self.skew_ms)?;
+        if issued_ms < 0 || Some(issued_ms) > identity.expiry_ms {
+            return Err("the token has an impossible time of issue".into());
+        }
+        self.check_form(jwt)?;
+        Ok(identity)
+    }
+
+    /// Refuses what Kafka cannot read, although these claims grant nothing here.
+    fn check_form(&self, jwt: &Jwt<'_>) -> Result<(), Rejection> {
+        let content_type = jwt.header["cty"].as_str().unwrap_or_default();
+        if ["jwt", "application/jwt"].iter().any(|nested| content_type.eq_ignore_ascii_case(nested)) {
+            return Err("the token claims to contain another token".into());
+        }
+        let audiences = jwt.claims["aud"].as_array().filter(|_| self.audiences.is_some()).into_iter().flatten();
+        let mut texts = ["iss", "sub", "jti"].into_iter().map(|claim| &jwt.claims[claim]).chain(audiences);
+        if texts.any(|value| !value.is_string() && !value.is_null()) {
+            return Err("a name in the token is no text".into());
+        }
+
+        let scopes = match &jwt.claims[&self.scope_claim] {
+            Value::Array(scopes) => scopes.as_slice(),
+            scope @ Value::String(_) => std::slice::from_ref(scope),
+            _ => &[],
+        };
+        let mut seen = BTreeSet::new();
+        let mut scopes = scopes.iter().map(|scope| scope.as_str().unwrap_or_default().trim_ascii());
+        if scopes.any(|scope| scope.is_empty() || !seen.insert(scope)) {
+            return Err("the token has an empty or a repeated scope".into());
+        }
+        Ok(())
     }
 }

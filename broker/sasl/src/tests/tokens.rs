@@ -63,6 +63,14 @@ fn every_claim_is_checked() {
         (json!({"iss": null}), "the token is of another issuer"),
         (json!({"aud": "other"}), "the token is for another audience"),
         (json!({"sub": " "}), "the token names no user"),
+        (json!({"iat": -1}), "the token has an impossible time of issue"),
+        (json!({"iat": NOW + 61}), "the token has an impossible time of issue"),
+        (json!({"jti": 5}), "a name in the token is no text"),
+        (json!({"aud": ["kafka", 5]}), "a name in the token is no text"),
+        (json!({"scope": "a a", "iat": NOW + 60}), "alice"),
+        (json!({"scope": ""}), "the token has an empty or a repeated scope"),
+        (json!({"scope": ["a", " a"]}), "the token has an empty or a repeated scope"),
+        (json!({"scope": ["a", 5]}), "the token has an empty or a repeated scope"),
     ] {
         assert_eq!(verdict(&server(), &token("EdDSA", "1", Some(1), &changes)), expected, "{changes}");
     }
@@ -81,6 +89,25 @@ fn cve_2026_110985_keys_issuer_and_audience_are_required() {
         let error = configure(&[&SETTINGS[..], &[(key, "")]].concat()).unwrap_err();
         assert!(error.0.starts_with(&format!("OAUTHBEARER needs {key}")), "{error}");
     }
+}
+
+/// `BrokerJwtValidator` of Kafka 4.4.0 gives these verdicts.
+#[test]
+fn a_waiver_lifts_only_the_check_that_has_no_expected_value() {
+    let waivers =
+        [("sasl.oauthbearer.allow.unverified.issuer", "TRUE"), ("sasl.oauthbearer.allow.unverified.audience", "true")];
+    for (unset, unverified, expected) in [
+        (&[][..], &[][..], [false, false, false]),
+        (&[(SETTINGS[2].0, "")][..], &["issuer"][..], [true, false, false]),
+        (&[(SETTINGS[3].0, "")][..], &["audience"][..], [false, true, false]),
+    ] {
+        let server = configure(&[&SETTINGS[..], &waivers[..], unset].concat()).unwrap();
+        publish(&server, 1);
+        let accepts = |changes: Value| verdict(&server, &token("EdDSA", "1", Some(1), &changes)) == "alice";
+        assert_eq!([json!({"iss": null}), json!({"aud": "other"}), json!({"iss": 5})].map(accepts), expected);
+        assert_eq!(server.unverified_claims(), unverified);
+    }
+    assert!(configure(&[&SETTINGS[..], &[(SETTINGS[2].0, ""), (waivers[0].0, "yes"), waivers[1]]].concat()).is_err());
 }
 
 #[test]

@@ -50,6 +50,9 @@ fn server(config: &ServerConfig, listener: &Listener) -> Result<Server, ConfigEr
         }
         None => {}
     }
+    for claim in server.unverified_claims() {
+        tracing::warn!("Listener {name} accepts tokens with any {claim}: set sasl.oauthbearer.expected.{claim}");
+    }
     if !listener.protocol.uses_tls() && (has("PLAIN") || has("OAUTHBEARER")) {
         tracing::warn!("Listener {name} receives passwords or tokens without encryption; SASL_SSL protects them");
     }
