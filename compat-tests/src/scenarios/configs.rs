@@ -37,6 +37,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("incremental_alter_configs/broker", &[("num.io.threads", "4")], alter_broker),
     with("incremental_alter_configs/cluster-default", &[("num.io.threads", "4")], alter_cluster_default),
     shared("incremental_alter_configs/acts-at-once", acts_at_once),
+    with("incremental_alter_configs/group", &[("num.io.threads", "4")], alter_group),
     shared("alter_configs/versions", replace_topic),
     shared("alter_configs/errors", replace_errors),
     shared("list_config_resources/versions", list_resources),
@@ -44,6 +45,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 
 fn resource(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
     DescribeConfigsResource::default()
@@ -308,6 +310,33 @@ fn alter_cluster_default(context: &mut Context<'_>) -> Outcome {
     context.ask("described", &mut connection, 4, &default)?;
     context.ask("deleted", &mut connection, 1, &alter(vec![altering(BROKER, "", &[("log.retention.ms", 1, None)])]))?;
     settled(context, &topic, "retention.ms", Some("604800000"))?;
+    Ok(())
+}
+
+fn alter_group(context: &mut Context<'_>) -> Outcome {
+    let name = "configs-group";
+    let mut connection = context.connect()?;
+    let request = describing(vec![resource(GROUP, name, None)]).with_include_synonyms(true);
+    context.ask("defaults", &mut connection, 4, &request)?;
+    for (step, key, operation, value) in [
+        ("below-a-range", "consumer.session.timeout.ms", 0, "44999"),
+        ("above-a-maximum", "streams.num.warmup.replicas", 0, "21"),
+        ("below-a-minimum", "streams.task.offset.interval.ms", 0, "1"),
+        ("unknown-assignor", "streams.assignor.name", 0, "x"),
+        ("assignor", "streams.assignor.name", 0, " sticky"),
+        ("tag-twice", "streams.rack.aware.assignment.tags", 0, "a, a"),
+        ("empty-tag", "streams.rack.aware.assignment.tags", 0, "a,"),
+        ("tag-appended", "streams.rack.aware.assignment.tags", 2, "a"),
+        ("tags", "streams.rack.aware.assignment.tags", 0, "a, b"),
+        ("internal-key", "streams.acceptable.recovery.lag", 0, "5"),
+        ("upper-case", "errors.deadletterqueue.copy.record.enable", 0, "TRUE"),
+        ("internal-dead-letter-topic", "errors.deadletterqueue.topic.name", 0, "__x"),
+        ("dead-letter-topic", "errors.deadletterqueue.topic.name", 0, "dlq.x"),
+    ] {
+        context.ask(step, &mut connection, 1, &alter(vec![altering(GROUP, name, &[(key, operation, Some(value))])]))?;
+    }
+    settled(context, &request, "errors.deadletterqueue.topic.name", Some("dlq.x"))?;
+    context.ask("described", &mut connection, 4, &request)?;
     Ok(())
 }
 
