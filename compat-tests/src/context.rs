@@ -42,7 +42,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Kafka's tools, which `milena run-class` runs with `--own-tools`.
 const OWN_TOOLS: &[&str] = &[
-    "kafka.admin.ConfigCommand",
+    "org.apache.kafka.tools.ConfigCommand",
     "org.apache.kafka.tools.ClientMetricsCommand",
     "org.apache.kafka.tools.DelegationTokenCommand",
     "org.apache.kafka.tools.TransactionsCommand",

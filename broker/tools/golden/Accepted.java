@@ -5,7 +5,6 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.*;
 import java.util.*;
 import java.util.stream.*;
-import kafka.admin.ConfigCommand;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.tools.*;
@@ -14,7 +13,7 @@ import org.apache.kafka.tools.filter.TopicPartitionFilter;
 import org.apache.kafka.tools.reassign.ReassignPartitionsCommand;
 
 /**
- * Prints accepted.txt: inputs that the parsers of Kafka 4.3.1 accept, and what they find in them. A line is the parser, a tab
+ * Prints accepted.txt: inputs that the parsers of Kafka 4.4.0 accept, and what they find in them. A line is the parser, a tab
  * and `[input, [sorted items]]` in JSON. The inputs are examples, and variations with one character added, replaced or removed.
  *
  * Run it as `java -cp 'KAFKA_JARS/*' Accepted.java 12 > accepted.txt`. The number limits the variations for each parser;
@@ -34,19 +33,15 @@ public class Accepted {
         System.setErr(new PrintStream(OutputStream.nullOutputStream()));
 
         print("add-config", NOTHING, list -> {
-            var options = new ConfigCommand.ConfigCommandOptions(new String[] {"--add-config", list});
-            return ConfigCommand.parseConfigsToBeAdded(options).entrySet().stream();
+            Object options = options(ConfigCommand.class, "--add-config", list);
+            return Accepted.<Map<?, ?>>call(ConfigCommand.class, null, "parseConfigsToBeAdded", options).entrySet().stream();
         }, "a=1,b=2,", "a=1,,", "a = [x,y=z] , b$c=", "a=x[,b=1", "a=[1],[b]=2", "S=[iterations=1,password=p]");
         print("delete-config", NOTHING, list -> {
-            var options = new ConfigCommand.ConfigCommandOptions(new String[] {"--delete-config", list});
-            var keys = scala.jdk.javaapi.CollectionConverters.asJava(ConfigCommand.parseConfigsToBeDeleted(options));
+            List<?> keys = call(ConfigCommand.class, null, "parseConfigsToBeDeleted", options(ConfigCommand.class, "--delete-config", list));
             return keys.stream().map(key -> key + "=");
         }, "a,b,", ",a,, b");
         print("topic-config", NOTHING, pair -> {
-            var constructor = Class.forName(TopicCommand.class.getName() + "$TopicCommandOptions").getDeclaredConstructor(String[].class);
-            constructor.setAccessible(true);
-            Object options = constructor.newInstance(
-                (Object) new String[] {"--bootstrap-server", "a:1", "--create", "--topic", "t", "--config", pair});
+            Object options = options(TopicCommand.class, "--bootstrap-server", "a:1", "--create", "--topic", "t", "--config", pair);
             return Accepted.<Map<?, ?>>call(TopicCommand.class, null, "parseTopicConfigsToBeAdded", options).entrySet().stream();
         }, "retention.ms=1", "retention.ms = 1=");
         print("replica-assignment", NOTHING, list -> {
@@ -61,7 +56,8 @@ public class Accepted {
         print("state", NOTHING,
             list -> Accepted.<Set<?>>call(ConsumerGroupCommand.class, null, "groupStatesFromString", list).stream(), "stable, Empty,");
 
-        var offsets = new OffsetsUtils(null, null, new OffsetsUtils.OffsetsUtilsOptions(List.of("g"), List.of(), 0));
+        var offsets = new GroupOffsetsResetter(null, null,
+            new GroupOffsetsResetter.GroupOffsetsResetterOptions(List.of("g"), List.of(), List.of(), List.of(), 0));
         print("topic-and-partitions", NOTHING, offsets::parseTopicsWithPartitions, "a:0,1,", "a:0:");
         // Differences on purpose: a fraction of a second has three digits here, a zone has its minutes, and a year four digits.
         print("to-datetime", "(?s)(?![12]\\d{3}-).*|.*(\\.\\d{1,2}(\\D.*)?|\\.\\d{4}.*|[+-]\\d\\d(?!00|:00|:30).+)", text -> Stream.of(Utils.getDateTime(text)),
@@ -69,7 +65,7 @@ public class Accepted {
         // Differences on purpose: a missing number is not 0, a lone CR ends a row, and blanks around a name do not count.
         print("offsets-file", "(?s).*\r[^\n].*", text -> {
             Map<String, Map<TopicPartition, org.apache.kafka.clients.consumer.OffsetAndMetadata>> plan =
-                call(OffsetsUtils.class, offsets, "parseResetPlan", text);
+                call(GroupOffsetsResetter.class, offsets, "parseResetPlan", text);
             var rows = plan.entrySet().stream().flatMap(group -> group.getValue().entrySet().stream()
                 .map(row -> group.getKey() + " " + row.getKey() + " " + row.getValue().offset())).toList();
             var isPlain = rows.stream().allMatch(row -> row.matches("\\S+ \\S+-[1-9]\\d* [1-9]\\d*"));
@@ -137,6 +133,13 @@ public class Accepted {
     static Stream<TopicPartition> chosen(TopicPartitionFilter filter) {
         var all = Stream.of("a", "b").flatMap(topic -> IntStream.range(0, 4).mapToObj(index -> new TopicPartition(topic, index)));
         return all.filter(filter::isTopicPartitionAllowed);
+    }
+
+    /** The options of a tool, whose class is not public. */
+    static Object options(Class<?> tool, String... words) throws Exception {
+        var constructor = Class.forName(tool.getName() + "$" + tool.getSimpleName() + "Options").getDeclaredConstructor(String[].class);
+        constructor.setAccessible(true);
+        return constructor.newInstance((Object) words);
     }
 
     /** Calls a method that is not public. */

@@ -83,6 +83,9 @@ mod tests {
         for class in ["kafka.admin.TopicCommand", "org.apache.kafka.tools.TopicCommand"] {
             assert_eq!(tool_of_class(class), Some("topics"));
         }
+        for class in ["kafka.admin.ConfigCommand", "org.apache.kafka.tools.ConfigCommand"] {
+            assert_eq!(tool_of_class(class), Some("configs"));
+        }
         assert_eq!(["com.example.TopicCommand", "kafka.tools.JmxTool", "kafka"].map(tool_of_class), [None; 3]);
     }
 }

@@ -1,4 +1,4 @@
-//! `kafka-configs.sh` (`kafka.admin.ConfigCommand`).
+//! `kafka-configs.sh` (`org.apache.kafka.tools.ConfigCommand`).
 
 mod entity;
 mod quotas;
@@ -150,7 +150,7 @@ fn added_configs(list: &str) -> Result<BTreeMap<String, String>, End> {
         [key, value] => Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned())),
         // The text may be a part of a password.
         _ => Err(End::failed(format!(
-            "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+            "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
              \"key=[val1,val2]\" to group values which contain commas.\nEntry {number} of --add-config has another format."
         ))),
     };
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(read["retention.ms"], "1000");
         assert_eq!(read["empty"], "");
         assert!(added_configs("a=b=c").is_err());
-        assert!(added_configs("a").is_err());
+        assert!(added_configs("a").unwrap_err().stderr.starts_with("Invalid entity config: "));
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub(super) const WITH_TOKENS: Config = &[
     ),
 ];
 
-const CONFIG_COMMAND: &str = "kafka.admin.ConfigCommand";
+const CONFIG_COMMAND: &str = "org.apache.kafka.tools.ConfigCommand";
 const METRICS_COMMAND: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const TOKEN_COMMAND: &str = "org.apache.kafka.tools.DelegationTokenCommand";
 
@@ -40,8 +40,10 @@ pub(super) fn configs_of_clients(context: &mut Context<'_>) -> Outcome {
         ("scram-of-a-client", "--alter --client c --add-config SCRAM-SHA-512=[password=secret]"),
         ("unknown-key", "--alter --user a --add-config unknown=1"),
         ("unknown-key-of-an-ip", "--alter --ip-defaults --add-config producer_byte_rate=1"),
+        ("unknown-keys-of-an-ip", "--alter --ip-defaults --add-config x=1,y=2"),
+        ("unknown-entity-type", "--alter --entity-type x --entity-name a --add-config x=1"),
         ("not-a-number", "--alter --user a --add-config producer_byte_rate=x"),
-        ("delete-unknown", "--alter --user a --delete-config unknown"),
+        ("delete-unknown", "--alter --user a --delete-config x,y"),
         ("delete-absent", "--alter --user a --delete-config request_percentage"),
     ];
     run_and_apply(context, CONFIG_COMMAND, &changes)?;

@@ -67,7 +67,7 @@ fn share_groups(context: &mut Context<'_>) -> Outcome {
         run(context, step, SHARE_GROUPS, words, "")?;
     }
     run(context, "groups", "org.apache.kafka.tools.GroupsCommand", "--list --share", "")?;
-    run(context, "configs", "kafka.admin.ConfigCommand", "--describe --all --group living", "")?;
+    run(context, "configs", "org.apache.kafka.tools.ConfigCommand", "--describe --all --group living", "")?;
 
     run_to_fail(context, "no-action", SHARE_GROUPS, "--group workers", "")?;
     run_to_fail(context, "reset-without-execute", SHARE_GROUPS, &format!("{reset} jobs --to-latest"), "")

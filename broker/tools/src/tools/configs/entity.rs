@@ -15,12 +15,13 @@ pub(crate) enum Kind {
     Groups,
 }
 
+/// In the order of Kafka's error message.
 const KINDS: [Kind; 8] = [
+    Kind::BrokerLoggers,
     Kind::Topics,
     Kind::Clients,
     Kind::Users,
     Kind::Brokers,
-    Kind::BrokerLoggers,
     Kind::Ips,
     Kind::ClientMetrics,
     Kind::Groups,

@@ -36,9 +36,9 @@ pub(super) fn check_keys(entities: &[Entity], changes: &Changes) -> Result<(), E
     let added: Vec<&str> = unknown.iter().copied().filter(|key| changes[*key].is_some()).collect();
     let (verb, keys) = match kind {
         _ if unknown.is_empty() => return Ok(()),
-        Kind::Ips => ("added", unknown.join(",")),
-        _ if added.is_empty() => ("deleted", format!("ArrayBuffer({})", unknown.join(", "))),
-        _ => ("added", format!("Set({})", added.join(", "))),
+        Kind::Ips => ("added", unknown.join(", ")),
+        _ if added.is_empty() => ("deleted", unknown.join(",")),
+        _ => ("added", added.join(",")),
     };
     let allowed = match kind {
         Kind::Ips => "connection quota",
@@ -126,7 +126,7 @@ fn line(quotas: &Quotas) -> String {
     let entity = [Kind::Users, Kind::Clients, Kind::Ips].into_iter().filter_map(|kind| {
         let (key, shown) = names(kind);
         let entity = quotas.entity.iter().find(|entity| *entity.entity_type == *key)?;
-        Some(match &entity.entity_name {
+        Some(match entity.entity_name.as_deref().filter(|name| !name.is_empty()) {
             Some(name) => format!("{shown} '{name}'"),
             None => format!("the default {shown}"),
         })
@@ -141,6 +141,19 @@ mod tests {
     use kafka_protocol::messages::describe_client_quotas_response::{EntityData, ValueData};
 
     use super::*;
+
+    #[test]
+    fn unknown_keys_are_listed_as_kafka_does() {
+        for (kind, value, end) in [
+            (Kind::Users, None, "deleted for 'users' using --bootstrap-server. Unexpected config names: x,y"),
+            (Kind::Clients, Some("1"), "added for 'clients' using --bootstrap-server. Unexpected config names: x,y"),
+            (Kind::Ips, Some("1"), "added for 'ips' using --bootstrap-server. Unexpected config names: x, y"),
+        ] {
+            let changes = Changes::from(["x", "y"].map(|key| (key.to_owned(), value.map(str::to_owned))));
+            let message = check_keys(&[Entity { kind, name: None }], &changes).unwrap_err().stderr;
+            assert!(message.ends_with(end), "{message}");
+        }
+    }
 
     #[test]
     fn quotas_are_shown_as_kafka_does() {
