@@ -100,9 +100,23 @@ pub async fn set_start_offsets(
 
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let answer = client.ask(To::Node(coordinator), |_| request).await?;
-    check(answer.error_code, answer.error_message.as_ref())?;
-    let mut rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    rows.try_for_each(|row| check(row.error_code, row.error_message.as_ref())).map_err(Error::at_once)
+    check(answer.error_code, answer.error_message.as_ref()).map_err(|error| not_altered(error, offsets.keys()))?;
+
+    let mut refused = BTreeMap::new();
+    for topic in &answer.responses {
+        for row in &topic.partitions {
+            if let Err(error) = check(row.error_code, row.error_message.as_ref()) {
+                refused.insert(TopicPartition::new(&topic.topic_name, row.partition_index), error);
+            }
+        }
+    }
+    refused.values().next().map_or(Ok(()), |error| Err(not_altered(error.clone().at_once(), refused.keys())))
+}
+
+/// Adds to the broker's message which partitions keep their offsets, as Kafka's client does.
+fn not_altered<'a>(error: Error, partitions: impl Iterator<Item = &'a TopicPartition>) -> Error {
+    let list = partitions.map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    Error { message: format!("{error} Failed altering group offsets for the following partitions: [{list}]"), ..error }
 }
 
 /// Deletes the state of these topics in a group without members. Returns the outcome of each topic.

@@ -35,12 +35,12 @@ pub(crate) async fn delete(client: &mut Client, kind: GroupKind, ids: Vec<String
 }
 
 fn obstacle(kind: GroupKind, id: &str, listed: &[ListedGroup]) -> Option<Error> {
-    let (name, absent) = match kind {
-        GroupKind::Share => ("Share", "is not a share group"),
-        _ => ("Streams", "does not exist or is not a streams group"),
+    let (name, class, absent) = match kind {
+        GroupKind::Share => ("Share", "org.apache.kafka.common.errors.GroupIdNotFoundException", "is not a share group"),
+        _ => ("Streams", "java.lang.IllegalArgumentException", "does not exist or is not a streams group"),
     };
     match listed.iter().find(|group| **group.group_id == *id).map(|group| &*group.group_state) {
-        None => Some(Error::of_class("java.lang.IllegalArgumentException", format!("Group '{id}' {absent}."))),
+        None => Some(Error::of_class(class, format!("Group '{id}' {absent}."))),
         Some("Empty") => None,
         Some("Dead") => Some(Error::of_class(
             "java.lang.IllegalStateException",

@@ -63,6 +63,8 @@ pub(crate) fn requires_one_of(options: &Options, action: &str, needed: &[&str]) 
     if !options.has(action) || needed.iter().any(|name| options.has(name)) {
         return Ok(());
     }
+    let mut needed = needed.to_vec();
+    needed.sort_unstable();
     Err(options.usage(format!("Option [{action}] takes one of these options: [{}]", needed.join("], ["))))
 }
 
@@ -97,7 +99,10 @@ pub(crate) async fn list(
         GroupKind::Streams => &["Streams"],
     };
     let listed = client.operation("listGroups", async |client| groups::list(client, states, types).await).await;
-    let mut listed = listed.map_err(|error| failed(kind, &error.with_class()))?;
+    // Kafka's tool for share groups names the class of an error only when it selects by state.
+    let has_class = kind != GroupKind::Share || !states.is_empty();
+    let reason = |error: Error| if has_class { error.with_class() } else { error.message };
+    let mut listed = listed.map_err(|error| failed(kind, &reason(error)))?;
     listed.retain(|group| kind != GroupKind::Consumer || ["", "consumer"].contains(&&*group.protocol_type));
     Ok(listed)
 }

@@ -34,7 +34,6 @@ pub(crate) const PLACES: [&str; 8] =
     ["to-offset", "shift-by", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "from-file"];
 
 pub(crate) const EXECUTE_AND_DRY_RUN: &str = "Option [reset-offsets] only accepts one of [execute] and [dry-run]";
-pub(crate) const NO_SCOPE: &str = "One of the reset scopes should be defined: --all-topics, --topic.";
 
 /// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -190,15 +189,16 @@ impl Reset<'_> {
             return Err(self.options.usage(format!("Cannot shift offset for partition {partition} {why}")));
         }
 
-        let failed = |error: Error| failed(self.kind, &error.with_class());
-        let offsets = Box::pin(self.planned(client, group, wanted, present, shell)).await.map_err(failed)?;
+        let planned = Box::pin(self.planned(client, group, wanted, present, shell)).await;
+        let offsets = planned.map_err(|error| failed(self.kind, &error.with_class()))?;
         if self.options.has("execute") && !offsets.is_empty() {
-            let name =
-                if self.kind == GroupKind::Share { "alterShareGroupOffsets" } else { "alterConsumerGroupOffsets" };
+            let is_share = self.kind == GroupKind::Share;
+            let name = if is_share { "alterShareGroupOffsets" } else { "alterConsumerGroupOffsets" };
+            let reason = |error: Error| if is_share { error.message } else { error.with_class() };
             client
                 .operation(name, async |client| self.kind.set_offsets(client, group, &offsets).await)
                 .await
-                .map_err(failed)?;
+                .map_err(|error| failed(self.kind, &reason(error)))?;
         }
         Ok(offsets)
     }
@@ -227,7 +227,7 @@ impl Reset<'_> {
             Place::These(rows) => {
                 let rows: Vec<_> = rows.iter().filter(|row| row.group == group).collect();
                 if rows.is_empty() {
-                    shell.say(error_text(&format!("No reset plan for group {group} found")));
+                    shell.say(error_text(&format!("No reset plan for group {group} found.")));
                     return Ok(Offsets::new());
                 }
                 client.operation("describeTopics", async |client| check_rows(client, &rows).await).await?;
@@ -283,7 +283,7 @@ async fn within_range(client: &mut Client, mut offsets: Offsets, shell: &mut She
         let (limit, how) = if *offset > end { (end, "higher than latest") } else { (start, "lower than earliest") };
         if *offset > end || *offset < start {
             shell.complain(format_args!(
-                "WARN New offset ({offset}) is {how} offset for topic partition {partition}. Value will be set to {limit}"
+                "WARN New offset ({offset}) is {how} offset for topic partition {partition}. Value will be set to {limit}."
             ));
             *offset = limit;
         }
@@ -307,7 +307,7 @@ pub(crate) fn table(plan: &Plan) -> String {
     let line = |group: &str, topic: &str, partition: &str, offset: &str| {
         format!("\n{group:<group_width$} {topic:<topic_width$} {partition:<10} {offset}")
     };
-    let mut text = line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET");
+    let mut text = if plan.is_empty() { String::new() } else { line("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET") };
     for (group, offsets) in plan {
         for (TopicPartition { topic, partition }, offset) in offsets {
             text += &line(group, topic, &partition.to_string(), &offset.to_string());
@@ -324,6 +324,7 @@ mod tests {
     fn a_plan_is_shown_as_a_table() {
         let plan = BTreeMap::from([("g".to_owned(), Offsets::from([(TopicPartition::new("a", 1), 7)]))]);
         assert!(table(&plan).ends_with("\ng               a               1          7"));
+        assert_eq!(table(&Plan::new()), "");
     }
 
     #[test]

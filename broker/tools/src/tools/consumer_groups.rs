@@ -49,8 +49,7 @@ const KIND: GroupKind = GroupKind::Consumer;
 const ACTIONS: [&str; 6] = ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let purpose = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or \
-                   reset consumer group offsets.";
+    let purpose = "This tool helps to list, describe, delete and manage the offsets of consumer groups.";
     let options = Options::parse(purpose, &[&OPTIONS, PLACE_OPTIONS, &[TO_CURRENT]].concat(), arguments)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = ACTIONS.map(|action| format!("--{action}")).join(", ");

@@ -14,7 +14,7 @@ use milena_client::{
 use crate::{
     group_tools::{
         self, assignment, deletion, error_text, or_missing, requires_one_of,
-        reset::{self, Offsets, Reset},
+        reset::{self, Offsets, Place, Reset},
     },
     offsets_file::Plan,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, optional, value},
@@ -41,6 +41,10 @@ const OPTIONS: &[Opt] = &[
     flag(&["verbose"], "describe: also show epochs."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
     flag(&["execute"], "reset-offsets: change the offsets."),
+    flag(&["export"], "reset-offsets: print the new offsets as CSV."),
+    value(&["to-offset"], "offset", "Reset to this offset."),
+    value(&["from-file"], "file", "Reset to the offsets in this CSV file."),
+    flag(&["to-current"], "Keep the start offsets; partitions that the group does not know get the end."),
     value(&["to-datetime"], "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first offset since this time (UTC)."),
     flag(&["to-earliest"], "Reset to the first offset."),
     flag(&["to-latest"], "Reset to the end."),
@@ -48,13 +52,16 @@ const OPTIONS: &[Opt] = &[
 
 const KIND: GroupKind = GroupKind::Share;
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
-const PLACES: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
+const PLACES: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
+/// The options that select the partitions of a reset.
+const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
 
 type Positions = BTreeMap<TopicPartition, SharePosition>;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
-    let options = Options::parse("This tool helps to list, describe, reset and delete share groups.", OPTIONS, arguments)?;
+    let purpose = "This tool helps to list, describe, delete and manage the offsets of share groups.";
+    let options = Options::parse(purpose, OPTIONS, arguments)?;
     check_options(&options)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         return Err(options.usage(format!("Command must include exactly one action: --{}.", ACTIONS.join(", --"))));
@@ -69,7 +76,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
             shell.say(deletion::summary(KIND, &deletion::delete(client, KIND, groups).await?));
             Ok(())
         }
-        "reset-offsets" => reset_offsets(client, &options, shell).await,
+        "reset-offsets" => Box::pin(reset_offsets(client, &options, shell)).await,
         _ => delete_offsets(client, &options, shell).await,
     }
 }
@@ -82,9 +89,9 @@ fn check_options(options: &Options) -> Result<(), End> {
 
     let has = |name| options.has(name);
     for (action, is_wrong, rule) in [
-        ("delete", !has("group") && !has("all-groups"), "takes the options [group] or [all-groups]"),
+        ("delete", !has("group") && !has("all-groups"), "takes the options [group] or [all-groups]."),
         ("delete", has("group") && has("all-groups"), "takes either [group] or [all-groups], not both."),
-        ("delete", has("topic"), "does not take the option: [topic]"),
+        ("delete", has("topic") || has("all-topics"), "does not take the options [topic] or [all-topics]."),
         ("delete-offsets", !has("group") || !has("topic"), "takes the following options: [group], [topic]"),
         ("reset-offsets", has("execute") && has("dry-run"), "only accepts one of [execute] and [dry-run]"),
         ("reset-offsets", !has("execute") && !has("dry-run"), "takes the option: [execute] or [dry-run]"),
@@ -95,7 +102,10 @@ fn check_options(options: &Options) -> Result<(), End> {
         }
     }
 
-    requires_one_of(options, "reset-offsets", &["all-topics", "topic"])?;
+    requires_one_of(options, "reset-offsets", &SCOPES)?;
+    if has("reset-offsets") {
+        reset::check_places(options, &SCOPES)?;
+    }
     requires_one_of(options, "reset-offsets", &PLACES)?;
     reset::check_places(options, &PLACES)?;
     options.excludes("group", &["all-groups", "list"])?;
@@ -106,8 +116,14 @@ fn failed(error: Error) -> End {
     group_tools::failed(KIND, &error.with_class())
 }
 
-async fn positions(client: &mut Client, group: &str) -> Result<Positions, Error> {
-    client.operation("describeShareGroupOffsets", async |client| share_groups::positions(client, group).await).await
+/// As [`failed`], where Kafka's tool does not name the class of the error.
+fn failed_without_class(error: Error) -> End {
+    group_tools::failed(KIND, &error.message)
+}
+
+async fn positions(client: &mut Client, group: &str) -> Result<Positions, End> {
+    let found = client.operation("describeShareGroupOffsets", async |client| share_groups::positions(client, group).await);
+    found.await.map_err(failed_without_class)
 }
 
 async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
@@ -121,7 +137,7 @@ async fn describe(client: &mut Client, options: &Options, shell: &mut Shell) -> 
     for group in &groups {
         let id = &group.id;
         if !options.has("members") && !options.has("state") {
-            shell.say(offsets_table(id, &positions(client, id).await.map_err(failed)?, hidden));
+            shell.say(offsets_table(id, &positions(client, id).await?, hidden));
             continue;
         }
 
@@ -179,8 +195,8 @@ fn members_table(group: &Group, hidden: &[&str]) -> String {
 }
 
 async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
-    let (group, topics) = (options.required("group")?, options.values("topic"));
-    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &[])? };
+    let group = options.required("group")?;
+    let reset = Reset { kind: KIND, options, place: reset::place(options, &PLACES, &[group.to_owned()])? };
     match group_tools::describe(client, KIND, group).await {
         Ok(described) if !["Empty", "Dead"].contains(&&*described.state) => {
             return Err(End::failed(format!("Share group '{group}' is not empty.")));
@@ -189,24 +205,46 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
         _ => {}
     }
 
-    let wanted = if topics.is_empty() {
-        all_partitions(client, group).await
+    let offsets = reset_group(client, &reset, group, shell).await?;
+    let plan = if offsets.is_empty() { Plan::new() } else { Plan::from([(group.to_owned(), offsets)]) };
+    if options.has("export") {
+        reset::export(&plan, options, shell);
     } else {
-        reset::partitions(client, &topics).await
-    };
-    let wanted = wanted.map_err(|error| group_tools::failed(KIND, &error.message))?;
-    let offsets = reset.apply(client, group, wanted, &Offsets::new(), shell).await?;
-    shell.say(reset::table(&Plan::from([(group.to_owned(), offsets)])));
+        shell.say(reset::table(&plan));
+    }
     Ok(())
 }
 
+async fn reset_group(client: &mut Client, reset: &Reset<'_>, group: &str, shell: &mut Shell) -> Result<Offsets, End> {
+    let (topics, keeps_offsets) = (reset.options.values("topic"), reset.place == Place::Committed);
+    let known = if keeps_offsets || reset.options.has("all-topics") { positions(client, group).await? } else { Positions::new() };
+    let wanted = match reset.place {
+        Place::These(_) => Ok(BTreeSet::new()),
+        _ if !topics.is_empty() => reset::partitions(client, &topics).await,
+        Place::Committed => Ok(known.keys().cloned().collect()),
+        _ => all_partitions(client, &known).await,
+    };
+
+    let mut wanted = wanted.map_err(failed_without_class)?;
+    let present = if keeps_offsets { current_offsets(&known, &mut wanted) } else { Offsets::new() };
+    reset.apply(client, group, wanted, &present, shell).await
+}
+
+/// The start offsets for `--to-current`. It removes from `wanted` the group's partitions that have none yet: a move to
+/// the end would skip their records. Kafka's tool fails on them.
+fn current_offsets(known: &Positions, wanted: &mut BTreeSet<TopicPartition>) -> Offsets {
+    wanted.retain(|partition| known.get(partition).is_none_or(|position| position.start.is_some()));
+    known.iter().filter_map(|(partition, position)| Some((partition.clone(), position.start?.offset))).collect()
+}
+
 /// Unlike Kafka's tool, it includes partitions without state. Otherwise an added partition would deliver its whole backlog.
-async fn all_partitions(client: &mut Client, group: &str) -> Result<BTreeSet<TopicPartition>, Error> {
-    let topics: BTreeSet<String> = positions(client, group).await?.into_keys().map(|partition| partition.topic).collect();
+async fn all_partitions(client: &mut Client, known: &Positions) -> Result<BTreeSet<TopicPartition>, Error> {
+    let mut topics: Vec<&str> = known.keys().map(|partition| &*partition.topic).collect();
+    topics.dedup();
     if topics.is_empty() {
         return Ok(BTreeSet::new());
     }
-    reset::partitions(client, &topics.iter().map(String::as_str).collect::<Vec<_>>()).await
+    reset::partitions(client, &topics).await
 }
 
 async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
@@ -222,4 +260,48 @@ async fn delete_offsets(client: &mut Client, options: &Options, shell: &mut Shel
     let rows = outcomes.into_iter().map(|(topic, outcome)| vec![topic, status(outcome)]);
     shell.say(format_args!("\n{}", columns(&[("TOPIC", 15), ("STATUS", 0)], rows)));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_client::groups::Committed;
+
+    use super::*;
+
+    /// The first line of the error; empty if the options are accepted.
+    fn refusal(line: &str) -> String {
+        let words: Vec<String> = format!("-b a:1 --group g {line}").split(' ').map(str::to_owned).collect();
+        let checked = check_options(&Options::parse("", OPTIONS, &words).unwrap());
+        checked.err().map(|end| end.stderr.lines().next().unwrap().to_owned()).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_reset_takes_one_scope_and_one_place() {
+        for (line, message) in [
+            ("--from-file a --export", ""),
+            ("--topic a --to-offset 1", ""),
+            ("--to-current", "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]"),
+            ("--from-file a --topic a", r#"Option "[topic]" can't be used with option "[from-file]""#),
+            ("--all-topics --topic a --to-latest", r#"Option "[topic]" can't be used with option "[all-topics]""#),
+            ("--from-file a --to-latest", r#"Option "[to-latest]" can't be used with option "[from-file]""#),
+        ] {
+            assert_eq!(refusal(&format!("--reset-offsets --dry-run {line}")), message, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_takes_no_topics() {
+        assert_eq!(refusal("--delete --all-topics"), "Option [delete] does not take the options [topic] or [all-topics].");
+    }
+
+    #[test]
+    fn to_current_leaves_a_partition_that_was_never_fetched() {
+        let [fetched, unfetched, unknown] = [0, 1, 2].map(|index| TopicPartition::new("a", index));
+        let position = SharePosition { start: Some(Committed { offset: 7, leader_epoch: None }), lag: None };
+        let known = Positions::from([(fetched.clone(), position), (unfetched.clone(), SharePosition::default())]);
+        let mut wanted = BTreeSet::from([fetched.clone(), unfetched, unknown.clone()]);
+
+        assert_eq!(current_offsets(&known, &mut wanted), Offsets::from([(fetched.clone(), 7)]));
+        assert_eq!(wanted, BTreeSet::from([fetched, unknown]));
+    }
 }

@@ -54,7 +54,8 @@ const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling"
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let known = [OPTIONS, reset::OPTIONS, &[reset::TO_CURRENT]].concat();
-    let options = Options::parse("This tool helps to list, or describe streams groups.", &known, arguments)?;
+    let purpose = "This tool helps to list, describe, delete and manage the offsets of streams groups.";
+    let options = Options::parse(purpose, &known, arguments)?;
     check_options(&options)?;
     let Some(action) = options.only_one_of(&ACTIONS) else {
         let actions = "--list, --describe, --delete, --reset-offsets, or --delete-offsets";
@@ -217,7 +218,7 @@ async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &m
     } else if reset.options.has("all-input-topics") {
         input_partitions(client, id, &present).await?
     } else if topics.is_empty() {
-        return Err(reset.options.usage(reset::NO_SCOPE));
+        return Err(reset.options.usage("One of the reset scopes should be defined: --all-input-topics, --input-topic."));
     } else {
         reset::partitions(client, &topics).await.map_err(|error| group_tools::failed(KIND, &error.message))?
     };

@@ -1,5 +1,7 @@
 //! `kafka-share-groups.sh` and `kafka-console-share-consumer.sh`.
 
+use std::fs;
+
 use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 
 use super::run_to_fail;
@@ -68,9 +70,31 @@ fn share_groups(context: &mut Context<'_>) -> Outcome {
     }
     run(context, "groups", "org.apache.kafka.tools.GroupsCommand", "--list --share", "")?;
     run(context, "configs", "org.apache.kafka.tools.ConfigCommand", "--describe --all --group living", "")?;
+    save_and_restore(context)?;
 
+    run_to_fail(context, "delete-with-topics", SHARE_GROUPS, "--delete --group workers --all-topics", "")?;
     run_to_fail(context, "no-action", SHARE_GROUPS, "--group workers", "")?;
     run_to_fail(context, "reset-without-execute", SHARE_GROUPS, &format!("{reset} jobs --to-latest"), "")
+}
+
+/// Exports the start offsets of a new group, moves them, and resets them from the file.
+fn save_and_restore(context: &mut Context<'_>) -> Outcome {
+    let reset = |context: &mut Context<'_>, step: &str, words: &str| {
+        run(context, step, SHARE_GROUPS, &format!("--reset-offsets --group saved {words}"), "")
+    };
+    reset(context, "reset-nothing", "--all-topics --to-latest --dry-run")?;
+    reset(context, "reset-to-current-without-state", "--topic jobs --to-current --dry-run")?;
+    reset(context, "reset-to-an-offset", "--topic jobs --to-offset 3 --execute")?;
+    let file = context.cluster.scratch_dir().join("saved.csv");
+    fs::write(&file, reset(context, "export", "--all-topics --to-current --export --dry-run")?)?;
+    reset(context, "reset-behind-the-end", "--topic jobs --to-offset 99 --execute")?;
+
+    let from_file = format!("--from-file {} --execute", file.display());
+    reset(context, "reset-from-the-file", &from_file)?;
+    reset(context, "reset-to-current", "--topic jobs --to-current --dry-run")?;
+    fs::write(&file, "other,jobs,0,1\n")?;
+    reset(context, "reset-from-the-file-of-another-group", &from_file)?;
+    run_to_fail(context, "no-place", SHARE_GROUPS, "--reset-offsets --group saved --topic jobs --dry-run", "")
 }
 
 /// Adds a member that has partitions of the topic and fetches nothing.

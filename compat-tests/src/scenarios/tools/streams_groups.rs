@@ -65,6 +65,7 @@ fn streams_groups(context: &mut Context<'_>) -> Outcome {
     run(context, "groups", "org.apache.kafka.tools.GroupsCommand", "--list --streams", "")?;
 
     context.demand(0, &StreamsGroupHeartbeatRequest { member_epoch: -1, ..member })?;
+    run_to_fail(context, "no-scope", STREAMS_GROUPS, &format!("{reset} --to-latest --dry-run"), "")?;
     for (step, words) in [
         ("empty-state", "--describe --group app --state"),
         ("empty", "--describe --group app"),

@@ -52,7 +52,7 @@ async fn reset_group(client: &mut Client, reset: &Reset<'_>, group: &str, shell:
     let wanted = if reset.options.has("all-topics") {
         present.keys().cloned().collect()
     } else if topics.is_empty() {
-        return Err(reset.options.usage(reset::NO_SCOPE));
+        return Err(reset.options.usage("One of the reset scopes should be defined: --all-topics, --topic."));
     } else {
         reset::partitions(client, &topics).await.map_err(failed)?
     };
