@@ -105,8 +105,10 @@ fn offsets_of_a_group(context: &mut Context<'_>) -> Outcome {
 fn performance(context: &mut Context<'_>) -> Outcome {
     context.create_topic("perf", 1, &[])?;
     let words = "--topic perf --num-records 50 --payload-monotonic --throughput 1000 --warmup-records 10 \
-                 --reporting-interval 600000 --transactional-id perf --producer-props linger.ms=1 batch.size=100";
+                 --reporting-interval 600000 --key-distribution range --record-key-range 3 --random-seed 7 \
+                 --transactional-id perf --producer-props linger.ms=1 batch.size=100";
     run(context, "perf-producer", PRODUCER_PERF, words, "")?;
-    read_records(context, "counted", 50, "--topic perf --isolation-level read_committed --property line.separator=,")?;
+    let words = "--topic perf --isolation-level read_committed --property print.key=true --property line.separator=,";
+    read_records(context, "counted", 50, words)?;
     run(context, "perf-consumer", CONSUMER_PERF, "--topic perf --messages 50 --timeout 60000", "").map(drop)
 }
