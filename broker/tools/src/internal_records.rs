@@ -10,6 +10,18 @@ use serde_json::Value;
 
 use crate::java::decimal;
 
+/// The names of the states of a transaction, by their numbers in `__transaction_state`.
+const TRANSACTION_STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "Dead",
+    "PrepareEpochFence",
+];
+
 /// Why a record cannot be shown.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unreadable {
@@ -151,6 +163,11 @@ impl Walk {
     fn single(&mut self, field: &Field, reader: &mut Reader<'_>) -> Result<String, WireError> {
         Ok(match field.kind {
             Type::Bool => reader.boolean()?.to_string(),
+            Type::Int8 if field.name == "TransactionStatus" => {
+                let number = reader.int8()?;
+                let name = usize::try_from(number).ok().and_then(|index| TRANSACTION_STATES.get(index));
+                name.map_or_else(|| format!("\"{number}\""), |name| format!("\"{name}\""))
+            }
             Type::Int8 => reader.int8()?.to_string(),
             Type::Int16 => reader.int16()?.to_string(),
             Type::Uint16 => reader.uint16()?.to_string(),
@@ -193,5 +210,38 @@ mod tests {
         );
         assert!((0..bytes.len()).all(|length| metadata_record(&bytes[..length]).is_err()));
         assert_eq!(metadata_record(&[1, 99, 0]), Err(Unreadable::Type(99)));
+    }
+
+    #[test]
+    fn the_removal_of_a_controller_is_shown() {
+        assert_eq!(
+            metadata_record(&[1, 29, 0, 0, 0, 0, 3, 0]).unwrap(),
+            r#"{"type":"UNREGISTER_CONTROLLER_RECORD","version":0,"data":{"controllerId":3}}"#
+        );
+    }
+
+    fn value(topic: InternalTopic, key: &[u8], bytes: &[u8]) -> String {
+        topic.read(key, Some(bytes), Embedded::AsJson).unwrap().value.unwrap().1
+    }
+
+    #[test]
+    fn the_state_of_a_transaction_is_shown_by_its_name() {
+        for (number, name) in [(0, "Empty"), (4, "CompleteCommit"), (7, "PrepareEpochFence"), (8, "8"), (255, "-1")] {
+            // The state follows the version, the producer's id and epoch, and the timeout.
+            let mut bytes = [0_u8; 37];
+            bytes[16] = number;
+            let shown = value(InternalTopic::Transactions, &[0, 0, 0, 1, b't'], &bytes);
+            assert!(shown.contains(&format!(r#""transactionStatus":"{name}","#)), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_tagged_field_is_shown_only_if_the_record_has_it() {
+        let mut bytes = vec![0_u8; 14];
+        bytes.extend([1, 2, 4, 0, 0, 0, 5]);
+        assert_eq!(
+            value(InternalTopic::Offsets, &[0, 17, 0, 1, b'g'], &bytes),
+            r#"{"epoch":0,"metadataHash":0,"storedDescriptionTopologyEpoch":5}"#
+        );
     }
 }
