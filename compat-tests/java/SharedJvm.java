@@ -21,7 +21,7 @@ import java.util.List;
 import java.util.StringJoiner;
 import javax.tools.JavaCompiler;
 import javax.tools.ToolProvider;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 /**
  * Runs main methods one after the other in one JVM, because starting a JVM costs more than most of them do. One line in:
