@@ -36,7 +36,9 @@ pub(crate) async fn delete(client: &mut Client, kind: GroupKind, ids: Vec<String
 
 fn obstacle(kind: GroupKind, id: &str, listed: &[ListedGroup]) -> Option<Error> {
     let (name, class, absent) = match kind {
-        GroupKind::Share => ("Share", "org.apache.kafka.common.errors.GroupIdNotFoundException", "is not a share group"),
+        GroupKind::Share => {
+            ("Share", "org.apache.kafka.common.errors.GroupIdNotFoundException", "is not a share group")
+        }
         _ => ("Streams", "java.lang.IllegalArgumentException", "does not exist or is not a streams group"),
     };
     match listed.iter().find(|group| **group.group_id == *id).map(|group| &*group.group_state) {
