@@ -31,10 +31,6 @@
       <groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-runtime</artifactId>
       <version>${kafka}</version>
     </dependency>
-    <dependency>
-      <groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-util</artifactId>
-      <version>${kafka}</version>
-    </dependency>
 
     <!-- The tests. -->
     <dependency>
@@ -77,6 +73,8 @@
       <groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId>
       <version>${kafka}</version><classifier>test</classifier>
     </dependency>
+
+    <!-- Maven has these tests only from an earlier release. -->
     <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka-clients-integration-tests</artifactId>
       <version>4.3.1</version><classifier>test</classifier>
@@ -86,6 +84,44 @@
       <groupId>org.apache.kafka</groupId><artifactId>kafka-streams-integration-tests</artifactId>
       <version>4.3.1</version><classifier>test</classifier>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
+    </dependency>
+
+    <!-- What the tests share. -->
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-server</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-server-common</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-group-coordinator</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-metadata</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-raft</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-storage</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId>
+      <version>${kafka}</version><classifier>test-fixtures</classifier>
     </dependency>
 
     <!-- A test jar does not name its dependencies. -->
@@ -107,7 +143,7 @@
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId>
-      <version>5.13.1</version>
+      <version>5.14.4</version>
     </dependency>
     <dependency>
       <groupId>junit</groupId><artifactId>junit</artifactId>

@@ -6,8 +6,10 @@ mod expected;
 
 use std::{
     env, fs,
+    num::NonZeroUsize,
     path::{Path, PathBuf},
     process::Command,
+    thread,
 };
 
 use crate::{
@@ -29,6 +31,9 @@ pub(crate) struct Options {
     /// Runs the tests against Apache Kafka. Every case is then expected to pass.
     #[arg(long)]
     on_kafka: bool,
+    /// How many classes run at the same time, each in a JVM of its own.
+    #[arg(long, default_value = "3")]
+    jobs: NonZeroUsize,
     /// Only compiles the Java code, with warnings as errors.
     #[arg(long)]
     lint: bool,
@@ -42,7 +47,8 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
-    fs::create_dir_all(work.join("tmp"))?;
+    // The runners note there which classes they have begun.
+    fs::create_dir_all(work.join("taken"))?;
     let parts: &[&str] = if options.on_kafka { &["runner"] } else { &["runner", "harness"] };
     let recorders = ["broker/jvm/testdata", "broker/tls/testdata/table"].into_iter().filter(|_| options.lint);
     let dirs = parts.iter().map(|part| sources.join(part)).chain(recorders.map(|dir| workspace().join(dir)));
@@ -53,28 +59,34 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
 
     let selected = selected(&fs::read_to_string(sources.join("classes"))?, &options.selected);
     let mut expected = Expected::parse(&fs::read_to_string(sources.join("expected"))?)?;
-    // A network of its own: some tests dial fixed ports and made-up hosts.
-    let mut java = Command::new("unshare");
-    java.args(["--net", "sh", "-c", WITH_LOOPBACK, "-", "java"]).current_dir(&work);
-    java.args(["-Xmx2g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
-    java.arg(format!("-Djava.io.tmpdir={}", work.join("tmp").display()));
-    java.arg(format!("-Dlog4j2.configurationFile={}", sources.join("runner/log.properties").display()));
-    java.arg(format!("-Dskipped={}", expected.skipped().join(",")));
+    let mut properties = vec![
+        format!("-Dlog4j2.configurationFile={}", sources.join("runner/log.properties").display()),
+        format!("-Dskipped={}", expected.skipped().join(",")),
+    ];
     if options.on_kafka {
         expected = Expected::default();
     } else {
-        java.arg(format!("-Dmilena={}", tested_broker()?.display()));
+        properties.push(format!("-Dmilena={}", tested_broker()?.display()));
     }
     // Our classes come first, so that they hide those of Kafka with the same names.
-    java.arg("-cp").arg(env::join_paths([work.join("classes"), sources.join("runner"), jars])?);
-    java.arg("milena.Runner").args(&selected);
+    let class_path = env::join_paths([work.join("classes"), sources.join("runner"), jars])?;
 
-    let mut lines = Vec::new();
-    let has_ended = run_reading(&mut java, |line| lines.push(line.to_owned()))?;
-    fs::remove_dir_all(work.join("tmp"))?;
-    if !has_ended {
-        return Err(format!("the tests did not run to their end; see {}", work.join("output").display()).into());
-    }
+    let run_job = |job: usize| {
+        let dir = work.join(format!("job-{job}"));
+        // A network of its own: some tests dial fixed ports and made-up hosts.
+        let mut java = Command::new("unshare");
+        java.args(["--net", "sh", "-c", WITH_LOOPBACK, "-", "java"]).current_dir(&dir);
+        java.args(["-Xmx2g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]).args(&properties);
+        java.arg(format!("-Djava.io.tmpdir={}", dir.join("tmp").display()));
+        java.arg("-cp").arg(&class_path).arg("milena.Runner").args(&selected);
+        verdicts(&mut java, &dir, &expected).map_err(|error| error.to_string())
+    };
+    let lines = thread::scope(|scope| {
+        let count = options.jobs.get().min(selected.len());
+        let jobs: Vec<_> = (0..count).map(|job| scope.spawn(move || run_job(job))).collect();
+        jobs.into_iter().map(|job| job.join().expect("a job does not panic")).collect::<Result<Vec<_>, _>>()
+    });
+    let lines = lines?.concat();
 
     let whole_classes: Vec<&str> = selected.iter().filter(|name| !name.contains('#')).map(|name| short(name)).collect();
     let surprises = expected.surprises(&lines, &whole_classes);
@@ -83,6 +95,23 @@ pub(crate) fn run_selected(options: &Options) -> Outcome<bool> {
         print_line(surprise);
     }
     Ok(surprises.is_empty())
+}
+
+/// Runs one JVM in `dir`, and returns its lines. Prints each surprise at once.
+fn verdicts(java: &mut Command, dir: &Path, expected: &Expected) -> Outcome<Vec<String>> {
+    fs::create_dir_all(dir.join("tmp"))?;
+    let mut lines = Vec::new();
+    let has_ended = run_reading(java, |line| {
+        if let Some(surprise) = expected.surprise(line) {
+            say(&surprise);
+        }
+        lines.push(line.to_owned());
+    })?;
+    fs::remove_dir_all(dir.join("tmp"))?;
+    if !has_ended {
+        return Err(format!("the tests did not run to their end; see {}", dir.join("output").display()).into());
+    }
+    Ok(lines)
 }
 
 fn compile(dirs: &[PathBuf], jars: &Path, classes: &Path) -> Outcome {
@@ -104,10 +133,16 @@ fn selected(list: &str, arguments: &[String]) -> Vec<String> {
         return listed.map(str::to_owned).collect();
     }
     let with_package = |argument: &String| {
-        let (class, method) = argument.split_at(argument.find('#').unwrap_or(argument.len()));
-        format!("{}{method}", listed.clone().find(|listed| short(listed) == class).unwrap_or(class))
+        let (class, method) = class_and_method(argument);
+        let mut classes = listed.clone().map(|line| class_and_method(line).0);
+        format!("{}{method}", classes.find(|listed| short(listed) == class).unwrap_or(class))
     };
     arguments.iter().map(with_package).collect()
+}
+
+/// The method keeps its `#`, and may be empty.
+fn class_and_method(name: &str) -> (&str, &str) {
+    name.split_at(name.find('#').unwrap_or(name.len()))
 }
 
 /// A class without its package.
@@ -123,8 +158,8 @@ mod tests {
 
     #[test]
     fn a_listed_class_needs_no_package() {
-        let list = "# requests\na.b.OneTest\n\na.OtherTest\n";
-        assert_eq!(selected(list, &[]), ["a.b.OneTest", "a.OtherTest"]);
+        let list = "# requests\na.b.OneTest\n\na.OtherTest#testOne\n";
+        assert_eq!(selected(list, &[]), ["a.b.OneTest", "a.OtherTest#testOne"]);
         let arguments = ["OneTest#test*", "OtherTest", "c.NewTest"].map(str::to_owned);
         assert_eq!(selected(list, &arguments), ["a.b.OneTest#test*", "a.OtherTest", "c.NewTest"]);
     }
@@ -132,7 +167,7 @@ mod tests {
     #[test]
     fn the_expected_verdicts_are_about_listed_classes() {
         let listed = selected(include_str!("../../compat-tests/kafka-tests/classes"), &[]);
-        let classes: BTreeSet<&str> = listed.iter().map(|class| short(class)).collect();
+        let classes: BTreeSet<&str> = listed.iter().map(|line| short(class_and_method(line).0)).collect();
         assert_eq!(
             classes.len(),
             listed.len(),

@@ -42,7 +42,7 @@ const SIMULATIONS: [(&str, u64); 2] = [("simulate", 1_000), ("simulate-nodes", 4
 pub(crate) fn run() -> Outcome<bool> {
     let mut gate = Gate::default();
     if let Some(mut built) = tools_and_programs(&mut gate)? {
-        // They run one after the other for an hour, and mostly wait.
+        // They run for half an hour, and mostly wait.
         let kafka_tests = Background::with_usual_priority(vec![kafka_tests(&built)?]);
         run_gate(&mut gate, &mut built)?;
         // Before the builds: the benchmark's test calls cargo, and would wait for their lock.

@@ -193,6 +193,10 @@ public final class KafkaClusterTestKit implements AutoCloseable {
         waitForReadyBrokers();
     }
 
+    public void restartBroker(int id, Map<String, Object> changed) throws Exception {
+        nodes.get(id).restart(changed);
+    }
+
     public void waitForReadyBrokers() throws Exception {
         for (int id : brokers.keySet()) {
             nodes.get(id).awaitBrokers(brokers.size());

@@ -33,7 +33,7 @@ public final class Node {
     private static final int PORTS = 10_000;
     private static int portsGiven;
 
-    /** The keys of its file. They may change until the node is formatted. */
+    /** The keys of its file. After the node is formatted, only `restart` may change them. */
     public final Map<String, String> keys = new TreeMap<>();
     final String clusterId;
     final Observer observer = new Observer(this);
@@ -94,6 +94,10 @@ public final class Node {
         return keys.get("process.roles").contains("broker");
     }
 
+    boolean isOnlyController() {
+        return cluster.stream().noneMatch(node -> node != this && node.keys.get("process.roles").contains("controller"));
+    }
+
     boolean hasStarted() {
         return process != null;
     }
@@ -118,11 +122,7 @@ public final class Node {
     public void format(BootstrapMetadata levels, List<String> options) throws IOException, InterruptedException {
         file = Case.directory().resolve(keys.get("node.id") + ".properties");
         log = Case.directory().resolve(keys.get("node.id") + ".log");
-        Properties properties = new Properties();
-        properties.putAll(keys);
-        try (var out = Files.newOutputStream(file)) {
-            properties.store(out, null);
-        }
+        writeFile();
 
         MetadataVersion wanted = levels.metadataVersion();
         MetadataVersion version = wanted.isProduction() ? wanted : MetadataVersion.latestProduction();
@@ -138,6 +138,24 @@ public final class Node {
         if (run(arguments).waitFor() != 0) {
             throw refused();
         }
+    }
+
+    private synchronized void writeFile() throws IOException {
+        config = null;
+        Properties properties = new Properties();
+        properties.putAll(keys);
+        try (var out = Files.newOutputStream(file)) {
+            properties.store(out, null);
+        }
+    }
+
+    /** Stops the node, changes these keys in its file, and starts it again. */
+    public void restart(Map<String, ?> changed) throws Exception {
+        stop();
+        changed.forEach((key, value) -> keys.put(key, text(value)));
+        writeFile();
+        launch();
+        awaitBrokers(1);
     }
 
     /** Starts the process, unless it runs. */
@@ -187,7 +205,12 @@ public final class Node {
     public void kill() {
         observer.disconnect();
         if (process != null) {
-            process.destroyForcibly().onExit().join();
+            // `onExit` starts a thread on a machine with two cores. It may outlive the case, which then fails for the leak.
+            try {
+                process.destroyForcibly().waitFor();
+            } catch (InterruptedException timedOut) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

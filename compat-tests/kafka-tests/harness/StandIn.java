@@ -4,7 +4,6 @@ import java.io.File;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import kafka.cluster.Partition;
@@ -27,7 +26,7 @@ import org.mockito.Mockito;
 import org.mockito.invocation.InvocationOnMock;
 import org.mockito.stubbing.Answer;
 import scala.Option;
-import scala.jdk.javaapi.CollectionConverters;
+import scala.jdk.javaapi.OptionConverters;
 
 /**
  * The object that a test holds in the place of Kafka's server. It answers from the node's configuration, metadata and
@@ -95,15 +94,15 @@ public final class StandIn {
             // Milena answers a change when the living nodes show it, so there is nothing to wait for.
             case "loader.lastAppliedOffset" -> Long.MAX_VALUE;
             case "raftLog.endOffset" -> new LogOffsetMetadata(1);
-            case "controller.isActive" -> true;
+            case "controller.isActive" -> isActiveController();
             case "controller.findAllTopicIds", "controller.findTopicIds" -> topicIds(method.equals("findTopicIds"));
             case "dataPlaneRequestProcessor.isConsumerGroupProtocolEnabled" ->
                 node.keys.getOrDefault("group.coordinator.rebalance.protocols", "consumer").contains("consumer");
             case "groupCoordinator.groupMetadataTopicConfigs" -> offsetsTopicConfigs();
             case "replicaManager.onlinePartition" -> replica(call.getArgument(0), Partition.class);
-            case "logManager.getLog", "replicaManager.localLog" -> replica(call.getArgument(0), UnifiedLog.class);
-            case "logManager.liveLogDirs" ->
-                CollectionConverters.asScala(node.config().logDirs().stream().map(File::new).toList()).toSeq();
+            case "replicaManager.localLog" -> replica(call.getArgument(0), UnifiedLog.class);
+            case "logManager.getLog" -> OptionConverters.toJava(replica(call.getArgument(0), UnifiedLog.class));
+            case "logManager.liveLogDirs" -> node.config().logDirs().stream().map(File::new).toList();
             case "authorizerPlugin", "dataPlaneRequestProcessor.authorizerPlugin" -> authorizer();
             case "authorizer.acls" -> admin().describeAcls(call.getArgument(0)).values().get();
             case "authorizer.createAcls" -> createAcls(call.getArgument(1));
@@ -140,6 +139,11 @@ public final class StandIn {
         return node.anyBroker().observer.admin();
     }
 
+    private boolean isActiveController() throws Exception {
+        return node.isOnlyController()
+            || admin().describeMetadataQuorum().quorumInfo().get().leaderId() == node.config().nodeId();
+    }
+
     private Object topicIds(boolean asResults) throws Exception {
         Map<String, Object> ids = new HashMap<>();
         for (var topic : admin().listTopics(new ListTopicsOptions().listInternal(true)).listings().get()) {
@@ -148,12 +152,9 @@ public final class StandIn {
         return CompletableFuture.completedFuture(ids);
     }
 
-    private Properties offsetsTopicConfigs() {
-        Properties configs = new Properties();
-        configs.put("cleanup.policy", "compact");
-        configs.put("compression.type", "producer");
-        configs.put("segment.bytes", node.config().getInt("offsets.topic.segment.bytes").toString());
-        return configs;
+    private Map<String, String> offsetsTopicConfigs() {
+        String segmentBytes = node.config().getInt("offsets.topic.segment.bytes").toString();
+        return Map.of("cleanup.policy", "compact", "compression.type", "producer", "segment.bytes", segmentBytes);
     }
 
     private Option<?> authorizer() {

@@ -4,7 +4,7 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 
-/** The test case that is running. Cases run one after the other. */
+/** The test case that is running. In one JVM, cases run one after the other. */
 public final class Case {
     /** Why a case cannot judge Milena. */
     public enum Obstacle {
@@ -35,7 +35,7 @@ public final class Case {
 
     /** The directory for the files and logs of the nodes. */
     public static Path directory() throws IOException {
-        return Files.createDirectories(Path.of("cases", current.name).toAbsolutePath());
+        return Files.createDirectories(Path.of("../cases", current.name).toAbsolutePath().normalize());
     }
 
     /** Notes the first obstacle, which becomes the verdict if the case fails. Returns an exception to throw. */

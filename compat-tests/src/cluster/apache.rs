@@ -12,7 +12,7 @@ const LOG4J_1: &str = "log4j.rootLogger=INFO, stdout\n\
                        log4j.appender.stdout.layout.ConversionPattern=[%d] %p %m (%c)%n\n";
 
 /// The jar with the only store for tiered storage that Kafka has.
-const LOCAL_TIERED_STORAGE: &str = "kafka-tests-4.4.0/libs/kafka-storage-4.4.0-test.jar";
+const LOCAL_TIERED_STORAGE: &str = "kafka-tests-4.4.0/libs/kafka-storage-4.4.0-test-fixtures.jar";
 
 /// Lets a Kafka before 4 log to its standard output.
 pub(crate) fn write_log4j_file(node: &Node) -> Outcome {

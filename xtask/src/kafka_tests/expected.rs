@@ -57,32 +57,32 @@ impl Expected {
         self.entries.iter().map(Entry::class)
     }
 
-    /// One line for each case with another verdict than expected, and for each entry of `whole_classes` without a case.
-    /// `lines` are those of the runner: verdict, case, details.
-    pub(super) fn surprises(&self, lines: &[String], whole_classes: &[&str]) -> Vec<String> {
-        let mut surprises = Vec::new();
-        let mut cases = Vec::new();
-        for line in lines {
-            let mut words = line.split(' ');
-            let (verdict, case) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-            let expected = self.entries.iter().find(|entry| entry.covers(case)).map_or(PASS, |entry| &entry.verdict);
-            let is_expected = match expected {
-                // A test may skip itself.
-                PASS => [PASS, SKIPPED].contains(&verdict),
-                VARIES => [PASS, "FAIL"].contains(&verdict),
-                _ => verdict == expected,
-            };
-            if !is_expected {
-                surprises.push(format!("expected {expected}: {line}"));
-            }
-            cases.push(case);
-        }
-
-        let of_whole_classes = self.entries.iter().filter(|entry| whole_classes.contains(&entry.class()));
-        let unused = of_whole_classes.filter(|entry| !cases.iter().any(|case| entry.covers(case)));
-        surprises.extend(unused.map(|entry| format!("no case has the listed name {}", entry.pattern)));
-        surprises
+    /// What to print if this line of the runner has another verdict than expected.
+    pub(super) fn surprise(&self, line: &str) -> Option<String> {
+        let (verdict, case) = verdict_and_case(line);
+        let expected = self.entries.iter().find(|entry| entry.covers(case)).map_or(PASS, |entry| &entry.verdict);
+        let is_expected = match expected {
+            // A test may skip itself.
+            PASS => [PASS, SKIPPED].contains(&verdict),
+            VARIES => [PASS, "FAIL"].contains(&verdict),
+            _ => verdict == expected,
+        };
+        (!is_expected).then(|| format!("expected {expected}: {line}"))
     }
+
+    /// One line for each case with another verdict than expected, and for each entry of `whole_classes` without a case.
+    pub(super) fn surprises(&self, lines: &[String], whole_classes: &[&str]) -> Vec<String> {
+        let of_whole_classes = self.entries.iter().filter(|entry| whole_classes.contains(&entry.class()));
+        let unused = of_whole_classes.filter(|entry| !lines.iter().any(|line| entry.covers(verdict_and_case(line).1)));
+        let unused = unused.map(|entry| format!("no case has the listed name {}", entry.pattern));
+        lines.iter().filter_map(|line| self.surprise(line)).chain(unused).collect()
+    }
+}
+
+/// The first two words of a line of the runner. Details follow them.
+fn verdict_and_case(line: &str) -> (&str, &str) {
+    let mut words = line.split(' ');
+    (words.next().unwrap_or_default(), words.next().unwrap_or_default())
 }
 
 /// Whether a name matches a pattern in which `*` stands for any text.
