@@ -8,6 +8,7 @@ import java.util.Scanner;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
@@ -27,6 +28,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.AccessControlEntry;
@@ -35,6 +37,7 @@ import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.acl.AclOperation;
 import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.TopicAuthorizationException;
 import org.apache.kafka.common.quota.ClientQuotaAlteration;
 import org.apache.kafka.common.quota.ClientQuotaEntity;
 import org.apache.kafka.common.quota.ClientQuotaFilter;
@@ -47,7 +50,7 @@ import org.apache.kafka.common.resource.ResourceType;
  * SCRAM (empty if there are none), and the consumer's group protocol.
  *
  * <p>Each line of standard input is a command and the number of a stage. The answer is lines that begin with {@code =}, and then
- * {@code ok} or {@code failed <reason>}. The consumer prints {@code seen <value>}.
+ * {@code ok} or {@code failed <reason>}. The consumer prints {@code seen <value>}, and the share consumer {@code shared <value>}.
  */
 public class MovingClients {
     private static final String PATIENCE_MS = "600000";
@@ -55,6 +58,9 @@ public class MovingClients {
     private static final List<AcknowledgeType> VERDICTS =
         List.of(AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.ACCEPT, AcknowledgeType.REJECT);
     private static final int JOBS = VERDICTS.size() + 2;
+    /** The share group of the consumer that lives until the end, and its dead-letter topic. */
+    private static final ConfigResource READERS = new ConfigResource(ConfigResource.Type.GROUP, "readers");
+    private static final String DEAD_LETTERS = "dlq.readers";
     private static final AtomicLong SENT = new AtomicLong();
     private static final Map<String, KafkaProducer<String, String>> TRANSACTIONS = new HashMap<>();
 
@@ -80,6 +86,12 @@ public class MovingClients {
                     case "change" -> change(admin, stage);
                     case "fill" -> fill(admin, stage);
                     case "share" -> share(admin, stage);
+                    case "set-up-readers" -> set(admin, READERS, "share.auto.offset.reset", "earliest");
+                    case "set-up-dead-letters" -> setUpDeadLetters(admin);
+                    case "start-reader" -> startShareConsumer();
+                    case "poison" -> poison(stage);
+                    case "deny" -> denyNetworks(admin, stage);
+                    case "denied" -> tryDeniedWrites(stage);
                     case "groups" -> describeGroups(admin);
                     case "token" -> createToken(stage);
                     case "open" -> openTransactions(stage);
@@ -229,9 +241,7 @@ public class MovingClients {
         // The new jobs are one batch, so the last poll has them all, and no poll follows the release.
         addJobs(VERDICTS.size());
         Map<Long, String> delivered = new TreeMap<>();
-        Map<String, Object> settings = settings("group.id", "workers", "share.acknowledgement.mode", "explicit");
-        settings.remove("auto.offset.reset");
-        try (var consumer = new KafkaShareConsumer<String, String>(settings)) {
+        try (var consumer = shareConsumer("workers")) {
             consumer.subscribe(List.of("jobs"));
             while (!delivered.containsKey(first)) {
                 for (var job : consumer.poll(Duration.ofSeconds(1))) {
@@ -260,14 +270,85 @@ public class MovingClients {
         }
     }
 
-    /** What must survive a move of the share group and the streams group. */
+    private static KafkaShareConsumer<String, String> shareConsumer(String group) {
+        Map<String, Object> settings = settings("group.id", group, "share.acknowledgement.mode", "explicit");
+        settings.remove("auto.offset.reset");
+        return new KafkaShareConsumer<>(settings);
+    }
+
+    private static void setUpDeadLetters(Admin admin) throws Exception {
+        var topic = new NewTopic(DEAD_LETTERS, 1, (short) -1).configs(Map.of("errors.deadletterqueue.group.enable", "true"));
+        admin.createTopics(List.of(topic)).all().get();
+        set(admin, READERS, "errors.deadletterqueue.topic.name", DEAD_LETTERS);
+        set(admin, READERS, "errors.deadletterqueue.copy.record.enable", true);
+    }
+
+    /** Starts the share consumer that lives until the end. It accepts the records of "lines", and rejects those of "poison". */
+    private static void startShareConsumer() {
+        new Thread(() -> {
+            var consumer = shareConsumer(READERS.name());
+            consumer.subscribe(List.of("lines", "poison"));
+            while (true) {
+                for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    System.out.println("shared " + record.value());
+                    consumer.acknowledge(record, record.topic().equals("poison") ? AcknowledgeType.REJECT : AcknowledgeType.ACCEPT);
+                }
+            }
+        }).start();
+    }
+
+    private static void poison(int stage) throws Exception {
+        try (var producer = new KafkaProducer<String, String>(settings())) {
+            producer.send(new ProducerRecord<>("poison", "poison " + stage)).get();
+        }
+    }
+
+    /** The user of this stage may do everything with "lines", except for two operations from one network each. */
+    private static void denyNetworks(Admin admin, int stage) throws Exception {
+        var lines = new ResourcePattern(ResourceType.TOPIC, "lines", PatternType.LITERAL);
+        String user = "User:" + user(stage);
+        var entries = List.of(
+            new AccessControlEntry(user, "*", AclOperation.ALL, AclPermissionType.ALLOW),
+            new AccessControlEntry(user, "127.0.0.0/8", AclOperation.WRITE, AclPermissionType.DENY),
+            new AccessControlEntry(user, "127.128.0.0/9", AclOperation.DESCRIBE_CONFIGS, AclPermissionType.DENY));
+        admin.createAcls(entries.stream().map(entry -> new AclBinding(lines, entry)).toList()).all().get();
+    }
+
+    /** The clients come from 127.0.0.1, which only the first network contains. */
+    private static void tryDeniedWrites(int stage) throws Exception {
+        for (int earlier = 0; earlier <= stage; earlier++) {
+            Map<String, Object> settings = settingsOf(earlier);
+            settings.put("enable.idempotence", "false");
+            try (Admin own = Admin.create(settings); var producer = new KafkaProducer<String, String>(settings)) {
+                own.describeConfigs(List.of(new ConfigResource(ConfigResource.Type.TOPIC, "lines"))).all().get();
+                for (var partition : producer.partitionsFor("lines")) {
+                    try {
+                        producer.send(new ProducerRecord<>("lines", partition.partition(), null, "forbidden")).get();
+                        throw new IllegalStateException(user(earlier) + " may write from a denied network");
+                    } catch (ExecutionException e) {
+                        if (!(e.getCause() instanceof TopicAuthorizationException)) {
+                            throw e;
+                        }
+                        answer("denied " + user(earlier) + " " + partition.partition());
+                    }
+                }
+            }
+        }
+    }
+
+    /** What must survive a move of the share groups and the streams group. */
     private static void describeGroups(Admin admin) throws Exception {
         admin.listShareGroupOffsets(Map.of("workers", new ListShareGroupOffsetsSpec())).partitionsToOffsetInfo("workers").get()
             .forEach((partition, info) -> answer("share " + partition + " " + info.startOffset() + " " + info.lag()));
-        for (var it : admin.describeStreamsGroups(List.of("word-count")).all().get().get("word-count").subtopologies()) {
-            answer("subtopology " + it.subtopologyId() + " " + it.sourceTopics() + " " + it.stateChangelogTopics().keySet());
+        for (var group : admin.listGroups().all().get()) {
+            String id = group.groupId();
+            answer("group " + id + " " + group.type().orElseThrow());
+            if (group.type().orElseThrow() == GroupType.STREAMS) {
+                for (var it : admin.describeStreamsGroups(List.of(id)).all().get().get(id).subtopologies()) {
+                    answer("subtopology " + it.subtopologyId() + " " + it.sourceTopics() + " " + it.stateChangelogTopics().keySet());
+                }
+            }
         }
-        admin.listGroups().all().get().forEach(group -> answer("group " + group.groupId() + " " + group.type().orElseThrow()));
     }
 
     private static void createToken(int stage) throws Exception {

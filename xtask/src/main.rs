@@ -156,7 +156,7 @@ enum Task {
         #[arg(long, default_value = parts::UPGRADES_FROM[0])]
         from: String,
     },
-    /// Moves clusters from Apache Kafka 2.8 to 4.3 to Milena and back; installs these Kafkas first.
+    /// Moves clusters from Apache Kafka 2.8 to 4.4 to Milena and back; installs these Kafkas first.
     Moving {
         /// Only the cases with this in their names.
         #[arg(long)]

@@ -26,7 +26,8 @@ const KAFKA_VERSION: &str = "4.4.0";
 /// The newest Kafka that still serves what clients before 2.1 ask for: the reference of those versions.
 const KAFKA_3_VERSION: &str = "3.9.1";
 /// Further Kafkas whose directories `cargo xtask moving` adopts. The gate does not need them.
-const OLDER_KAFKAS: [&str; 2] = ["2.8.2", "3.3.2"];
+const OLDER_KAFKAS: [&str; 3] = ["2.8.2", "3.3.2", "3.7.2"];
+const OLDER_KAFKAS_4: [&str; 2] = ["4.0.1", "4.3.1"];
 /// The newest file connectors that the tests could get from Maven. They run in a later Connect, too.
 const FILE_CONNECTORS_VERSION: &str = "4.3.1";
 /// What kafka-streams keeps its state in: the version that its release names.
@@ -147,6 +148,14 @@ impl Tools {
 
     /// Installs the Kafkas that only `cargo xtask moving` needs.
     pub(crate) fn install_older_kafkas(&self) -> Outcome {
+        for version in OLDER_KAFKAS_4 {
+            let artifacts = [
+                ("org.apache.kafka", "kafka_2.13", version),
+                ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
+                ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
+            ];
+            self.install_jars(&format!("kafka-{version}"), &artifacts)?;
+        }
         OLDER_KAFKAS.iter().try_for_each(|version| self.install_kafka_before_4(version))
     }
 

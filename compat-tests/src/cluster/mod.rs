@@ -36,8 +36,14 @@ const TIER_DIR: &str = "rsm.config.dir";
 pub(crate) enum Release {
     /// Today's, for what it serves.
     V4_4_0,
+    /// The last without dead-letter topics and networks in ACLs.
+    V4_3_1,
+    /// The first without ZooKeeper.
+    V4_0_1,
     /// The last that serves what Kafka 4 removed (KIP-896).
     V3_9_1,
+    /// The first with several log dirs under KRaft.
+    V3_7_2,
     /// The oldest with KRaft that Milena adopts.
     V3_3_2,
     /// The last of Kafka 2, with ZooKeeper.
@@ -48,7 +54,10 @@ impl Release {
     pub(crate) fn version(self) -> &'static str {
         match self {
             Self::V4_4_0 => "4.4.0",
+            Self::V4_3_1 => "4.3.1",
+            Self::V4_0_1 => "4.0.1",
             Self::V3_9_1 => "3.9.1",
+            Self::V3_7_2 => "3.7.2",
             Self::V3_3_2 => "3.3.2",
             Self::V2_8_2 => "2.8.2",
         }
@@ -79,7 +88,10 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Kafka(Release::V4_4_0) => "Apache Kafka 4.4.0",
+            Self::Kafka(Release::V4_3_1) => "Apache Kafka 4.3.1",
+            Self::Kafka(Release::V4_0_1) => "Apache Kafka 4.0.1",
             Self::Kafka(Release::V3_9_1) => "Apache Kafka 3.9.1",
+            Self::Kafka(Release::V3_7_2) => "Apache Kafka 3.7.2",
             Self::Kafka(Release::V3_3_2) => "Apache Kafka 3.3.2",
             Self::Kafka(Release::V2_8_2) => "Apache Kafka 2.8.2",
             Self::Milena => "Milena",

@@ -6,12 +6,14 @@ use super::{CLUSTER_ID, Node, Release, Tools};
 use crate::Outcome;
 
 /// A JVM that starts fast and stays small.
-const JVM: [&str; 7] = [
+const JVM: [&str; 8] = [
     "-Xmx512m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-Xshare:auto",
     "-Dlog4j2.level=INFO",
+    // The hook would silence the log while the broker stops.
+    "-Dlog4j2.shutdownHookEnabled=false",
     // That of 3.9.1, in the directory of the node.
     "-Dlog4j.configuration=file:log4j.properties",
     "-Djava.awt.headless=true",

@@ -1,9 +1,10 @@
 //! Clients that run while the brokers change: of Java, of librdkafka, and a Streams application.
 //!
-//! Two producers write numbered records to the three partitions of `lines`, and two consumers in groups read them.
+//! Two producers write numbered records to the three partitions of `lines`, and two consumers in groups read them. A share
+//! consumer may read them, too.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ffi::CString,
     process::Command,
     sync::{
@@ -44,6 +45,7 @@ pub(super) struct Clients {
     /// `compat-tests/java/MovingClients.java`.
     java: (Daemon, TempDir),
     streams: Option<(Daemon, TempDir)>,
+    has_share_consumer: bool,
     transactional: ThreadedProducer<DefaultProducerContext>,
     /// The clients of the two threads.
     in_threads: (Weak<BaseProducer>, Weak<BaseConsumer>),
@@ -67,7 +69,10 @@ impl Clients {
             create_topic(site, topic, &format!("--partitions {PARTITIONS}"))?;
         }
         let bootstrap = site.bootstrap();
-        let protocol = if site.layout.release == Release::V4_4_0 { "consumer" } else { "classic" };
+        let protocol = match site.layout.release {
+            Release::V4_4_0 | Release::V4_3_1 | Release::V4_0_1 => "consumer",
+            Release::V3_9_1 | Release::V3_7_2 | Release::V3_3_2 | Release::V2_8_2 => "classic",
+        };
         let arguments = [bootstrap.clone(), site.bootstrap_with_scram(), protocol.to_owned()];
         let java = java::start_beside(&site.tools, "MovingClients", &arguments)?;
 
@@ -87,8 +92,16 @@ impl Clients {
         let mut config = client(&bootstrap);
         config.set("transactional.id", "librdkafka").set("transaction.timeout.ms", "900000").set("log_level", "0");
         let transactional = config.create()?;
-        let mut clients =
-            Self { bootstrap, java, streams: None, transactional, in_threads, shared, writer: Some(writer) };
+        let mut clients = Self {
+            bootstrap,
+            java,
+            streams: None,
+            has_share_consumer: false,
+            transactional,
+            in_threads,
+            shared,
+            writer: Some(writer),
+        };
         clients.ask("start", 0)?;
         clients.transactional.init_transactions(PATIENCE)?;
         Ok(clients)
@@ -103,6 +116,26 @@ impl Clients {
         java.args(["WordCount", &self.bootstrap]).arg(dir.path().join("state")).arg(group_protocol);
         self.streams = Some((Daemon::start(&mut java)?, dir));
         Ok(())
+    }
+
+    /// Starts a share consumer that accepts the records of `lines`, and rejects those of `poison`.
+    pub(super) fn add_share_consumer(&mut self, site: &mut Site) -> Outcome {
+        self.ask("set-up-readers", 0)?;
+        // A broker that knows this topic also knows the configs of the group.
+        create_topic(site, "poison", "--partitions 1")?;
+        self.ask("start-reader", 0)?;
+        self.has_share_consumer = true;
+        Ok(())
+    }
+
+    /// Gives the share consumer a record to reject. Its dead-letter topic must then have that of each stage.
+    pub(super) fn until_dead_letter(&mut self, stage: usize) -> Outcome {
+        self.ask("poison", stage)?;
+        until(|| {
+            let found = values(&self.bootstrap, "dlq.readers")?;
+            let has_all = (0..=stage).all(|stage| found.contains(&format!("poison {stage}")));
+            require(has_all, &format!("a dead letter of each stage, not {found:?}; {}", self.java.0.errors()))
+        })
     }
 
     /// Kafka's last broker answers Metadata without any broker while it stops. librdkafka 2.12 then drops all addresses, and
@@ -200,6 +233,10 @@ impl Clients {
                 let expected = format!("{reader} sees {missing:?}; {producer}; {}", self.java.0.errors());
                 require(missing.is_empty(), &expected)?;
             }
+            if self.has_share_consumer {
+                each_at_least_once(&behind("shared ", &self.java.0.lines()), ends)
+                    .map_err(|error| format!("the share consumer: {error}; {}", self.java.0.errors()))?;
+            }
             let Some((streams, _)) = &self.streams else { return Ok(()) };
             let has_counted = counted(&self.counts()?).iter().zip(ends).all(|(count, end)| *count >= end);
             require(has_counted, &format!("Streams counts {ends:?} records; {}", streams.errors()))
@@ -251,6 +288,14 @@ fn each_once(seen: &[String], sent: [usize; 2]) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// The same for a reader that may see records again, in any order, and beyond these ends.
+fn each_at_least_once(seen: &[String], ends: [usize; 2]) -> Outcome {
+    let seen: BTreeSet<&String> = seen.iter().collect();
+    let all = |(writer, end): (&'static str, usize)| (0..end).map(move |number| format!("{writer} {number}"));
+    let missing: Vec<_> = WRITERS.into_iter().zip(ends).flat_map(all).filter(|value| !seen.contains(value)).collect();
+    require(missing.is_empty(), &format!("the records {missing:?}"))
 }
 
 fn write_numbers(producer: &BaseProducer, shared: &Shared) -> Outcome {
@@ -343,5 +388,12 @@ mod tests {
         };
         assert!(passes(&[1, 0, 3, 2]));
         assert!(!passes(&[0, 1, 2]) && !passes(&[0, 1, 1, 2, 3]) && !passes(&[3, 1, 2, 0]));
+    }
+
+    #[test]
+    fn a_share_consumer_may_repeat_a_record_and_must_not_miss_one() {
+        let seen = ["java 1", "java 0", "java 1", "librdkafka 1"].map(str::to_owned);
+        assert!(each_at_least_once(&seen, [2, 0]).is_ok());
+        assert!(each_at_least_once(&seen, [3, 0]).is_err() && each_at_least_once(&seen, [2, 2]).is_err());
     }
 }

@@ -14,7 +14,7 @@ use clap::Args;
 use crate::{
     Outcome,
     cluster::{
-        Release::{V2_8_2, V3_3_2, V3_9_1, V4_4_0},
+        Release::{V2_8_2, V3_3_2, V3_7_2, V3_9_1, V4_0_1, V4_3_1, V4_4_0},
         Tools,
     },
     planted, side_by_side,
@@ -61,19 +61,20 @@ const APART: &[&str] = &["controller", "broker", "broker"];
 
 const USUAL: Layout = Layout { release: V4_4_0, quorum: Fixed, roles: THREE, settings: "" };
 const MANY_DIRS: &str = "log.dirs=(dir)/data/a,(dir)/data/b\nmetadata.log.dir=(dir)/data/metadata\n";
-/// A short metadata log, and share groups on one node.
+/// A short metadata log.
 const TRIMMED: &str = "metadata.log.segment.ms=2000\n\
     metadata.log.max.snapshot.interval.ms=2000\n\
     metadata.max.retention.ms=1\n\
-    share.coordinator.state.topic.num.partitions=7\n\
-    share.coordinator.state.topic.replication.factor=1\n\
-    share.coordinator.state.topic.min.isr=1\n";
+    share.coordinator.state.topic.num.partitions=7\n";
 
 /// The gate runs the first one.
 const CASES: &[(&str, Case)] = &[
-    ("one-node-4.3", (Start::New(Layout { roles: ONE, ..USUAL }), trips::round_trip)),
-    ("round-trip-4.3", (Start::New(USUAL), trips::round_trip)),
-    ("round-trip-3.9-with-streams", (Start::New(Layout { release: V3_9_1, ..USUAL }), trips::with_streams)),
+    ("one-node-4.4", (Start::New(Layout { roles: ONE, ..USUAL }), trips::round_trip)),
+    ("round-trip-4.4-with-share", (Start::New(USUAL), trips::with_share_groups)),
+    ("one-node-4.3-share", (Start::New(Layout { release: V4_3_1, roles: ONE, ..USUAL }), trips::with_share_groups)),
+    ("round-trip-4.0", (Start::New(Layout { release: V4_0_1, ..USUAL }), trips::round_trip)),
+    ("one-node-3.9", (Start::New(Layout { release: V3_9_1, roles: ONE, ..USUAL }), trips::round_trip)),
+    ("round-trip-3.7-with-streams", (Start::New(Layout { release: V3_7_2, ..USUAL }), trips::with_streams)),
     ("round-trip-3.3", (Start::New(Layout { release: V3_3_2, roles: ONE, ..USUAL }), trips::round_trip)),
     ("killed-dynamic-voters", (Start::New(Layout { quorum: Dynamic, ..USUAL }), trips::killed)),
     ("separate-controller", (Start::New(Layout { roles: APART, settings: MANY_DIRS, ..USUAL }), trips::round_trip)),

@@ -23,8 +23,10 @@ use crate::{
     zookeeper::setup::{ZooKeeper, require, until},
 };
 
-/// A Kafka that stops last has no quorum, and would wait five minutes for one. It is killed after this time.
+/// A Kafka that stops last has no quorum, and would wait five minutes for one. It is killed after this time, or at once
+/// if it has not logged [`MAY_STOP`].
 const LAST_KAFKA_PATIENCE: Duration = Duration::from_secs(20);
+const MAY_STOP: &str = "The controller has asked us to exit controlled shutdown";
 
 const EXIT_AFTER_TERM: i32 = 143;
 
@@ -33,10 +35,14 @@ const SETTINGS: &str = "log.dirs=(dir)/data\n\
     offsets.topic.num.partitions=3\n\
     transaction.state.log.num.partitions=3\n\
     transaction.state.log.min.isr=1\n\
+    share.coordinator.state.topic.num.partitions=3\n\
+    share.coordinator.state.topic.min.isr=1\n\
     auto.create.topics.enable=false\n\
     group.initial.rebalance.delay.ms=0\n\
     group.consumer.session.timeout.ms=600000\n\
     group.consumer.max.session.timeout.ms=600000\n\
+    group.share.heartbeat.interval.ms=500\n\
+    group.share.min.heartbeat.interval.ms=500\n\
     initial.broker.registration.timeout.ms=600000\n\
     broker.heartbeat.interval.ms=500\n\
     log.cleaner.dedupe.buffer.size=4000000\n\
@@ -119,7 +125,7 @@ impl Site {
     fn file(&self, id: usize, zookeeper_port: u16) -> Outcome<String> {
         let (member, roles) = (&self.members[id - 1], self.layout.roles[id - 1]);
         let mut file = SETTINGS.to_owned();
-        for key in ["default", "offsets.topic", "transaction.state.log"] {
+        for key in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
             writeln!(file, "{key}.replication.factor={}", self.with_role("broker").len())?;
         }
 
@@ -291,7 +297,11 @@ impl Site {
                 last_end = if left.len() < count { Some(Instant::now()) } else { last_end };
                 let is_stuck = |id: &usize| {
                     let is_kafka = self.members[id - 1].running == Some(Side::Kafka);
-                    is_kafka && last_end.is_some_and(|end| end.elapsed() > LAST_KAFKA_PATIENCE)
+                    let is_last_voter = left.len() == 1 && self.layout.roles[id - 1] != "broker";
+                    let has_waited = |end: Instant| {
+                        end.elapsed() > LAST_KAFKA_PATIENCE || (is_last_voter && !self.said(*id).contains(MAY_STOP))
+                    };
+                    is_kafka && last_end.is_some_and(has_waited)
                 };
                 require(left.iter().all(is_stuck), &format!("the nodes {left:?} stop"))
             })?;

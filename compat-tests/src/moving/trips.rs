@@ -27,12 +27,19 @@ const OWN_FEATURE: &str = "feature milena.version";
 /// The first word of each kind of line in a description.
 const KINDS: [&str; 8] = ["cluster", "acl", "quota", "offset", "topic", "config", "end", "record"];
 const KINDS_WITH_SCRAM: [&str; 3] = ["user", "login", "token"];
-/// Lines of a description with a share group and a streams group.
-const OF_NEW_GROUPS: [&str; 4] = ["group workers Share", "group word-count Streams", "share jobs-0", "subtopology"];
+/// Lines of a description with share groups, and with a streams group.
+const OF_SHARE_GROUPS: [&str; 3] = ["group workers Share", "group readers Share", "share jobs-0"];
+const OF_STREAMS_GROUP: [&str; 2] = ["group word-count Streams", "subtopology"];
 const CONSENT: &str = "adoption.from.zookeeper=true";
 
 pub(super) fn round_trip(site: &mut Site) -> Outcome {
     Trip::begin(site, Kafka)?.there_and_back(Site::stop)
+}
+
+pub(super) fn with_share_groups(site: &mut Site) -> Outcome {
+    let mut trip = Trip::begin(site, Kafka)?;
+    trip.add_share_groups()?;
+    trip.there_and_back(Site::stop)
 }
 
 pub(super) fn with_streams(site: &mut Site) -> Outcome {
@@ -60,11 +67,12 @@ fn until_log_starts_are_stored(dir: &Path) -> Outcome {
     })
 }
 
-/// The metadata log begins with a snapshot. Kafka looks for old segments once a minute. A share group and a streams group move, too.
+/// The metadata log begins with a snapshot. Kafka looks for old segments once a minute. Share groups and a streams group move, too.
 pub(super) fn trimmed(site: &mut Site) -> Outcome {
     let mut trip = Trip::begin(site, Kafka)?;
     trip.clients.add_streams(trip.site, "streams")?;
-    trip.has_new_groups = true;
+    trip.has_streams_group = true;
+    trip.add_share_groups()?;
 
     let first = trip.site.node(1).data_dir().join("__cluster_metadata-0/00000000000000000000.log");
     until(|| require(!first.exists(), "Kafka deletes the first segment"))?;
@@ -134,8 +142,10 @@ struct Trip<'a> {
     /// The number of switches so far.
     stage: usize,
     highest_producer_id: i64,
-    /// Whether the clients use a share group and a streams group.
-    has_new_groups: bool,
+    /// Whether the cluster began with the feature levels of Kafka 4.4. It then has networks in its ACLs, and dead letters.
+    has_newest_levels: bool,
+    has_share_groups: bool,
+    has_streams_group: bool,
 }
 
 impl<'a> Trip<'a> {
@@ -145,7 +155,26 @@ impl<'a> Trip<'a> {
         }
         site.start(side, &site.all())?;
         let clients = Clients::start(site)?;
-        Ok(Self { site, clients, side, stage: 0, highest_producer_id: -1, has_new_groups: false })
+        let has_newest_levels = site.layout.release == Release::V4_4_0;
+        Ok(Self {
+            site,
+            clients,
+            side,
+            stage: 0,
+            highest_producer_id: -1,
+            has_newest_levels,
+            has_share_groups: false,
+            has_streams_group: false,
+        })
+    }
+
+    /// The consumer of `readers` lives through all switches. That of `workers` comes in each stage, and leaves records behind.
+    fn add_share_groups(&mut self) -> Outcome {
+        if self.has_newest_levels {
+            self.clients.ask("set-up-dead-letters", self.stage)?;
+        }
+        self.has_share_groups = true;
+        self.clients.add_share_consumer(self.site)
     }
 
     /// From Kafka to Milena, to the same Kafka, and to Milena again.
@@ -192,14 +221,20 @@ impl<'a> Trip<'a> {
     }
 
     fn work(&mut self) -> Outcome {
+        if self.has_newest_levels {
+            self.clients.ask("deny", self.stage)?;
+        }
         self.clients.ask("change", self.stage)?;
         self.site.until_whole(&[&format!("kept-{}", self.stage)])?;
         if self.site.has_scram() {
             self.clients.ask("token", self.stage)?;
         }
         self.clients.ask("fill", self.stage)?;
-        if self.has_new_groups {
+        if self.has_share_groups {
             self.clients.ask("share", self.stage)?;
+            if self.has_newest_levels {
+                self.clients.until_dead_letter(self.stage)?;
+            }
         }
         self.clients.until_progress()?;
         self.site.until_whole(&[])?;
@@ -217,10 +252,15 @@ impl<'a> Trip<'a> {
         let mut lines: BTreeSet<String> = self.clients.ask("describe", self.stage)?.into_iter().collect();
         let mut kinds = KINDS.to_vec();
         kinds.extend(KINDS_WITH_SCRAM.into_iter().filter(|_| self.site.has_scram()));
-        if self.has_new_groups {
-            lines.extend(self.clients.ask("groups", self.stage)?);
-            kinds.extend(OF_NEW_GROUPS);
+        if self.has_newest_levels {
+            lines.extend(self.clients.ask("denied", self.stage)?);
+            kinds.push("denied");
         }
+        if self.has_share_groups {
+            lines.extend(self.clients.ask("groups", self.stage)?);
+            kinds.extend(OF_SHARE_GROUPS);
+        }
+        kinds.extend(OF_STREAMS_GROUP.into_iter().filter(|_| self.has_streams_group));
         for kind in kinds {
             require(lines.iter().any(|line| line.starts_with(kind)), &format!("a line \"{kind}\" in {lines:#?}"))?;
         }
