@@ -22,7 +22,7 @@ use std::{
 use crate::shell::{Outcome, is_installed, output_of, run, say, workspace};
 
 /// The release of Apache Kafka that is the reference.
-const KAFKA_VERSION: &str = "4.4.0";
+pub(crate) const KAFKA_VERSION: &str = "4.4.0";
 /// The newest Kafka that still serves what clients before 2.1 ask for: the reference of those versions.
 const KAFKA_3_VERSION: &str = "3.9.1";
 /// Further Kafkas whose directories `cargo xtask moving` adopts. The gate does not need them.

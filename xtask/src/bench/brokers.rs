@@ -12,7 +12,10 @@ use std::{
 use milena_test_nodes::free_port;
 
 use super::{PATIENCE, pinned, wire};
-use crate::shell::{Outcome, say, workspace};
+use crate::{
+    shell::{Outcome, say, workspace},
+    tools::KAFKA_VERSION,
+};
 
 /// The options that Apache Kafka's own start script gives the JVM.
 const JVM_AS_SHIPPED: [&str; 9] = [
@@ -49,7 +52,7 @@ impl Program {
 
     /// The Apache Kafka of the compatibility tests.
     pub(crate) fn kafka(tools: &Path, options: &'static [&'static str]) -> Outcome<Self> {
-        let libs = tools.join("kafka-4.4.0/libs");
+        let libs = tools.join(format!("kafka-{KAFKA_VERSION}/libs"));
         if !libs.is_dir() {
             return Err(format!("no Apache Kafka in {}: run `cargo xtask tools` first", libs.display()).into());
         }

@@ -44,7 +44,7 @@ use serde_json::json;
 use crate::{
     parts,
     shell::{Outcome, print_line, say, workspace},
-    tools::Tools,
+    tools::{KAFKA_VERSION, Tools},
 };
 use brokers::Program;
 use client::Client;
@@ -122,6 +122,7 @@ fn prepare<'a>(options: &'a Options, named: Vec<&'a str>) -> Outcome<Session<'a>
     let mut conditions = machine::conditions(milena.executable(), kafka.as_ref().map(Program::executable));
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     conditions.insert("command".to_owned(), json!(format!("cargo xtask {}", arguments.join(" "))));
+    conditions.insert("kafka".to_owned(), json!(kafka.is_some().then_some(KAFKA_VERSION)));
     conditions.insert("librdkafka".to_owned(), json!(client.version()));
     conditions.insert("quick".to_owned(), json!(quick));
 

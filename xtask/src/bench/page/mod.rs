@@ -229,8 +229,8 @@ impl Cell {
     }
 }
 
-/// A line about the commit and the machine of a run. A run whose JSON was not kept has its `machine` in words, and may
-/// lack the commit and the date.
+/// A line about the commit, the machine and the Kafka of a run. A run whose JSON was not kept has its `machine` in words,
+/// and may lack the commit and the date.
 fn describe(number: usize, run: &Value) -> String {
     let [command, processor, kernel, librdkafka] =
         ["command", "processor", "kernel", "librdkafka"].map(|key| text(&run[key]));
@@ -240,7 +240,8 @@ fn describe(number: usize, run: &Value) -> String {
     let (cores, gigabytes, kernel) =
         (&run["cores"], kilobytes / 1024.0 / 1024.0, kernel.split('-').next().unwrap_or(""));
     let detected = format!("{cores} cores ({processor}), {gigabytes:.0} GiB, Linux {kernel}, librdkafka {librdkafka}");
-    format!("{number}. `{command}`{commit}{date}: {}{java}.", run["machine"].as_str().unwrap_or(&detected))
+    let kafka = run["kafka"].as_str().map(|it| format!(", Apache Kafka {it}")).unwrap_or_default();
+    format!("{number}. `{command}`{commit}{date}: {}{java}{kafka}.", run["machine"].as_str().unwrap_or(&detected))
 }
 
 fn text(value: &Value) -> String {
