@@ -39,7 +39,7 @@ const DISKS: [(&str, &str); 5] = [
 
 /// What the gate leaves out on three nodes: clients of other releases than today's, and programs that take long to start.
 /// Milena's tools stand in for Kafka's there.
-const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash,telegraf,4.4.0,\
+const NOT_ON_THREE_NODES: &str = "old_clients,java-0,java-1,java-2,java-3,clients/2,clients/3,kafka-python,logstash,telegraf,4.3.1,\
     kafkajs,cli/,streams/word-count,connect/standalone";
 
 /// The gate leaves out the tests whose names contain this.

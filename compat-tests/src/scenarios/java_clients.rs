@@ -1,4 +1,4 @@
-//! The Java clients 2.8.2, 3.9.1, 4.3.1 and 4.4.0: the same program against each. With the newest ones a group changes its
+//! The Java clients 2.8.2, 3.9.1, 4.3.1 and 4.4.0: the same program against each. With the newest one a group changes its
 //! protocol, and the AdminClient asks this and that.
 
 use super::{KEEPS_ALL, Scenario, shared, with};
@@ -9,9 +9,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     with("java_clients/3.9.1", KEEPS_ALL, |context| run(context, "JavaClient", "3.9.1")).with_clients(),
     with("java_clients/4.3.1", KEEPS_ALL, |context| run(context, "JavaClient", "4.3.1")).with_clients(),
     with("java_clients/4.4.0", KEEPS_ALL, |context| run(context, "JavaClient", "4.4.0")).with_clients(),
-    shared("java_clients/group_migration", |context| run(context, "GroupMigration", "4.3.1")).with_clients(),
-    shared("java_clients/admin_calls", |context| run(context, "AdminCalls", "4.3.1")).with_clients(),
-    shared("java_clients/admin_calls-4.4.0", |context| run(context, "AdminCalls", "4.4.0")).with_clients(),
+    shared("java_clients/group_migration", |context| run(context, "GroupMigration", "4.4.0")).with_clients(),
+    shared("java_clients/admin_calls", |context| run(context, "AdminCalls", "4.4.0")).with_clients(),
 ];
 
 fn run(context: &mut Context<'_>, program: &str, version: &str) -> Outcome {

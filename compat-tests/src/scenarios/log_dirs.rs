@@ -140,5 +140,5 @@ fn java_clients(context: &mut Context<'_>) -> Outcome {
     context.create_topic("moved-under-load", 1, &[("segment.bytes", "1048576")])?;
     let bootstrap = context.cluster.bootstrap();
     let [first, second] = log_dirs(context);
-    context.java_client("4.3.1", &["MoveReplica"], &[&bootstrap, "moved-under-load", &first, &second])
+    context.java_client("4.4.0", &["MoveReplica"], &[&bootstrap, "moved-under-load", &first, &second])
 }

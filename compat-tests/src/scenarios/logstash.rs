@@ -20,9 +20,9 @@ use crate::{
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("logstash/3.9.1", |context| run(context, "3.9.1", "classic", End::Killed)).with_clients(),
-    shared("logstash/4.3.1", |context| run(context, "4.3.1", "classic", End::Stopped)).with_clients(),
+    shared("logstash/4.4.0", |context| run(context, "4.4.0", "classic", End::Stopped)).with_clients(),
     // The session of a member that was killed lasts 45 seconds here.
-    shared("logstash/4.3.1-consumer-protocol", |context| run(context, "4.3.1", "consumer", End::Stopped))
+    shared("logstash/4.4.0-consumer-protocol", |context| run(context, "4.4.0", "consumer", End::Stopped))
         .with_clients(),
 ];
 

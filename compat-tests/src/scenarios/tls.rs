@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    with("tls/java-4.3.1", LISTENERS, |context| java(context, "4.3.1")).with_clients(),
+    with("tls/java-4.4.0", LISTENERS, |context| java(context, "4.4.0")).with_clients(),
     with("tls/java-2.8.2", LISTENERS, |context| java(context, "2.8.2")).with_clients(),
     with("tls/kcat", LISTENERS, kcat).with_clients(),
 ];

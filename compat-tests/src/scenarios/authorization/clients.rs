@@ -46,7 +46,7 @@ pub(super) fn denied_kcat(context: &mut Context<'_>) -> Outcome {
 
 pub(super) fn denied_java(context: &mut Context<'_>) -> Outcome {
     prepare(context, "java")?;
-    context.java_client("4.3.1", &["DeniedCalls"], &[&context.cluster.bootstrap()])
+    context.java_client("4.4.0", &["DeniedCalls"], &[&context.cluster.bootstrap()])
 }
 
 pub(super) fn acls_tool(context: &mut Context<'_>) -> Outcome {

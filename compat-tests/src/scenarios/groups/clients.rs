@@ -26,8 +26,7 @@ use crate::{
 pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("group_clients/java-2.8.2", |context| java(context, "2.8.2", "classic")).with_clients(),
     shared("group_clients/java-3.9.1", |context| java(context, "3.9.1", "classic")).with_clients(),
-    shared("group_clients/java-4.3.1", |context| java(context, "4.3.1", "classic")).with_clients(),
-    shared("group_clients/java-4.3.1-consumer-protocol", |context| java(context, "4.3.1", "consumer")).with_clients(),
+    shared("group_clients/java-4.4.0", |context| java(context, "4.4.0", "classic")).with_clients(),
     shared("group_clients/java-4.4.0-consumer-protocol", |context| java(context, "4.4.0", "consumer")).with_clients(),
     before_4("group_clients/java-0.9.0.1", |context| java(context, "0.9.0.1", "classic")).with_clients(),
     before_4("group_clients/java-0.10.2.2", |context| java(context, "0.10.2.2", "classic")).with_clients(),

@@ -240,5 +240,5 @@ pub(super) fn connection_creation_rate(context: &mut Context<'_>) -> Outcome {
 pub(super) fn throttled_java_clients(context: &mut Context<'_>) -> Outcome {
     context.create_topic("quota-java", 1, &[])?;
     set_quotas(context, &[("client-id=throttled", "producer_byte_rate=20000 consumer_byte_rate=20000")])?;
-    context.java_client("4.3.1", &["ThrottledClient"], &[&context.cluster.bootstrap(), "quota-java"])
+    context.java_client("4.4.0", &["ThrottledClient"], &[&context.cluster.bootstrap(), "quota-java"])
 }

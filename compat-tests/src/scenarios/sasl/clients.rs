@@ -20,7 +20,7 @@ use crate::{
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     with("secured/java-2.8.2", SECURED, |context| java(context, "2.8.2", "secured-2")).with_clients(),
-    with("secured/java-4.3.1", SECURED, |context| java(context, "4.3.1", "secured-4")).with_clients(),
+    with("secured/java-4.4.0", SECURED, |context| java(context, "4.4.0", "secured-4")).with_clients(),
     with("secured/java-3.9.1-as-logstash", SECURED, |context| java(context, "3.9.1", "secured-logstash"))
         .with_clients(),
     with("secured/kafka-python", SECURED, |context| python(context, "kafka-python-3.0.12", "python")).with_clients(),

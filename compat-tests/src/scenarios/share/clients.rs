@@ -10,7 +10,6 @@ use crate::{
 };
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    with("share_clients/java-4.3.1", PROMPT_GROUPS, |context| java(context, "4.3.1")).with_clients(),
     with("share_clients/java-4.4.0", PROMPT_GROUPS, |context| java(context, "4.4.0")).with_clients(),
     with("share_clients/librdkafka", PROMPT_GROUPS, librdkafka).with_clients(),
 ];

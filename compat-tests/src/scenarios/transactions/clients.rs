@@ -18,7 +18,6 @@ use crate::{
 pub(crate) const SCENARIOS: &[Scenario] = &[
     shared("transaction_clients/java-2.8.2", |context| java(context, "2.8.2")).with_clients(),
     shared("transaction_clients/java-3.9.1", |context| java(context, "3.9.1")).with_clients(),
-    shared("transaction_clients/java-4.3.1", |context| java(context, "4.3.1")).with_clients(),
     shared("transaction_clients/java-4.4.0", |context| java(context, "4.4.0")).with_clients(),
     before_4("transaction_clients/java-0.11.0.3", |context| java(context, "0.11.0.3")).with_clients(),
     before_4("transaction_clients/java-1.1.1", |context| java(context, "1.1.1")).with_clients(),
