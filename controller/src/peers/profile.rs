@@ -70,8 +70,9 @@ impl Profile {
             let level = features.level(name);
             let advice =
                 if level > max { "Upgrade that node" } else { "Raise the level with an earlier release first" };
-            (!(min..=max).contains(&level))
-                .then(|| format!("the cluster has {name} {level}, and node {node_id} supports {min} to {max}. {advice}"))
+            (!(min..=max).contains(&level)).then(|| {
+                format!("the cluster has {name} {level}, and node {node_id} supports {min} to {max}. {advice}")
+            })
         };
         outside(MILENA_VERSION, self.levels).or_else(|| {
             let is_exceeded = |name: &str, max: i16| !self.serves_kafka_4_4 && features.level(name) > max;

@@ -132,9 +132,8 @@ fn list(context: &mut Context<'_>) -> Outcome {
 fn delete_groups(context: &mut Context<'_>) -> Outcome {
     let id = context.create_topic("delete-groups", 1, &[])?;
     let topic = Topic { name: "delete-groups", id };
-    let request = |groups: &[&str]| DeleteGroupsRequest {
-        groups_names: groups.iter().map(|group| text(group).into()).collect(),
-    };
+    let request =
+        |groups: &[&str]| DeleteGroupsRequest { groups_names: groups.iter().map(|group| text(group).into()).collect() };
     for version in 0..=3 {
         let [simple, busy, none] = ["simple", "busy", "none"].map(|name| format!("delete-groups-v{version}-{name}"));
         for group in [&simple, &busy, &none, ""] {
