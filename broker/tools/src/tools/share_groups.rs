@@ -91,7 +91,7 @@ fn check_options(options: &Options) -> Result<(), End> {
     for (action, is_wrong, rule) in [
         ("delete", !has("group") && !has("all-groups"), "takes the options [group] or [all-groups]."),
         ("delete", has("group") && has("all-groups"), "takes either [group] or [all-groups], not both."),
-        ("delete", has("topic") || has("all-topics"), "does not take the options [topic] or [all-topics]."),
+        ("delete", has("topic"), "does not take the options [topic] or [all-topics]."),
         ("delete-offsets", !has("group") || !has("topic"), "takes the following options: [group], [topic]"),
         ("reset-offsets", has("execute") && has("dry-run"), "only accepts one of [execute] and [dry-run]"),
         ("reset-offsets", !has("execute") && !has("dry-run"), "takes the option: [execute] or [dry-run]"),
@@ -104,7 +104,9 @@ fn check_options(options: &Options) -> Result<(), End> {
 
     requires_one_of(options, "reset-offsets", &SCOPES)?;
     if has("reset-offsets") {
-        reset::check_places(options, &SCOPES)?;
+        // Unlike Kafka's tool, it accepts `--topic` with `--all-topics`, so that existing scripts keep working.
+        options.excludes("topic", &["from-file"])?;
+        options.excludes("all-topics", &["from-file"])?;
     }
     requires_one_of(options, "reset-offsets", &PLACES)?;
     reset::check_places(options, &PLACES)?;
@@ -282,7 +284,8 @@ mod tests {
             ("--topic a --to-offset 1", ""),
             ("--to-current", "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]"),
             ("--from-file a --topic a", r#"Option "[topic]" can't be used with option "[from-file]""#),
-            ("--all-topics --topic a --to-latest", r#"Option "[topic]" can't be used with option "[all-topics]""#),
+            ("--all-topics --topic a --to-latest", ""),
+            ("--from-file a --all-topics", r#"Option "[all-topics]" can't be used with option "[from-file]""#),
             ("--from-file a --to-latest", r#"Option "[to-latest]" can't be used with option "[from-file]""#),
         ] {
             assert_eq!(refusal(&format!("--reset-offsets --dry-run {line}")), message, "{line}");
@@ -290,8 +293,9 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_takes_no_topics() {
-        assert_eq!(refusal("--delete --all-topics"), "Option [delete] does not take the options [topic] or [all-topics].");
+    fn a_deletion_refuses_a_topic_and_ignores_all_topics() {
+        assert_eq!(refusal("--delete --topic a"), "Option [delete] does not take the options [topic] or [all-topics].");
+        assert_eq!(refusal("--delete --all-topics"), "");
     }
 
     #[test]

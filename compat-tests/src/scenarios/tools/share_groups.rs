@@ -72,7 +72,6 @@ fn share_groups(context: &mut Context<'_>) -> Outcome {
     run(context, "configs", "org.apache.kafka.tools.ConfigCommand", "--describe --all --group living", "")?;
     save_and_restore(context)?;
 
-    run_to_fail(context, "delete-with-topics", SHARE_GROUPS, "--delete --group workers --all-topics", "")?;
     run_to_fail(context, "no-action", SHARE_GROUPS, "--group workers", "")?;
     run_to_fail(context, "reset-without-execute", SHARE_GROUPS, &format!("{reset} jobs --to-latest"), "")
 }
