@@ -1,4 +1,4 @@
-//! Configs of topics and brokers.
+//! Configs of topics, brokers and groups.
 
 use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest,
@@ -12,6 +12,7 @@ use crate::pool::Pool;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 /// The config source of a default value.
 pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
@@ -36,7 +37,18 @@ impl Owner<'_> {
 
 /// Returns all configs with their documentation. Configs that are set come first.
 pub(crate) async fn describe(pool: &Pool, owner: Owner<'_>) -> Result<Vec<Config>, Error> {
-    let (to, kind, name) = owner.resource();
+    describe_resource(pool, owner.resource()).await
+}
+
+/// Returns the name of a share group's dead-letter topic, if it has one. The topic may not exist.
+pub(crate) async fn dead_letter_topic(pool: &Pool, group: &str) -> Result<Option<String>, Error> {
+    let configs = describe_resource(pool, (To::Any, GROUP, group.to_owned())).await?;
+    let config = configs.iter().find(|config| *config.name == *"errors.deadletterqueue.topic.name");
+    let name = config.and_then(|config| config.value.as_deref()).map(str::trim);
+    Ok(name.filter(|name| !name.is_empty()).map(str::to_owned))
+}
+
+async fn describe_resource(pool: &Pool, (to, kind, name): (To, i8, String)) -> Result<Vec<Config>, Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(&name))

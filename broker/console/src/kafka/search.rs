@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::{
     cluster::Topic,
+    dead_letter::{self, DeadLetter},
     log::{Entry, Flow, Ranges, Reader},
 };
 use crate::{pool::Pool, view::payload::snippet};
@@ -38,6 +39,8 @@ pub(crate) enum Filter {
     /// Matches a header or a field of the JSON value. Holds the header's name or the field's path, and the expected
     /// value.
     Field(String, String),
+    /// Matches the dead letters of the share group with this id.
+    DeadLetters(String),
 }
 
 impl Filter {
@@ -73,6 +76,7 @@ impl Filter {
                 record.headers().any(|header| header.key == path.as_bytes() && header.value == Some(wanted.as_bytes()))
                     || record.value.is_some_and(|value| has_field(value, path, wanted))
             }
+            Self::DeadLetters(group) => dead_letter::is_of_group(record, group),
         }
     }
 }
@@ -107,6 +111,8 @@ pub(crate) struct Row {
     pub(crate) value: Option<String>,
     pub(crate) marker: Option<&'static str>,
     pub(crate) outcome: Option<&'static str>,
+    /// Empty unless the filter is [`Filter::DeadLetters`].
+    pub(crate) letter: DeadLetter,
 }
 
 #[derive(Default)]
@@ -204,7 +210,9 @@ fn keep(Scanned { rows, frontier }: &mut Scanned, entry: &Entry<'_>, order: Orde
     }
 
     let (key, value) = (record.key.map(snippet), record.value.map(snippet));
-    let row = Row { partition, offset: record.offset, timestamp: record.timestamp, key, value, marker, outcome };
+    let letter = if matches!(filter, Filter::DeadLetters(_)) { DeadLetter::of(record) } else { DeadLetter::default() };
+    let (offset, timestamp) = (record.offset, record.timestamp);
+    let row = Row { partition, offset, timestamp, key, value, marker, outcome, letter };
     if order == Order::OldestFirst {
         rows.push_back(row);
         return if rows.len() > ROWS_MAX { Flow::NextPartition } else { Flow::Continue };

@@ -10,7 +10,7 @@ use milena_client::{
     lag, timestamp,
 };
 
-use super::{Outcome, live};
+use super::{Outcome, dead_letters, live};
 use crate::{
     kafka::{
         cluster::{Layout, Offsets},
@@ -131,6 +131,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         } }
     };
 
+    let letters =
+        if kind == GroupKind::Share { Box::pin(dead_letters::summary(visit, id)).await } else { Markup::default() };
     let coordinator = described.as_ref().ok().map(|group| format!("Node {}", group.coordinator));
     let total = standing.total_lag(&ends);
     let to = |route| link(route, &[("id", id)]);
@@ -151,6 +153,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
             (view::figure("Coordinator", cell(visit, coordinator)))
         }
         (chart("Lag while this page is open", &[Series("records", history(visit, id, total))], text::amount))
+        (letters)
         (view::card("Partitions", html! { (table) (pager) }))
         (view::card("Members", described.as_ref().map_or_else(view::failure, |group| members(group, kind))))
     };

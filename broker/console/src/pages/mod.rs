@@ -3,6 +3,7 @@
 mod brokers;
 mod clients;
 mod configs;
+mod dead_letters;
 mod group_actions;
 mod groups;
 mod overview;
@@ -46,6 +47,7 @@ const PAGES: &[(&str, Handler)] = routes! {
     "download" => record::download,
     "groups" => groups::list,
     "group" => groups::show,
+    "dead-letters" => dead_letters::show,
     "clients" => clients::show,
     "security" => security::show,
     "brokers" => brokers::list,

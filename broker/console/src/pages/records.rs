@@ -41,8 +41,8 @@ const EXPORT_START_PATIENCE: Duration = Duration::from_secs(15);
 static EXPORTS: Semaphore = Semaphore::const_new(4);
 
 /// A search for records, parsed from the parameters of a request.
-struct Query {
-    filter: Filter,
+pub(super) struct Query {
+    pub(super) filter: Filter,
     order: Order,
     /// All offsets that the query covers.
     ranges: Ranges,
@@ -52,7 +52,7 @@ struct Query {
 
 impl Query {
     /// Parses the parameters. The error holds the name of the invalid parameter and a message.
-    async fn read(visit: &Visit<'_>, topic: &Topic) -> Result<Self, (&'static str, String)> {
+    pub(super) async fn read(visit: &Visit<'_>, topic: &Topic) -> Result<Self, (&'static str, String)> {
         let filter = Filter::new(visit.text("mode"), visit.text("q")).map_err(|problem| ("q", problem))?;
         let partitions: Vec<i32> = match visit.text("partition").trim() {
             "" if topic.partitions.len() <= PARTITIONS_MAX => topic.partitions.keys().copied().collect(),
@@ -98,44 +98,79 @@ impl Query {
     }
 }
 
+/// One page of the results of a query.
+pub(super) struct Page {
+    pub(super) rows: Vec<Row>,
+    pub(super) failures: BTreeMap<i32, Error>,
+    /// The link to the next page, if offsets are left.
+    pub(super) next: Option<String>,
+    /// The number of offsets that this page and the pages before it have read.
+    searched: i64,
+    /// The number of offsets on all pages.
+    all: i64,
+}
+
+impl Page {
+    /// Searches from the position in the parameter `rest`.
+    pub(super) async fn read(visit: &Visit<'_>, topic: &Topic, query: &mut Query) -> Self {
+        let ranges = visit.fields.get("rest").map_or_else(|| query.ranges.clone(), |rest| query.within(rest));
+        let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
+        let read_before = visit.text("read").parse().unwrap_or(0).max(0);
+        let all = offsets(&ranges).saturating_add(read_before);
+        let Found { rows, mut left, mut failures } =
+            search(visit.pool(), topic, ranges, query.order, &query.filter).await;
+        let searched = all - offsets(&left);
+
+        // The next page tries the partitions without a leader again.
+        let rest = visit.fields.get("rest").map(read_ranges);
+        let unread = |index| rest.as_ref().map_or(Some(0..i64::MAX), |rest| rest.get(index).cloned());
+        left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
+        failures.append(&mut query.failures);
+
+        let next = (!left.is_empty())
+            .then(|| visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string())]));
+        Self { rows, failures, next, searched, all }
+    }
+
+    /// Renders a note if the page has rows although some partitions cannot be read.
+    pub(super) fn warning(&self) -> Markup {
+        html! {
+            @if let Some((index, error)) = self.failures.first_key_value().filter(|_| !self.rows.is_empty()) {
+                p.notice.warn {
+                    (count(self.failures.len())) " of the partitions cannot be read. "
+                    "Partition " (index) ": " (Lines(&error.message))
+                }
+            }
+        }
+    }
+
+    pub(super) fn progress(&self) -> Markup {
+        html! { span.faint.progress { (count(self.searched)) " of " (count(self.all)) " offsets read" } }
+    }
+}
+
 pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
     let mut query = match Query::read(visit, topic).await {
         Ok(query) => query,
         Err(problem) => return controls(visit, Some(&problem)),
     };
-    let ranges = visit.fields.get("rest").map_or_else(|| query.ranges.clone(), |rest| query.within(rest));
-    let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
-    let read_before = visit.text("read").parse().unwrap_or(0).max(0);
-    let all = offsets(&ranges).saturating_add(read_before);
-    let Found { rows, mut left, mut failures } = search(visit.pool(), topic, ranges, query.order, &query.filter).await;
-    let searched = all - offsets(&left);
-
-    // The next page tries the partitions without a leader again.
-    let rest = visit.fields.get("rest").map(read_ranges);
-    let unread = |index| rest.as_ref().map_or(Some(0..i64::MAX), |rest| rest.get(index).cloned());
-    left.extend(query.failures.keys().filter_map(|index| Some((*index, unread(index)?))));
-    failures.append(&mut query.failures);
+    let page = Page::read(visit, topic, &mut query).await;
 
     let other = |route: &str| visit.link_with(&[("rest", ""), ("read", "")]).replacen("./topic", route, 1);
     let tail = (query.order == Order::NewestFirst).then(|| other("./tail"));
-    let none = match failures.values().next() {
+    let none = match page.failures.values().next() {
         Some(error) => view::failure(error),
-        None if all == 0 => view::empty("No records here", "Produce one, or turn on Live and wait for it."),
-        None if left.is_empty() => view::empty("No record matches", ""),
+        None if page.all == 0 => view::empty("No records here", "Produce one, or turn on Live and wait for it."),
+        None if page.next.is_none() => view::empty("No record matches", ""),
         None => view::empty("No match so far", ""),
     };
 
     html! {
         (controls(visit, None))
-        @if let Some((index, error)) = failures.first_key_value().filter(|_| !rows.is_empty()) {
-            p.notice.warn {
-                (count(failures.len())) " of the partitions cannot be read. "
-                "Partition " (index) ": " (Lines(&error.message))
-            }
-        }
+        (page.warning())
         section.card.records {
             header {
-                span.faint.progress { (count(searched)) " of " (count(all)) " offsets read" }
+                (page.progress())
                 @if let Some(tail) = tail {
                     button.button.small.with-script type="button" aria-pressed="false"
                         data-tail=(tail) data-rest=(query.future()) { "Live" }
@@ -147,12 +182,10 @@ pub(super) async fn list(visit: &Visit<'_>, topic: &Topic) -> Markup {
                     "Time (UTC)"
                 } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
             }
-            .rows { @for it in &rows { (row(topic, it)) } }
-            @if rows.is_empty() { (none) }
+            .rows { @for it in &page.rows { (row(topic, it)) } }
+            @if page.rows.is_empty() { (none) }
             nav.pager {
-                @if !left.is_empty() {
-                    a.button.small href=(visit.link_with(&[("rest", &write_ranges(&left)), ("read", &searched.to_string())])) data-more { "More" }
-                }
+                @if let Some(next) = &page.next { a.button.small href=(next) data-more { "More" } }
             }
         }
     }

@@ -12,7 +12,7 @@ const SECTIONS: [(&str, &str, &[&str], &str); 6] = [
     (
         "groups",
         "Groups",
-        &["group"],
+        &["group", "dead-letters"],
         "M9 11a3.5 3.5 0 100-7 3.5 3.5 0 000 7zM2.5 20a6.5 6.5 0 0113 0M16 4.3a3.5 3.5 0 010 6.4\
          M18 14.5a6.5 6.5 0 013.5 5.5",
     ),
