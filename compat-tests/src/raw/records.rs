@@ -1,5 +1,7 @@
 //! What stands in the records of a Fetch response, as JSON: every batch header, and the records of plain batches.
 
+use std::str::FromStr;
+
 use bytes::{Buf, Bytes};
 use serde_json::{Value, json};
 
@@ -57,6 +59,24 @@ pub(crate) fn values(bytes: &Bytes) -> Vec<(i64, i64, Vec<u8>)> {
         }
     }
     found
+}
+
+/// The key, value and headers of each record of plain batches, with its offset.
+pub(crate) fn contents(bytes: &Bytes) -> Vec<(i64, Value)> {
+    let (mut rest, mut found) = (bytes.clone(), Vec::new());
+    while let Some(batch) = describe_batch(&mut rest) {
+        for record in batch["records"].as_array().into_iter().flatten() {
+            let offset = [&batch["base_offset"], &record["offset_delta"]].into_iter().filter_map(Value::as_i64).sum();
+            found.push((offset, json!({"key": record["key"], "value": record["value"], "headers": record["headers"]})));
+        }
+    }
+    found
+}
+
+/// The value of the header `__dlq.errors.<name>` in one of the [`contents`] of a dead-letter topic.
+pub(crate) fn letter_header<T: FromStr>(letter: &Value, name: &str) -> Option<T> {
+    let key = format!("__dlq.errors.{name}");
+    letter["headers"].as_array()?.iter().find(|header| header[0] == key)?[1].as_str()?.parse().ok()
 }
 
 /// The base offset of the first whole batch whose checksum is wrong, or that is none.

@@ -148,6 +148,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         share::members::SCENARIOS,
         share::sessions::SCENARIOS,
         share::delivery::SCENARIOS,
+        share::dead_letters::SCENARIOS,
         share::offsets::SCENARIOS,
         share::state::SCENARIOS,
         share::clients::SCENARIOS,

@@ -1,12 +1,14 @@
 //! Share groups (KIP-932), a file per idea: raw frames of every version first, then the clients.
 
 pub(crate) mod clients;
+pub(crate) mod dead_letters;
 pub(crate) mod delivery;
 pub(crate) mod members;
 pub(crate) mod offsets;
 pub(crate) mod sessions;
 pub(crate) mod state;
 
+use bytes::Bytes;
 use kafka_protocol::messages::{
     CreateTopicsRequest, ShareGroupHeartbeatResponse, create_topics_request::CreatableTopic,
 };
@@ -142,7 +144,10 @@ impl ShareQueue {
     }
 
     fn append_to(&self, context: &Context<'_>, partition: i32, time: i64, size: usize) -> Outcome {
-        let batch = Batch::new(time, &vec!["job"; size]).encode();
+        self.append_batch(context, partition, Batch::new(time, &vec!["job"; size]).encode())
+    }
+
+    fn append_batch(&self, context: &Context<'_>, partition: i32, batch: Bytes) -> Outcome {
         let response = context.demand(9, &produce(9, -1, self.topic(), &[(partition, batch)]))?;
         match response.responses[0].partition_responses[0].error_code {
             0 => Ok(()),
