@@ -43,9 +43,11 @@ public class ShareWorkers {
         properties.put("key.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         properties.put("value.serializer", "org.apache.kafka.common.serialization.StringSerializer");
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(properties)) {
-            while (true) {
+            for (long round = 0; ; round++) {
                 for (int count = 0; count < 3; count++) {
-                    producer.send(new ProducerRecord<>(topic, "job"), (metadata, error) -> {
+                    // Each record is unique, so that a dead letter with the wrong copy is noticed.
+                    String name = round + "-" + count;
+                    producer.send(new ProducerRecord<>(topic, name, "job " + name), (metadata, error) -> {
                         if (error == null) {
                             System.out.println("sent " + metadata.offset());
                         }

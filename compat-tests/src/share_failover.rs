@@ -1,7 +1,9 @@
 //! `compat share-failover`: Java share consumers work on one partition while its leader, the group coordinator and the share
-//! coordinator are killed in turn. Each of the three runs on a node of its own.
+//! coordinator are killed in turn. Each of the three runs on a node of its own. The leader of the dead-letter topic dies
+//! with the group coordinator in the first round, and with the next role in each further round.
 //!
 //! No record may be lost, none may have two holders under one leader, and a confirmed accept or reject must not come again.
+//! Each rejected or exhausted record must have a dead letter with its copy, and no other record may have one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,6 +11,8 @@ use std::{
 };
 
 use clap::Args;
+use serde_json::Value;
+use uuid::Uuid;
 
 use crate::{
     Outcome,
@@ -16,7 +20,12 @@ use crate::{
     daemon::Daemon,
     java,
     logged_errors::LoggedErrors,
-    print_line, side_by_side,
+    print_line,
+    raw::{
+        records::{contents, letter_header},
+        requests::{Topic, fetch, from_offset, list_offsets},
+    },
+    side_by_side,
     testbed::{
         changes, keep_if_failed,
         network::Network,
@@ -26,6 +35,10 @@ use crate::{
 
 /// The name of the topic and of the group.
 const JOBS: &str = "jobs";
+const DEAD_LETTERS: &str = "dlq.jobs";
+/// The causes that a dead letter names.
+const REJECTED: &str = "Offset rejected by client.";
+const EXHAUSTED: &str = "Offset delivery count exceeded the threshold.";
 /// Each role, and the topic whose leader has it.
 const ROLES: [(&str, &str); 3] = [
     ("the group coordinator", "__consumer_offsets"),
@@ -67,6 +80,9 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
 fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
     nodes.create_topic(JOBS, 1)?;
     changes::set_for_group(nodes, JOBS, "share.auto.offset.reset", "earliest")?;
+    nodes.create_topic_with(DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")])?;
+    changes::set_for_group(nodes, JOBS, "errors.deadletterqueue.topic.name", DEAD_LETTERS)?;
+    changes::set_for_group(nodes, JOBS, "errors.deadletterqueue.copy.record.enable", "true")?;
     let (mut workers, _classes) = java::start_beside(tools, "ShareWorkers", &[nodes.bootstrap(), JOBS.to_owned()])?;
     let (mut ledger, mut newest) = (Ledger::default(), CONSUMERS - 1);
     ledger.until_progress(&mut workers, newest)?;
@@ -78,6 +94,7 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
                 .iter()
                 .enumerate()
                 .try_for_each(|(role, (_, topic))| changes::until_leading(nodes, topic, node_of(role)))?;
+            changes::until_leading(nodes, DEAD_LETTERS, node_of(round % ROLES.len()))?;
             ledger.until_progress(&mut workers, newest)?;
 
             // A new member needs the group coordinator, and the one that leaves ends its session.
@@ -93,10 +110,35 @@ fn live(nodes: &mut Nodes<'_>, options: &Options, tools: &Tools) -> Outcome {
         }
     }
 
-    let (records, confirmed) = (ledger.sent_end, ledger.confirmed.len());
-    print_line(&format!("{} kills, {records} records, {confirmed} confirmed", options.rounds * ROLES.len()));
+    // The consumers go on, so the ledger and the source are read after the letters.
+    let owed: BTreeSet<i64> = ledger.rejected.union(&ledger.given_up).copied().collect();
+    let letters = until("the dead letters are right", || {
+        let letters: Vec<Value> = read_topic(nodes, DEAD_LETTERS)?.into_values().collect();
+        let source = read_topic(nodes, JOBS)?;
+        ledger.read(&workers)?;
+        ledger.check_letters(&owed, &letters, &source).map(|()| letters.len())
+    })?;
+
+    let (kills, records, confirmed) = (options.rounds * ROLES.len(), ledger.sent_end, ledger.confirmed.len());
+    print_line(&format!("{kills} kills, {records} records, {confirmed} confirmed, {letters} dead letters"));
     check_cut(nodes)?;
     ids().try_for_each(|id| LoggedErrors::default().check(&nodes.node(id).log()))
+}
+
+/// The records of a topic with one partition by offset, at least up to its present high watermark.
+fn read_topic(nodes: &Nodes<'_>, name: &str) -> Outcome<BTreeMap<i64, Value>> {
+    let leader = usize::try_from(nodes.partitions(1, name)?.first().ok_or("no partition")?.leader_id.0)?;
+    let (mut found, mut next, mut end) = (BTreeMap::<i64, Value>::new(), 0, i64::MAX);
+    while next < end {
+        let request = fetch(12, Topic { name, id: Uuid::nil() }, vec![from_offset(0, next)]);
+        let answer = nodes.ask(leader, 12, &request)?;
+        let row = answer.responses.iter().flat_map(|topic| &topic.partitions).next().ok_or("Fetch answered no row")?;
+        let records = row.records.as_ref().map(contents).unwrap_or_default();
+        next = records.last().ok_or_else(|| format!("{name} has no record at {next}: {row:?}"))?.0 + 1;
+        end = end.min(row.high_watermark);
+        found.extend(records);
+    }
+    Ok(found)
 }
 
 /// The later coordinators have loaded a log whose beginning was deleted.
@@ -104,7 +146,7 @@ fn check_cut(nodes: &Nodes<'_>) -> Outcome {
     let topic = ROLES[2].1;
     until("old share state is deleted", || {
         for row in nodes.partitions(1, topic)? {
-            let request = crate::raw::requests::list_offsets(topic, &[(row.partition_index, -2)]);
+            let request = list_offsets(topic, &[(row.partition_index, -2)]);
             let answer = nodes.ask(usize::try_from(row.leader_id.0.max(1))?, 5, &request)?;
             if answer.topics.iter().flat_map(|topic| &topic.partitions).any(|row| row.offset > 0) {
                 return Ok(());
@@ -122,6 +164,12 @@ struct Ledger {
     sent_end: i64,
     /// The records that were accepted, rejected or given up at their last delivery.
     finished: BTreeSet<i64>,
+    /// The records that a consumer has rejected, with or without a confirmation. It rejects them at each delivery.
+    rejected: BTreeSet<i64>,
+    /// The records that were released at one of their last two deliveries. They are released at each delivery.
+    given_up: BTreeSet<i64>,
+    /// The records that have reached one of their last two deliveries.
+    near_limit: BTreeSet<i64>,
     /// For each offset, the line that confirmed its accept or reject.
     confirmed: BTreeMap<i64, usize>,
     /// For each consumer, the line after its last commit. Its later records come from later fetches.
@@ -159,24 +207,62 @@ impl Ledger {
         match (event, &words.filter_map(|word| word.parse().ok()).collect::<Vec<i64>>()[..]) {
             ("sent", &[offset]) => self.sent_end = self.sent_end.max(offset + 1),
             ("committed", &[consumer]) => _ = self.committed.insert(consumer, now),
-            ("got", &[consumer, offset, _]) => {
+            ("got", &[consumer, offset, count]) => {
                 if self.confirmed.get(&offset).is_some_and(|line| Some(line) < self.committed.get(&consumer)) {
                     return Err(format!("record {offset} comes again after its confirmation").into());
                 }
                 self.finished.remove(&offset);
+                self.near_limit.extend((count >= DELIVERY_LIMIT - 1).then_some(offset));
                 self.repeated.extend(self.delivered.insert(offset, now).map(|before| (before..now, offset)));
             }
             ("release", &[_, offset, count]) => {
                 self.delivered.remove(&offset);
                 // The last delivery may go to a consumer that is closing.
-                self.finished.extend((count >= DELIVERY_LIMIT - 1).then_some(offset));
+                if count >= DELIVERY_LIMIT - 1 {
+                    self.finished.insert(offset);
+                    self.given_up.insert(offset);
+                }
             }
-            ("accept" | "reject", &[_, offset, _]) => _ = self.finished.insert(offset),
+            ("accept", &[_, offset, _]) => _ = self.finished.insert(offset),
+            ("reject", &[_, offset, _]) => {
+                self.finished.insert(offset);
+                self.rejected.insert(offset);
+            }
             ("confirmed", &[_, offset, _]) => _ = self.confirmed.entry(offset).or_insert(now),
             // The JVM's own lines.
             _ => {}
         }
         Ok(())
+    }
+
+    /// Each `owed` record has a letter, and each letter has a cause and the key and value of its record in `source`.
+    fn check_letters(&self, owed: &BTreeSet<i64>, letters: &[Value], source: &BTreeMap<i64, Value>) -> Outcome {
+        let mut missing = owed.clone();
+        for letter in letters {
+            let header = |name: &str| letter_header::<String>(letter, name).unwrap_or_default();
+            let offset = letter_header::<i64>(letter, "offset").unwrap_or(-1);
+            let is_copy = |record: &Value| record["key"] == letter["key"] && record["value"] == letter["value"];
+            let is_of_jobs = ["group", "topic", "partition"].map(header) == [JOBS, JOBS, "0"];
+            if !is_of_jobs || !source.get(&offset).is_some_and(is_copy) {
+                return Err(format!("the dead letter {letter} is no copy of {:?}", source.get(&offset)).into());
+            }
+
+            // A new leader knows only the delivery count, so it may call a record exhausted that was rejected at the limit.
+            let is_rejected = self.rejected.contains(&offset);
+            let is_exhausted = letter_header::<i64>(letter, "delivery.count") == Some(DELIVERY_LIMIT)
+                && self.near_limit.contains(&offset)
+                && (is_rejected || !self.confirmed.contains_key(&offset));
+            let has_cause = match header("message").as_str() {
+                REJECTED => is_rejected,
+                EXHAUSTED => is_exhausted,
+                _ => false,
+            };
+            if !has_cause {
+                return Err(format!("the dead letter {letter} has no cause").into());
+            }
+            missing.remove(&offset);
+        }
+        if missing.is_empty() { Ok(()) } else { Err(format!("records {missing:?} have no dead letter").into()) }
     }
 
     /// Within these lines the partition had one leader, so only a release may lead to another delivery.
@@ -190,6 +276,8 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn ledger(lines: &str) -> Outcome<Ledger> {
@@ -206,5 +294,27 @@ mod tests {
         assert_eq!(ledger("got 0 0 1, release 0 0 1, got 0 1 1, accept 0 1 1").unwrap().first_open(2), Some(0));
         assert!(ledger("got 0 0 1, got 1 0 2").unwrap().check_holders(0..2).is_err());
         assert!(ledger("got 0 0 1, accept 0 0 1, confirmed 0 0 1, committed 0, got 0 0 1").is_err());
+    }
+
+    #[test]
+    fn a_missing_wrong_or_needless_dead_letter_is_noticed() {
+        let lines = "got 0 0 1, reject 0 0 1, got 0 1 5, release 0 1 5, got 0 2 5, accept 0 2 5, confirmed 0 2 5";
+        let ledger = ledger(lines).unwrap();
+        let owed: BTreeSet<i64> = ledger.rejected.union(&ledger.given_up).copied().collect();
+        let source: BTreeMap<i64, Value> = (0..4).map(|offset| (offset, json!({"value": offset}))).collect();
+        let letter = |offset: &str, value: i64, cause: &str| {
+            let place = [("group", JOBS), ("topic", JOBS), ("partition", "0"), ("offset", offset)];
+            let headers = place.into_iter().chain([("delivery.count", "5"), ("message", cause)]);
+            let headers: Vec<_> = headers.map(|(name, text)| (format!("__dlq.errors.{name}"), text)).collect();
+            json!({"value": value, "headers": headers})
+        };
+        let is_right = |letters: &[Value]| ledger.check_letters(&owed, letters, &source).is_ok();
+        let with = |third: Value| [letter("0", 0, REJECTED), letter("1", 1, EXHAUSTED), third];
+
+        assert!(is_right(&with(letter("0", 0, REJECTED))));
+        assert!(!is_right(&[letter("0", 0, REJECTED)]) && !is_right(&[letter("1", 1, EXHAUSTED)]));
+        for (offset, value, cause) in [("0", 1, REJECTED), ("1", 1, REJECTED), ("2", 2, EXHAUSTED), ("3", 3, EXHAUSTED)] {
+            assert!(!is_right(&with(letter(offset, value, cause))), "{offset} {value} {cause}");
+        }
     }
 }
