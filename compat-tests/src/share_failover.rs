@@ -313,7 +313,8 @@ mod tests {
 
         assert!(is_right(&with(letter("0", 0, REJECTED))));
         assert!(!is_right(&[letter("0", 0, REJECTED)]) && !is_right(&[letter("1", 1, EXHAUSTED)]));
-        for (offset, value, cause) in [("0", 1, REJECTED), ("1", 1, REJECTED), ("2", 2, EXHAUSTED), ("3", 3, EXHAUSTED)] {
+        for (offset, value, cause) in [("0", 1, REJECTED), ("1", 1, REJECTED), ("2", 2, EXHAUSTED), ("3", 3, EXHAUSTED)]
+        {
             assert!(!is_right(&with(letter(offset, value, cause))), "{offset} {value} {cause}");
         }
     }

@@ -114,7 +114,8 @@ impl Page {
     /// Searches from the position in the parameter `rest`.
     pub(super) async fn read(visit: &Visit<'_>, topic: &Topic, query: &mut Query) -> Self {
         let ranges = visit.fields.get("rest").map_or_else(|| query.ranges.clone(), |rest| query.within(rest));
-        let offsets = |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
+        let offsets =
+            |ranges: &Ranges| ranges.values().map(|it| (it.end - it.start).max(0)).fold(0, i64::saturating_add);
         let read_before = visit.text("read").parse().unwrap_or(0).max(0);
         let all = offsets(&ranges).saturating_add(read_before);
         let Found { rows, mut left, mut failures } =
