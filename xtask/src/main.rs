@@ -4,6 +4,7 @@ mod bench;
 mod built;
 mod fuzz;
 mod gate;
+mod kafka_diff;
 mod kafka_tests;
 mod nightly;
 mod package;
@@ -67,6 +68,8 @@ enum Task {
     },
     /// Makes `protocol/src/schema/table.txt` anew from the message JSON inside Kafka's jars.
     Schema,
+    /// Compares the definitions of two releases of Apache Kafka with each other and with Milena's; installs their jars first.
+    KafkaDiff(kafka_diff::Options),
     /// Records anew what Apache Kafka answers to the compatibility scenarios, and shows what has changed.
     Record {
         /// Only those with this in their names.
@@ -203,6 +206,7 @@ fn main() -> ExitCode {
         Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
         Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
+        Task::KafkaDiff(options) => kafka_diff::run(&options),
         Task::Record { only, outdated } => parts::record(only.as_deref(), outdated),
         Task::KafkaTests(options) => kafka_tests::run_selected(&options),
         Task::Faults { only, seed, rounds } => parts::faults(only.as_deref(), seed, rounds),

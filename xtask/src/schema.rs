@@ -18,13 +18,11 @@ use std::error::Error;
 use std::fs;
 use std::path::Path;
 
-use crate::tools::Tools;
+use crate::tools::{KAFKA_VERSION, Tools};
 use message::Message;
 
-/// The release whose messages are the specification.
-const CURRENT: &str = "4.4.0";
 /// The last release that still had the versions removed by KIP-896.
-const LAST_WITH_OLD_VERSIONS: &str = "3.9.1";
+pub(crate) const LAST_WITH_OLD_VERSIONS: &str = "3.9.1";
 
 /// The jars of the current release that carry message JSON, besides the clients' own.
 const OTHER_JARS: [&str; 6] = [
@@ -41,13 +39,13 @@ pub(crate) const TABLE: &str = "protocol/src/schema/table.txt";
 
 /// Makes the table anew, from the jars among the `tools`, and writes it below `workspace`.
 pub(crate) fn run(workspace: &Path, tools: &Tools) -> Result<(), Box<dyn Error>> {
-    fs::write(workspace.join(TABLE), table(tools.dir())?)?;
+    fs::write(workspace.join(TABLE), table(tools.dir(), KAFKA_VERSION)?)?;
     Ok(())
 }
 
-/// The table's text.
-fn table(tools: &Path) -> Result<String, Box<dyn Error>> {
-    let current = messages_of(tools, "kafka-clients", CURRENT)?;
+/// The table's text for a release.
+pub(crate) fn table(tools: &Path, version: &str) -> Result<String, Box<dyn Error>> {
+    let current = messages_of(tools, "kafka-clients", version)?;
     let mut old = messages_of(tools, "kafka-clients", LAST_WITH_OLD_VERSIONS)?;
 
     let mut messages = Vec::new();
@@ -61,13 +59,13 @@ fn table(tools: &Path) -> Result<String, Box<dyn Error>> {
         messages.push((merged, versions));
     }
     for artifact in OTHER_JARS {
-        for message in messages_of(tools, artifact, CURRENT)?.into_values() {
+        for message in messages_of(tools, artifact, version)?.into_values() {
             let Some(versions) = message.versions else { continue };
             messages.push((message, versions));
         }
     }
     messages.sort_by_key(|(message, _)| message.sort_key());
-    Ok(render::table(&messages, CURRENT, LAST_WITH_OLD_VERSIONS))
+    Ok(render::table(&messages, version, LAST_WITH_OLD_VERSIONS))
 }
 
 fn messages_of(tools: &Path, artifact: &str, version: &str) -> Result<BTreeMap<String, Message>, Box<dyn Error>> {
@@ -91,7 +89,7 @@ mod tests {
     #[ignore = "reads Kafka's jars: part of the full run"]
     fn the_committed_table_is_what_the_jars_say() {
         let committed = fs::read_to_string(workspace().join(TABLE)).unwrap();
-        let made = table(Tools::at_default().dir()).unwrap();
+        let made = table(Tools::at_default().dir(), KAFKA_VERSION).unwrap();
         assert!(made == committed, "run `cargo xtask schema` and look at the difference");
     }
 }

@@ -8,6 +8,7 @@ use std::{path::Path, process::Command};
 use crate::{
     built::{Built, PROGRAMS, TESTS},
     gate::{Entry, Gate},
+    kafka_diff::MILENA_FACTS,
     shell::{Outcome, cargo, output_of, say, workspace},
     side_by_side::{Background, Job},
     tools::{Tools, install_debian_packages},
@@ -161,6 +162,8 @@ pub(crate) fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
 fn computations(built: &Built) -> Outcome<Vec<Job>> {
     let mut java_lints = Command::new(built.program("xtask")?);
     java_lints.args(["kafka-tests", "--lint"]);
+    let mut kafka_diff = Command::new(built.program("xtask")?);
+    kafka_diff.args(["kafka-diff", "--milena-facts"]).arg(built.program(MILENA_FACTS)?);
     // Advisories are left out: they need a database from the network, and change without a commit.
     let mut deny = Command::new(Tools::at_default().cargo_deny());
     deny.args(["--locked", "--workspace", "--all-features", "check", "bans", "licenses", "sources"]);
@@ -169,6 +172,7 @@ fn computations(built: &Built) -> Outcome<Vec<Job>> {
         job(BUILD_OF_TESTS, Built::command(&TESTS)),
         job("licences and duplicates of dependencies (cargo deny)", deny),
         job("lints of compat-tests/kafka-tests (javac -Xlint:all -Werror)", java_lints),
+        job("every difference from Kafka's definitions has a reason (cargo xtask kafka-diff)", kafka_diff),
     ];
     for (name, program, arguments) in SIMULATIONS {
         let mut command = Command::new(built.program(program)?);

@@ -115,15 +115,7 @@ impl Tools {
         let tools = Self::at_default();
         fs::create_dir_all(&tools.dir)?;
         install_debian_packages()?;
-        tools.install_jars(
-            &format!("kafka-{KAFKA_VERSION}"),
-            &[
-                ("org.apache.kafka", "kafka_2.13", KAFKA_VERSION),
-                ("org.apache.kafka", "kafka-tools", KAFKA_VERSION),
-                ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
-                ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
-            ],
-        )?;
+        tools.install_kafka(KAFKA_VERSION)?;
         tools.install_kafka_before_4(KAFKA_3_VERSION)?;
         tools.install_apps()?;
         tools.install_kafka_tests()?;
@@ -149,17 +141,30 @@ impl Tools {
     /// Installs the Kafkas that only `cargo xtask moving` needs.
     pub(crate) fn install_older_kafkas(&self) -> Outcome {
         for version in OLDER_KAFKAS_4 {
-            let artifacts = [
-                ("org.apache.kafka", "kafka_2.13", version),
-                ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
-                ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
-            ];
-            self.install_jars(&format!("kafka-{version}"), &artifacts)?;
+            self.install_kafka(version)?;
         }
         OLDER_KAFKAS.iter().try_for_each(|version| self.install_kafka_before_4(version))
     }
 
-    fn install_kafka_before_4(&self, version: &str) -> Outcome {
+    /// Installs a Kafka of 4.0 or later, and for the reference also its tools. Returns the directory of the jars.
+    pub(crate) fn install_kafka(&self, version: &str) -> Outcome<PathBuf> {
+        // The version names a directory that is emptied first.
+        if !is_release_since_4(version) {
+            return Err(format!("{version} is not a release of Kafka 4 or later, such as {KAFKA_VERSION}").into());
+        }
+        let mut artifacts = vec![("org.apache.kafka", "kafka_2.13", version)];
+        if version == KAFKA_VERSION {
+            artifacts.push(("org.apache.kafka", "kafka-tools", version));
+        }
+        artifacts.push(("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION));
+        artifacts.push(("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION));
+
+        let name = format!("kafka-{version}");
+        self.install_jars(&name, &artifacts)?;
+        Ok(self.dir.join(name).join("libs"))
+    }
+
+    pub(crate) fn install_kafka_before_4(&self, version: &str) -> Outcome {
         let artifacts = [("org.apache.kafka", "kafka_2.13", version), ("org.slf4j", "slf4j-reload4j", SLF4J_VERSION)];
         self.install_jars(&format!("kafka-{version}"), &artifacts)
     }
@@ -396,6 +401,11 @@ fn make_executable(dir: &Path) -> Outcome {
     Ok(())
 }
 
+fn is_release_since_4(version: &str) -> bool {
+    let numbers: Option<Vec<u32>> = version.split('.').map(|number| number.parse().ok()).collect();
+    matches!(numbers.as_deref(), Some([major, _, _]) if *major >= 4)
+}
+
 /// `go1.19.8` as (1, 19, 8).
 fn parse_go_version(text: &str) -> Option<(u32, u32, u32)> {
     let mut numbers = text.strip_prefix("go")?.split(['.', '-', ' ']).map(|part| part.parse().ok());
@@ -413,6 +423,12 @@ mod tests {
         assert_eq!(parse_go_version("go1.26.8-X:nodwarf5"), Some((1, 26, 8)));
         assert!(parse_go_version("go1.19.8") < Some(GO_TOOLCHAIN));
         assert_eq!(parse_go_version("devel"), None);
+    }
+
+    #[test]
+    fn a_release_has_three_numbers() {
+        assert!(["4.4.0", "5.0.12"].into_iter().all(is_release_since_4));
+        assert!(!["3.9.1", "4.5", "4.5.0/libs", "tests-4.4.0", ""].into_iter().any(is_release_since_4));
     }
 
     #[test]

@@ -341,6 +341,11 @@ pub fn describe(group: &ConfigMap, layers: &Layers<'_>) -> Vec<EffectiveConfig> 
     configs
 }
 
+/// The definitions of all keys, each with whether it is internal.
+pub fn definitions() -> impl Iterator<Item = (&'static ConfigDef, bool)> {
+    KEYS.iter().map(|key| (&key.definition, key.is_internal))
+}
+
 /// What a key of groups means; `None` for any other key.
 pub fn documentation(name: &str) -> Option<String> {
     DOCUMENTATION.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).to_owned())

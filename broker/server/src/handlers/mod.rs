@@ -105,7 +105,7 @@ use crate::node::Node;
 use context::{ConnectionInfo, Context, EndpointType, Head};
 use support::outcome::HasOutcome;
 pub use support::outcome::Outcome;
-use support::served_on::served_on;
+pub use support::served_on::served_on;
 use support::{own, permission, throttling};
 
 /// Room for the client ids that exist.

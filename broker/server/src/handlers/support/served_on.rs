@@ -41,7 +41,7 @@ const ON_CONTROLLERS: [i16; 30] = [
 ];
 
 /// What is served on listeners of this type.
-pub(crate) fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
+pub fn served_on(endpoint_type: EndpointType) -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(move |api| match endpoint_type {
         EndpointType::Broker => api.key != ApiKey::UpdateRaftVoter as i16,
         EndpointType::Controller => ON_CONTROLLERS.contains(&api.key),
