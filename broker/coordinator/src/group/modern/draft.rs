@@ -86,6 +86,13 @@ where
         self.push(Entry::TargetEpoch(Some(epoch.into())));
     }
 
+    /// An empty group has nothing to assign: its target assignment gets the group's epoch, and delays no later one.
+    pub(in crate::group) fn set_assigned_if_empty(&mut self, assignment_epoch: i32) {
+        if self.group.is_empty() {
+            self.push(Entry::TargetEpoch(Some(TargetEpoch { assignment_epoch, assignment_timestamp: 0 }.into())));
+        }
+    }
+
     /// Writes that a member is gone.
     pub(in crate::group) fn remove(&mut self, member: &Arc<str>) {
         self.push(Entry::Current(Arc::clone(member), None));

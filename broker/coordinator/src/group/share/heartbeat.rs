@@ -222,5 +222,7 @@ pub(in crate::group) fn fence(
         let metadata_hash = metadata_hash::of_group(subscribed_topics(&draft.group).iter(), draft.at.image);
         raise_epoch(&mut draft, metadata_hash);
     }
+    let epoch = draft.group.epoch.epoch;
+    draft.set_assigned_if_empty(epoch);
     draft.finish(reply)
 }

@@ -5,7 +5,7 @@
 //! `group.share.initialize.retry.interval.ms`. Then a heartbeat begins again.
 //!
 //! When the group first initializes a topic, it records all its partitions. A later partition counts as added: it has only new
-//! records, and begins at offset 0. Kafka 4.3.1 skips its first records (KAFKA-20742).
+//! records, and begins at offset 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -212,6 +212,14 @@ fn heartbeats_are_refused_in_kafkas_words() {
 }
 
 #[test]
+fn the_target_assignment_of_an_empty_group_has_the_groups_epoch_and_no_time() {
+    let (mut groups, mut consumer) = reading();
+    consumer.leave(&mut groups);
+    let group = group(&groups).unwrap();
+    assert_eq!((group.target_epoch.assignment_epoch, group.target_epoch.assignment_timestamp), (group.epoch.epoch, 0));
+}
+
+#[test]
 fn a_silent_member_is_fenced_and_the_group_never_expires() {
     let (mut groups, mut consumer) = reading();
     groups.set_config("share.session.timeout.ms", "50000");

@@ -378,6 +378,8 @@ pub(in crate::group) fn fence(
         let epoch = Epoch::clone(&draft.group.epoch);
         raise_epoch(&mut draft, epoch);
     }
+    let epoch = draft.group.epoch.epoch;
+    draft.set_assigned_if_empty(epoch);
     if draft.group.is_empty() {
         draft.soft().shutdown_by = None;
     }
