@@ -25,8 +25,18 @@ pub struct StreamsGroup {
 
 /// Describes a streams group.
 pub async fn describe(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
+    ask(client, id, StreamsGroupDescribeRequest::default()).await
+}
+
+/// Also asks for the stored description of the topology. A broker with only version 0 answers as if it had not been asked.
+pub async fn describe_topology(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
+    let request = StreamsGroupDescribeRequest { include_topology_description: true, ..Default::default() };
+    ask(client, id, request).await
+}
+
+async fn ask(client: &mut Client, id: &str, mut request: StreamsGroupDescribeRequest) -> Result<StreamsGroup, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let request = StreamsGroupDescribeRequest { group_ids: vec![id.into()], include_authorized_operations: false };
+    request.group_ids.push(id.into());
     let answer = client.ask(To::Node(coordinator), |_| request).await?;
     let described = answer.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
     check_text(described.error_code, described.error_message.as_deref())?;
@@ -71,7 +81,7 @@ impl StreamsGroup {
             id: group.group_id.to_string(),
             coordinator: self.coordinator,
             state: group.group_state.to_string(),
-            assignor: String::new(),
+            assignor: group.assignor_name.as_deref().unwrap_or_default().to_owned(),
             epochs: Some(Epochs { group: group.group_epoch, target_assignment: group.assignment_epoch }),
             members: group.members.iter().map(member).collect(),
         }

@@ -80,20 +80,8 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 19] = [
     ("dead-letter topics are not served", &["errors.deadletterqueue."]),
     ("streams groups always use the assignor sticky", &["group.streams.assignors"]),
     (
-        "the assignor sticky knows neither warm-up copies nor racks",
-        &[
-            "group.streams.num.warmup.replicas",
-            "group.streams.max.warmup.replicas",
-            "group.streams.rack.aware.assignment.tags",
-        ],
-    ),
-    (
-        "members of streams groups are not asked for their task offsets",
-        &[
-            "group.streams.acceptable.recovery.lag",
-            "group.streams.task.offset.interval.ms",
-            "group.streams.min.task.offset.interval.ms",
-        ],
+        "as in Kafka, no warm-up tasks are assigned",
+        &["group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"],
     ),
     (
         "this broker runs no Java plug-ins",

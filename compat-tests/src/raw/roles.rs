@@ -22,7 +22,7 @@ pub(crate) fn node_for(key: i16) -> Option<usize> {
     // `ApiKey` lacks some keys of share groups and streams groups.
     match key {
         78 | 79 => return Some(PARTITIONS),
-        76 | 77 | 88..=92 => return Some(GROUPS),
+        76 | 77 | 88..=93 => return Some(GROUPS),
         83..=87 => return Some(TRANSACTIONS),
         _ => {}
     }

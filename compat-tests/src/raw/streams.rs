@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use milena_protocol::messages::streams_group::{
-    KeyValue, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
+    KeyValue, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
+    Subtopology, TaskIds, TopicInfo, Topology,
 };
 
 /// A subtopology without state that reads these topics.
@@ -47,7 +48,16 @@ pub(crate) fn streams_join(group: &str, member: &str, subtopologies: &[Subtopolo
 
 /// StreamsGroupDescribe.
 pub(crate) fn streams_describe(groups: &[&str]) -> StreamsGroupDescribeRequest {
-    StreamsGroupDescribeRequest { group_ids: strings(groups), include_authorized_operations: false }
+    StreamsGroupDescribeRequest { group_ids: strings(groups), ..Default::default() }
+}
+
+/// StreamsGroupTopologyDescriptionUpdate with an empty description.
+pub(crate) fn description_update(group: &str, member: &str) -> StreamsGroupTopologyDescriptionUpdateRequest {
+    StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        ..Default::default()
+    }
 }
 
 /// Tasks of one subtopology.

@@ -27,7 +27,7 @@ use crate::{
         share::{
             alter_share_offsets, delete_share_offsets, share_describe, share_heartbeat, share_join, share_offsets,
         },
-        streams::{streams_describe, streams_heartbeat, streams_join, subtopology},
+        streams::{description_update, streams_describe, streams_heartbeat, streams_join, subtopology},
         text, topic_name,
     },
 };
@@ -221,6 +221,8 @@ fn levels_at_zero(context: &mut Context<'_>) -> Outcome {
     set_level(context, "streams.version", 0)?;
     context.ask("StreamsGroupHeartbeat", connection, 0, &streams_heartbeat("kinds-off-streams", "streams", 1))?;
     context.ask("StreamsGroupDescribe", connection, 0, &streams_describe(&["kinds-off-streams"]))?;
+    let update = description_update("kinds-off-streams", "streams");
+    context.ask("StreamsGroupTopologyDescriptionUpdate", connection, 0, &update)?;
     context.record("share-groups-go-on", join_as(context, "share", "kinds-off-share")?.1);
     set_level(context, "streams.version", 1)?;
     context.record("streams-groups-are-back", join_as(context, "streams", "kinds-off-streams")?.1);

@@ -153,6 +153,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         share::state::SCENARIOS,
         share::clients::SCENARIOS,
         streams_groups::members::SCENARIOS,
+        streams_groups::restarts::SCENARIOS,
         streams_groups::topologies::SCENARIOS,
         group_kinds::SCENARIOS,
         transactions::coordinator::SCENARIOS,

@@ -84,7 +84,7 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "streams.acceptable.recovery.lag",
-        "Most offsets by which the state of a task may lag on a member that still counts as caught up. It has no effect.",
+        "Most offsets by which the state of a task may lag on a member that still counts as caught up. Members get it with each heartbeat.",
     ),
     (
         "streams.assignment.interval.ms",
@@ -107,16 +107,13 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "streams.rack.aware.assignment.tags",
-        "Client tags by which this streams group spreads its standby copies, such as zone. It has no effect.",
+        "Client tags that each member of this streams group should have, such as zone. A member that lacks one gets a status. The assignor sticky ignores them.",
     ),
     (
         "streams.session.timeout.ms",
         "Time in milliseconds without a heartbeat after which a member leaves this streams group.",
     ),
-    (
-        "streams.task.offset.interval.ms",
-        "Time in milliseconds between two reports of a member's task offsets. It has no effect.",
-    ),
+    ("streams.task.offset.interval.ms", "Time in milliseconds between two reports of a member's task offsets."),
 ];
 
 const ASSIGNOR_NAME: &str = "streams.assignor.name";

@@ -504,6 +504,7 @@ mod tests {
         check::<share_offsets::DescribeShareGroupOffsetsRequest>();
         check::<streams_group::StreamsGroupHeartbeatRequest>();
         check::<streams_group::StreamsGroupDescribeRequest>();
+        check::<streams_group::StreamsGroupTopologyDescriptionUpdateRequest>();
     }
 
     proptest! {

@@ -1,12 +1,26 @@
-//! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), version 0 (KIP-1071).
+//! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), versions 0 and 1 (KIP-1071, KIP-1357), and
+//! StreamsGroupTopologyDescriptionUpdate (key 93), version 0 (KIP-1331).
 
 use std::sync::Arc;
 
 use super::flexible::flexible_api;
 use crate::flexible_structs;
 
-flexible_api!(88, 0..=0, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse);
-flexible_api!(89, 0..=0, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse);
+flexible_api!(88, 0..=1, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse);
+flexible_api!(89, 0..=1, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse);
+flexible_api!(93, 0..=0, StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse);
+
+/// The values of a described group's `topology_description_status`.
+pub mod description_status {
+    /// The request has not asked for a description.
+    pub const NOT_REQUESTED: i8 = 0;
+    /// The broker has no description.
+    pub const NOT_STORED: i8 = 1;
+    /// The broker could not read the description.
+    pub const ERROR: i8 = 2;
+    /// The answer has the description.
+    pub const AVAILABLE: i8 = 3;
+}
 
 flexible_structs! {
     pub struct StreamsGroupHeartbeatRequest {
@@ -85,12 +99,14 @@ flexible_structs! {
         member_id: Arc<str>,
         member_epoch: i32,
         heartbeat_interval_ms: i32,
-        acceptable_recovery_lag: i32,
+        [until 0] acceptable_recovery_lag_legacy: i32,
         task_offset_interval_ms: i32,
+        [since 1] acceptable_recovery_lag: i64 = -1,
         status: Option<Vec<Status>>,
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
+        [since 1] topology_description_required: bool,
         endpoint_information_epoch: i32,
         partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
     }
@@ -114,6 +130,7 @@ flexible_structs! {
     pub struct StreamsGroupDescribeRequest {
         group_ids: Vec<Arc<str>>,
         include_authorized_operations: bool,
+        [since 1] include_topology_description: bool,
     }
 
     pub struct StreamsGroupDescribeResponse {
@@ -131,6 +148,9 @@ flexible_structs! {
         topology: Option<DescribedTopology>,
         members: Vec<DescribedMember>,
         authorized_operations: i32 = i32::MIN,
+        [since 1] topology_description: Option<TopologyDescription>,
+        [since 1] topology_description_status: i8,
+        [since 1] assignor_name: Option<Arc<str>>,
     }
 
     pub struct DescribedTopology {
@@ -168,5 +188,42 @@ flexible_structs! {
         active_tasks: Vec<TaskIds>,
         standby_tasks: Vec<TaskIds>,
         warmup_tasks: Vec<TaskIds>,
+    }
+
+    pub struct StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: Arc<str>,
+        member_id: Arc<str>,
+        topology_epoch: i32,
+        topology_description: TopologyDescription,
+    }
+
+    pub struct StreamsGroupTopologyDescriptionUpdateResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<Arc<str>>,
+    }
+
+    pub struct TopologyDescription {
+        subtopologies: Vec<TopologyDescriptionSubtopology>,
+        global_stores: Vec<TopologyDescriptionGlobalStore>,
+    }
+
+    pub struct TopologyDescriptionSubtopology {
+        subtopology_id: Arc<str>,
+        nodes: Vec<TopologyDescriptionNode>,
+    }
+
+    pub struct TopologyDescriptionNode {
+        name: Arc<str>,
+        node_type: i8,
+        source_topics: Vec<Arc<str>>,
+        sink_topic: Option<Arc<str>>,
+        stores: Vec<Arc<str>>,
+        successors: Vec<Arc<str>>,
+    }
+
+    pub struct TopologyDescriptionGlobalStore {
+        source: TopologyDescriptionNode,
+        processor: TopologyDescriptionNode,
     }
 }

@@ -95,6 +95,11 @@ impl TaskConfig {
     }
 }
 
+/// The [`TaskConfig`] that holds for a streams group now.
+pub(super) fn task_config(group: &Arc<str>, at: At<'_>) -> TaskConfig {
+    TaskConfig::of(configs(group, at), at.settings)
+}
+
 /// The standby replicas of each stateful task of a streams group.
 pub(super) fn standby_replicas(group: &Arc<str>, at: At<'_>) -> i32 {
     value(configs(group, at), "streams.num.standby.replicas", at.settings.group_streams_num_standby_replicas)

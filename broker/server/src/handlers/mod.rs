@@ -78,6 +78,7 @@ mod share_group_describe;
 mod share_group_heartbeat;
 mod streams_group_describe;
 mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod support;
 mod sync_group;
 mod txn_offset_commit;
@@ -268,11 +269,12 @@ apis! {
     WriteShareGroupState 0..=1 => write_share_group_state (message async) [ClusterAction OnCluster];
     DeleteShareGroupState 0..=0 => delete_share_group_state (message async) [ClusterAction OnCluster];
     ReadShareGroupStateSummary 0..=1 => read_share_group_state_summary (message async) [ClusterAction OnCluster];
-    StreamsGroupHeartbeat 0..=0 => streams_group_heartbeat (message async) [Read OnGroup, Describe OnTopic, Create OnCluster, Create OnTopic];
-    StreamsGroupDescribe 0..=0 => streams_group_describe (message async) [Describe OnGroup, Describe OnTopic];
+    StreamsGroupHeartbeat 0..=1 => streams_group_heartbeat (message async) [Read OnGroup, Describe OnTopic, Create OnCluster, Create OnTopic];
+    StreamsGroupDescribe 0..=1 => streams_group_describe (message async) [Describe OnGroup, Describe OnTopic];
     DescribeShareGroupOffsets 0..=1 => describe_share_group_offsets (message async) [Describe OnGroup, Describe OnTopic];
     AlterShareGroupOffsets 0..=0 => alter_share_group_offsets (message async) [Read OnGroup, Read OnTopic];
     DeleteShareGroupOffsets 0..=0 => delete_share_group_offsets (message async) [Delete OnGroup, Read OnTopic];
+    StreamsGroupTopologyDescriptionUpdate 0..=0 => streams_group_topology_description_update (message) [Read OnGroup];
     UnregisterController 0..=0 => unregister_controller (message async) [Alter OnCluster];
 }
 

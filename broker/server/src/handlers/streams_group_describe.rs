@@ -1,13 +1,14 @@
 //! StreamsGroupDescribe (key 89): streams groups with their topologies, members and tasks (KIP-1071).
 //!
-//! Version 0. Source: `KafkaApis.handleStreamsGroupDescribe`.
+//! Versions 0 and 1. Version 1 names the assignor (KIP-1357), and may ask for a description of the topology, which is never
+//! stored (KIP-1331). Source: `KafkaApis.handleStreamsGroupDescribe`.
 
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
 use milena_protocol::messages::streams_group::{
-    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, description_status,
 };
 
 use super::context::Context;
@@ -24,6 +25,7 @@ pub(super) async fn handle(
     describe_topic: OnTopic,
 ) -> StreamsGroupDescribeResponse {
     let with_operations = request.include_authorized_operations;
+    let with_description = request.include_topology_description;
     let row = |group: Arc<str>| async move {
         let refused = |error: ResponseError| DescribedGroup {
             group_id: Arc::clone(&group),
@@ -48,6 +50,9 @@ pub(super) async fn handle(
         }
         if with_operations && described.error_code == 0 {
             described.authorized_operations = OnGroup::authorized_operations(context, &group);
+        }
+        if with_description && described.error_code == 0 {
+            described.topology_description_status = description_status::NOT_STORED;
         }
         described
     };

@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (key 88): a member of a streams group joins, is alive, tells what it runs, leaves (KIP-1071).
 //!
-//! Version 0. Missing internal topics are created in the background, with the client's rights and against its quota. A later
-//! heartbeat hears of a failure. Source: `KafkaApis.handleStreamsGroupHeartbeat`.
+//! Versions 0 and 1. Missing internal topics are created in the background, with the client's rights and against its quota.
+//! A later heartbeat hears of a failure. Source: `KafkaApis.handleStreamsGroupHeartbeat`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use crate::{
             ACCEPT, acknowledged, alter_share_offsets, delete_share_offsets, share_acknowledge, share_describe,
             share_fetch, share_join, share_offsets,
         },
-        streams::{internal_topic, stateful, streams_describe, streams_join, subtopology},
+        streams::{description_update, internal_topic, stateful, streams_describe, streams_join, subtopology},
         text,
     },
     scenarios::{groups::settings::until_all_nodes_show, share::ShareQueue, streams_groups::streams_source},
@@ -71,11 +71,13 @@ pub(super) fn guard_streams_groups(context: &mut Context<'_>) -> Outcome {
     let group = "guarded-streams";
     streams_source(context, group, 1, &prompt)?;
     let mut matrix = PermissionMatrix::new(context)?;
-    matrix.ask("StreamsGroupHeartbeat", 0..=0, |_| streams_join(group, "member", &[subtopology("0", &[group])]))?;
-    matrix.ask("StreamsGroupDescribe", 0..=0, |_| StreamsGroupDescribeRequest {
+    matrix.ask("StreamsGroupHeartbeat", 0..=1, |_| streams_join(group, "member", &[subtopology("0", &[group])]))?;
+    matrix.ask("StreamsGroupDescribe", 0..=1, |_| StreamsGroupDescribeRequest {
         include_authorized_operations: true,
+        include_topology_description: true,
         ..streams_describe(&[group])
     })?;
+    matrix.ask("StreamsGroupTopologyDescriptionUpdate", 0..=0, |_| description_update(group, "member"))?;
 
     // Internal topics are created with the rights of the member.
     for (number, step, may_create) in

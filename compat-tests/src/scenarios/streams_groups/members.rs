@@ -14,8 +14,8 @@ use crate::{
         groups::{Identity, commit, committed, offsets_of},
         requests::Topic,
         streams::{
-            internal_topic, key_values, stateful, streams_describe, streams_heartbeat, streams_join, subtopology,
-            task_ids,
+            description_update, internal_topic, key_values, stateful, streams_describe, streams_heartbeat,
+            streams_join, subtopology, task_ids,
         },
         text,
         transactions::{commit_in, end},
@@ -33,6 +33,7 @@ use crate::{
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     with("streams_group/joining", PROMPT_GROUPS, joining),
+    with("streams_group/version-1", PROMPT_GROUPS, version_1),
     with("streams_group/invalid-requests", PROMPT_GROUPS, invalid_requests),
     with("streams_group/epochs", PROMPT_GROUPS, epochs),
     with("streams_group/handover", PROMPT_GROUPS, handover),
@@ -73,13 +74,44 @@ fn joining(context: &mut Context<'_>) -> Outcome {
     record_streams_group(context, "describe-empty", group)
 }
 
+/// The settings for tasks, required client tags, and descriptions of the topology without a plug-in.
+fn version_1(context: &mut Context<'_>) -> Outcome {
+    let group = "streams-version-1";
+    streams_source(context, group, 1, &[])?;
+    let mut a = StreamThread { version: 1, ..StreamThread::new(group, "a") };
+    a.join(context, "join", &[subtopology("0", &[group])])?;
+    let configs = [
+        ("streams.rack.aware.assignment.tags", "zone, row"),
+        ("streams.acceptable.recovery.lag", "5000000000"),
+        ("streams.task.offset.interval.ms", "20000"),
+    ];
+    configure_group(context, group, &configs)?;
+    a.own(context, "no-tags")?;
+    let connection = &mut context.connect()?;
+    context.ask("no-tags:v0", connection, 0, &a.owning())?;
+    for (step, tags) in [("one-tag", &[("row", "1")][..]), ("all-tags", &[("row", "1"), ("zone", "2")])] {
+        a.say(context, step, &Heartbeat { client_tags: Some(key_values(tags)), ..a.beating() })?;
+    }
+    a.say(context, "warmup-task", &Heartbeat { warmup_tasks: Some(task_ids("0", &[0])), ..a.owning() })?;
+
+    for (step, group) in [("member", group), ("unknown-group", "streams-unknown"), ("empty-id", "")] {
+        context.ask(format!("update:{step}"), connection, 0, &description_update(group, "a"))?;
+        for asks in [false, true] {
+            let request =
+                StreamsGroupDescribeRequest { include_topology_description: asks, ..streams_describe(&[group]) };
+            context.ask(format!("describe:{step}:{asks}"), connection, 1, &request)?;
+        }
+    }
+    a.leave(context, "leave")
+}
+
 fn invalid_requests(context: &mut Context<'_>) -> Outcome {
     let group = "streams-invalid";
     streams_source(context, group, 2, &[])?;
     let (mut a, topology) = (StreamThread::new(group, "a"), [subtopology("0", &[group])]);
     a.join(context, "join", &topology)?;
     let join = || streams_join(group, "b", &topology);
-    let offsets = Some(vec![TaskOffset { subtopology_id: "0".into(), partition: 0, offset: 1 }]);
+    let offsets = Some(vec![TaskOffset { subtopology_id: "0".into(), partition: 0, offset: 1 }; 2]);
     let tasks = |subtopology, partition| Some(task_ids(subtopology, &[partition]));
 
     let connection = &mut context.connect()?;
@@ -88,7 +120,7 @@ fn invalid_requests(context: &mut Context<'_>) -> Outcome {
         ("empty-member-id", streams_join(group, "", &topology)),
         ("blank-member-id", streams_join(group, " ", &topology)),
         ("empty-rack", Heartbeat { rack_id: Some("".into()), ..join() }),
-        ("static-member", Heartbeat { instance_id: Some("one".into()), ..join() }),
+        ("empty-instance-id", Heartbeat { instance_id: Some("".into()), ..join() }),
         ("no-rebalance-timeout", Heartbeat { rebalance_timeout_ms: -1, ..join() }),
         ("no-topology", Heartbeat { topology: None, ..join() }),
         ("no-active-tasks", Heartbeat { active_tasks: None, ..join() }),
@@ -96,9 +128,9 @@ fn invalid_requests(context: &mut Context<'_>) -> Outcome {
         ("no-warmup-tasks", Heartbeat { warmup_tasks: None, ..join() }),
         ("join-with-active-tasks", Heartbeat { active_tasks: tasks("0", 0), ..join() }),
         ("join-with-standby-tasks", Heartbeat { standby_tasks: tasks("0", 0), ..join() }),
-        ("warmup-tasks", Heartbeat { warmup_tasks: tasks("0", 0), ..a.owning() }),
-        ("task-offsets", Heartbeat { task_offsets: offsets.clone(), ..a.beating() }),
-        ("task-end-offsets", Heartbeat { task_end_offsets: offsets, ..a.beating() }),
+        ("unknown-warmup-task", Heartbeat { warmup_tasks: tasks("0", 2), ..a.owning() }),
+        ("task-offset-twice", Heartbeat { task_offsets: offsets.clone(), ..a.beating() }),
+        ("task-end-offset-twice", Heartbeat { task_end_offsets: offsets, ..a.beating() }),
         ("only-one-list", Heartbeat { active_tasks: tasks("0", 0), ..a.beating() }),
         ("topology-after-joining", Heartbeat { topology: join().topology, ..a.beating() }),
         ("unknown-subtopology", Heartbeat { active_tasks: tasks("9", 0), ..a.owning() }),
@@ -351,6 +383,7 @@ fn full_group(context: &mut Context<'_>) -> Outcome {
     a.own(context, "first-waits")?;
     b.join(context, "second", &topology)?;
     c.join(context, "third", &topology)?;
+    b.join(context, "second-again", &topology)?;
     record_streams_group(context, "describe", group)?;
     a.leave(context, "first-leaves")?;
     c.join(context, "third-again", &topology)

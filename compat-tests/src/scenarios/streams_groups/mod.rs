@@ -1,6 +1,8 @@
-//! Streams groups (KIP-1071): StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (89).
+//! Streams groups (KIP-1071): StreamsGroupHeartbeat (key 88), StreamsGroupDescribe (89) and
+//! StreamsGroupTopologyDescriptionUpdate (93).
 
 pub(crate) mod members;
+pub(crate) mod restarts;
 pub(crate) mod topologies;
 
 use milena_protocol::messages::streams_group::{
@@ -40,6 +42,8 @@ pub(crate) fn record_streams_group(context: &mut Context<'_>, step: &str, group:
 pub(crate) struct StreamThread {
     group: &'static str,
     member: &'static str,
+    /// Of its heartbeats.
+    version: i16,
     epoch: i32,
     endpoints_epoch: i32,
     active: Vec<TaskIds>,
@@ -48,7 +52,7 @@ pub(crate) struct StreamThread {
 
 impl StreamThread {
     fn new(group: &'static str, member: &'static str) -> Self {
-        Self { group, member, epoch: 0, endpoints_epoch: 0, active: Vec::new(), standby: Vec::new() }
+        Self { group, member, version: 0, epoch: 0, endpoints_epoch: 0, active: Vec::new(), standby: Vec::new() }
     }
 
     fn joining(&self, topology: &[Subtopology]) -> StreamsGroupHeartbeatRequest {
@@ -96,7 +100,7 @@ impl StreamThread {
         context: &Context<'_>,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Outcome<StreamsGroupHeartbeatResponse> {
-        let response = context.demand(0, request)?;
+        let response = context.demand(self.version, request)?;
         if response.error_code == 0 {
             (self.epoch, self.endpoints_epoch) = (response.member_epoch, response.endpoint_information_epoch);
         }

@@ -29,6 +29,11 @@ pub trait Kind: Schema {
 
     /// The record of an entry.
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord;
+
+    /// The memory of what clients have put into the part without records.
+    fn soft_weight(_soft: &Self::Soft) -> usize {
+        0
+    }
 }
 
 /// A share group or a streams group. A copy costs a few reference counts.
@@ -101,7 +106,8 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     fn weight_without_members(&self) -> usize {
-        self.epoch.weight() + self.target_epoch.weight() + self.topics.as_ref().map_or(0, Weigh::weight)
+        let topics = self.topics.as_ref().map_or(0, Weigh::weight);
+        self.epoch.weight() + self.target_epoch.weight() + topics + K::soft_weight(&self.soft)
     }
 
     fn apply(&mut self, entry: Entry<K>) {

@@ -31,13 +31,15 @@ impl Schema for Streams {
 }
 
 flexible_structs! {
-    /// `StreamsGroupMetadataValue`
+    /// `StreamsGroupMetadataValue`. The epochs of descriptions belong to Kafka's plug-in, and are only kept for it.
     pub struct Epoch {
         epoch: i32 = 1,
         metadata_hash: i64,
     } + tagged {
         0 => validated_topology_epoch: i32 = -1,
         1 => last_assignment_configs: Option<Vec<KeyValue>>,
+        2 => stored_description_topology_epoch: i32 = -1,
+        3 => failed_description_topology_epoch: i32 = -1,
     }
 
     /// `StreamsGroupMemberMetadataValue`

@@ -3,12 +3,17 @@
 //! A process never gets a task twice. Source: `StickyTaskAssignor`, which breaks ties by the order of its hash tables; here
 //! the first process and the first member win.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_protocol::messages::streams_group::{Assignment, TaskIds};
+use milena_protocol::messages::streams_group::{Assignment, TaskIds, TaskOffset};
 
 use crate::group::modern::grouped;
+use crate::group::record::streams::{Current, HeldTasks};
+
+/// The assignor's name, as StreamsGroupDescribe tells it.
+pub(super) const NAME: &str = "sticky";
 
 /// The index of a subtopology, and a partition.
 type Task = (usize, i32);
@@ -25,8 +30,10 @@ pub(super) struct SubtopologySpec<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MemberSpec<'a> {
     pub(super) process_id: &'a str,
-    /// Its part of the last target assignment.
-    pub(super) previous: Option<&'a Assignment>,
+    /// The tasks that it has now.
+    pub(super) current: Option<&'a Current>,
+    /// The tasks that it has local state for.
+    pub(super) offsets: &'a [TaskOffset],
 }
 
 /// The tasks of each member, in the order of `members`. `subtopologies` are sorted by their ids.
@@ -60,27 +67,37 @@ pub(super) fn assign(
     loads.members.into_iter().map(assignment).collect()
 }
 
-/// The members that had each task.
-#[derive(Default)]
+/// The members that have each task.
 struct Previous {
     active: BTreeMap<Task, usize>,
+    /// Members with a standby come before those that only have local state. Among each, higher offsets come first.
     standby: BTreeMap<Task, Vec<usize>>,
 }
 
 impl Previous {
     fn of(subtopologies: &[SubtopologySpec<'_>], members: &[MemberSpec<'_>]) -> Self {
-        let each = |tasks: &TaskIds| {
-            let index = subtopologies.binary_search_by(|part| part.id.cmp(&tasks.subtopology_id)).ok();
+        let index_of = |id: &Arc<str>| subtopologies.binary_search_by(|part| part.id.cmp(id)).ok();
+        let each = |tasks: &HeldTasks| {
+            let index = index_of(&tasks.subtopology_id);
             tasks.partitions.iter().filter_map(|partition| Some((index?, *partition))).collect::<Vec<Task>>()
         };
-        let mut previous = Self::default();
-        for (member, tasks) in members.iter().enumerate().filter_map(|(index, it)| Some((index, it.previous?))) {
-            previous.active.extend(tasks.active_tasks.iter().flat_map(each).map(|task| (task, member)));
-            for task in tasks.standby_tasks.iter().flat_map(each) {
-                previous.standby.entry(task).or_default().push(member);
+
+        let (mut active, mut ranked) = (BTreeMap::new(), Vec::new());
+        for (member, spec) in members.iter().enumerate() {
+            let offset = |it: &TaskOffset| Some(((index_of(&it.subtopology_id)?, it.partition), it.offset));
+            let mut offsets: BTreeMap<Task, i64> = spec.offsets.iter().filter_map(offset).collect();
+            if let Some(current) = spec.current {
+                for task in current.active_tasks.iter().flat_map(each) {
+                    active.insert(task, member);
+                }
+                for task in current.standby_tasks.iter().flat_map(each) {
+                    ranked.push((task, Reverse((true, offsets.remove(&task).unwrap_or(0))), member));
+                }
             }
+            ranked.extend(offsets.into_iter().map(|(task, offset)| (task, Reverse((false, offset)), member)));
         }
-        previous
+        ranked.sort_unstable();
+        Self { active, standby: grouped(ranked.into_iter().map(|(task, _, member)| (task, member))).collect() }
     }
 }
 
@@ -167,7 +184,7 @@ impl Loads {
         }
     }
 
-    /// A task goes to its previous owner, else to a member with its standby, else to the process with the least load.
+    /// A task goes to its previous owner, else to a member with its state, else to the process with the least load.
     fn assign_active(&mut self, mut tasks: Vec<Task>, previous: &Previous) {
         tasks.retain(|task| !self.offer(*task, Role::Active, previous.active.get(task).copied()));
         tasks.retain(|task| !self.offer(*task, Role::Active, self.previous_standby(*task, previous)));
@@ -198,11 +215,15 @@ impl Loads {
         }
     }
 
-    /// The member with the least load among those that had a standby of the task.
+    /// The first member with state of the task. A later one wins if both it and its process have less load.
     fn previous_standby(&self, task: Task, previous: &Previous) -> Option<usize> {
         let members = previous.standby.get(&task)?.iter().copied();
         let free = members.filter(|member| !self.process_of(*member).tasks.contains(&task));
-        free.min_by_key(|member| (self.process_of(*member).load(), self.members[*member].load()))
+        free.reduce(|best, member| {
+            let has_less_load = self.process_of(member).load() < self.process_of(best).load()
+                && self.members[member].load() < self.members[best].load();
+            if has_less_load { member } else { best }
+        })
     }
 
     /// Gives the task to the member if that is below its quota. Returns whether it did.

@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe (key 89), version 0, one group. Also the endpoints that a heartbeat describes.
+//! StreamsGroupDescribe (key 89), versions 0 and 1, one group. Also the endpoints that a heartbeat describes.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use milena_protocol::messages::streams_group::{
     Assignment, DescribedGroup, DescribedMember, DescribedTopology, EndpointToPartitions, TopicPartition,
 };
 
-use super::StreamsGroup;
 use super::reconcile::task_ids;
 use super::topology::{self, ConfiguredSubtopology, ConfiguredTopology};
+use super::{StreamsGroup, assignor};
 use crate::group::GroupShard;
 use crate::group::draft::Draftable as _;
 use crate::group::record::streams::{HeldTasks, Metadata};
@@ -26,6 +26,7 @@ pub(in crate::group) fn describe(shard: &GroupShard, name: &Arc<str>) -> Outcome
             assignment_epoch: group.target_epoch.assignment_epoch,
             topology: describe_topology(group),
             members: group.members.iter().map(|(id, metadata)| describe_member(group, id, metadata)).collect(),
+            assignor_name: Some(assignor::NAME.into()),
             ..named
         },
         Err(error) => {
@@ -43,15 +44,16 @@ pub(super) fn endpoints(
     image: &MetadataImage,
 ) -> Vec<EndpointToPartitions> {
     let partitions = |tasks: &[HeldTasks]| {
-        let mut topics = Vec::new();
+        let mut topics: Vec<TopicPartition> = Vec::new();
         for tasks in tasks {
             let inputs =
                 configured.subtopologies.get(&tasks.subtopology_id).into_iter().flat_map(ConfiguredSubtopology::inputs);
-            topics.extend(inputs.filter_map(|name| image.topics.by_name(name)).map(|topic| TopicPartition {
-                topic: Arc::clone(&topic.name),
-                partitions: tasks.partitions.iter().take(topic.partitions.len()).copied().collect(),
-            }));
+            for topic in inputs.filter_map(|name| image.topics.by_name(name)) {
+                let existing = tasks.partitions.iter().copied().filter(|index| topic.partitions.contains_key(index));
+                topics.push(TopicPartition { topic: Arc::clone(&topic.name), partitions: existing.collect() });
+            }
         }
+        topics.retain(|topic| !topic.partitions.is_empty());
         topics
     };
 
@@ -79,6 +81,7 @@ fn describe_topology(group: &StreamsGroup) -> Option<DescribedTopology> {
 
 fn describe_member(group: &StreamsGroup, id: &Arc<str>, metadata: &Metadata) -> DescribedMember {
     let (metadata, current) = (metadata.clone(), group.current_of(id));
+    let reported = group.soft.task_offsets.get(id).cloned().unwrap_or_default();
     DescribedMember {
         member_id: Arc::clone(id),
         member_epoch: current.member_epoch,
@@ -90,12 +93,14 @@ fn describe_member(group: &StreamsGroup, id: &Arc<str>, metadata: &Metadata) -> 
         process_id: metadata.process_id,
         user_endpoint: metadata.user_endpoint,
         client_tags: in_hash_order(metadata.client_tags, |tag| &tag.key),
+        task_offsets: reported.offsets.to_vec(),
+        task_end_offsets: reported.end_offsets.to_vec(),
         assignment: Assignment {
             active_tasks: task_ids(&current.active_tasks),
             standby_tasks: task_ids(&current.standby_tasks),
             warmup_tasks: task_ids(&current.warmup_tasks),
         },
         target_assignment: group.targets.get(id).map(|target| Assignment::clone(target)).unwrap_or_default(),
-        ..DescribedMember::default()
+        is_classic: false,
     }
 }

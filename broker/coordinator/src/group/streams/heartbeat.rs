@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat (key 88), version 0: joining, staying, leaving.
+//! StreamsGroupHeartbeat (key 88), versions 0 and 1: joining, staying, leaving.
 //!
 //! Trouble with topics is a status in a successful answer. Steps and their order as in
 //! `GroupMetadataManager.streamsGroupHeartbeat`.
@@ -13,11 +13,11 @@ use milena_protocol::messages::streams_group::{
 use super::assignor::{self, MemberSpec, SubtopologySpec};
 use super::reconcile::{check_epoch, has_gained, next_step, reports_other_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
-use super::{Draft, Soft, StreamsGroup, describe, request};
-use crate::group::config::{initial_rebalance_delay_ms, standby_replicas};
+use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
+use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
 use crate::group::draft::Draftable as _;
 use crate::group::error::{GroupError, require};
-use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH};
+use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
 use crate::group::record::modern::{Entry, Value};
 use crate::group::record::streams::{Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
 use crate::group::request::GroupReply;
@@ -25,10 +25,12 @@ use crate::group::{At, Group, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
 use crate::weight::{Weigh as _, fits};
 
-/// The one key of the assignor's configuration in the group's record.
+/// A key of the assignor's configuration in the group's record.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
-/// The assignments of more tasks and their standbys may not fit into one batch.
-const TASKS_IN_ONE_BATCH: i32 = 20_000;
+/// The other key, which is left out if there are no tags.
+const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
+/// The first version whose clients know the status for missing client tags.
+const MISSING_TAGS_VERSION: i16 = 1;
 
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
@@ -37,7 +39,7 @@ pub(in crate::group) fn heartbeat(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Outcome<GroupShard> {
     let outcome = request::check(request).and_then(|()| match request.member_epoch {
-        LEAVE_EPOCH => leave(shard, at, request),
+        LEAVE_EPOCH | LEAVE_FOR_A_WHILE_EPOCH => leave(shard, at, request),
         _ => beat(shard, at, client, request),
     });
     outcome.unwrap_or_else(|error| Outcome::reply(refused(&error)))
@@ -94,23 +96,34 @@ fn beat(
     let (id, is_joining) = (&request.member_id, request.member_epoch == JOIN_EPOCH);
     let mut draft =
         if is_joining { join(shard, at, &request.group_id)? } else { Draft::of_member(shard, &request.group_id, at)? };
-    let before = draft.group.current_of(id);
-    if !is_joining {
-        draft.check_member(id)?;
-        check_epoch(&before, request)?;
+    let (is_new, members_before) = (!draft.group.members.contains_key(id), draft.group.members.len());
+    if is_joining {
+        instances::admit(&mut draft, request)?;
+    } else {
+        instances::check_member(&draft, request)?;
+        check_epoch(&draft.group.current_of(id), request)?;
     }
+    let has_lost_member = draft.group.members.len() < members_before;
+    let before = draft.group.current_of(id);
 
-    let metadata = new_metadata(&draft.group, client, request)?;
+    let known = draft.group.members.get(id).cloned().unwrap_or_default();
+    let metadata = new_metadata(Metadata::clone(&known), client, request)?;
     let (member_topology_epoch, has_endpoint) = (metadata.topology_epoch, metadata.user_endpoint.is_some());
-    let is_new = !draft.group.members.contains_key(id);
-    let is_member_changed = draft.set_member(id, metadata);
+    let is_endpoint_changed = metadata.user_endpoint != known.user_endpoint;
+    let tasks = task_config(&draft.name, at);
+    let missing_tags = missing_tags(&tasks.rack_aware_assignment_tags, &metadata);
+    let affects_assignment = request.instance_id.is_none() || instances::affects_assignment(&known, &metadata);
+    let is_member_changed = (draft.set_member(id, metadata) && affects_assignment) || has_lost_member;
+
     let topology = update_topology(&mut draft, request.topology.as_ref())?;
     let (topology_epoch, needed_check) = (topology.topology.epoch, draft.needs_check());
     let configured = configure(&mut draft, &topology.topology)?;
     if configured.trouble.is_none() {
-        check_tasks(&configured, request.active_tasks.iter().chain(&request.standby_tasks).flatten())?;
+        let owned = request.active_tasks.iter().chain(&request.standby_tasks).chain(&request.warmup_tasks);
+        check_tasks(&configured, owned.flatten())?;
     }
-    update_epoch(&mut draft, &configured, topology_epoch, is_member_changed);
+    task_offsets::update(&mut draft, request)?;
+    update_epoch(&mut draft, &configured, topology_epoch, &tasks.rack_aware_assignment_tags, is_member_changed);
 
     let mut status = Vec::new();
     if member_topology_epoch < topology_epoch {
@@ -132,12 +145,15 @@ fn beat(
             "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
         ))
     }));
+    status.extend(missing_tags.filter(|_| client.version >= MISSING_TAGS_VERSION));
 
     let after = draft.group.current_of(id);
     let mut response = StreamsGroupHeartbeatResponse {
         member_id: Arc::clone(id),
         member_epoch: after.member_epoch,
         heartbeat_interval_ms: draft.config.heartbeat_interval_ms,
+        task_offset_interval_ms: tasks.task_offset_interval_ms,
+        acceptable_recovery_lag: tasks.acceptable_recovery_lag,
         status: Some(status),
         ..StreamsGroupHeartbeatResponse::default()
     };
@@ -153,8 +169,10 @@ fn beat(
         if request.member_epoch == after.member_epoch && (has_missed_tasks || has_gained(&before, &after)) {
             draft.soft().in_doubt.insert(Arc::clone(id), ());
         }
+    }
+    if is_endpoint_changed || has_changed && has_endpoint {
         let epoch = &mut draft.soft().endpoint_information_epoch;
-        *epoch = epoch.wrapping_add(has_endpoint.into());
+        *epoch = epoch.wrapping_add(1);
     }
     if draft.group.soft.endpoint_information_epoch != request.endpoint_information_epoch {
         response.partitions_by_user_endpoint = Some(describe::endpoints(&draft.group, id, &configured, at.image));
@@ -184,7 +202,6 @@ fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>
         None => shard.offsets.contains(name),
     };
     let mut draft = if is_empty_classic { Draft::replacing_classic(name, at) } else { Draft::or_new(shard, name, at)? };
-    draft.check_size(at.settings.group_streams_max_size)?;
 
     let delay_ms = initial_rebalance_delay_ms(name, at);
     if draft.group.is_empty() && delay_ms > 0 {
@@ -193,13 +210,13 @@ fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>
     Ok(draft)
 }
 
-/// What the member says is new; the rest is as it was.
+/// What the member says is new; the rest is as it was. Only a member that joins can give up its endpoint.
 fn new_metadata(
-    group: &StreamsGroup,
+    before: Metadata,
     client: &Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<Metadata, GroupError> {
-    let before = group.members.get(&request.member_id).map(|it| Metadata::clone(it)).unwrap_or_default();
+    let endpoint_before = before.user_endpoint.filter(|_| request.member_epoch != JOIN_EPOCH);
     let mut client_tags = request.client_tags.clone().unwrap_or(before.client_tags);
     client_tags.sort_by(|one, other| one.key.cmp(&other.key));
     if has_repeats(client_tags.iter().map(|tag| &tag.key)) {
@@ -207,7 +224,7 @@ fn new_metadata(
     }
 
     Ok(Metadata {
-        instance_id: before.instance_id,
+        instance_id: request.instance_id.clone().or(before.instance_id),
         rack_id: request.rack_id.clone().or(before.rack_id),
         client_id: Arc::clone(&client.id),
         client_host: Arc::clone(&client.host),
@@ -217,8 +234,21 @@ fn new_metadata(
         },
         topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.clone().unwrap_or(before.process_id),
-        user_endpoint: request.user_endpoint.clone().or(before.user_endpoint),
+        user_endpoint: request.user_endpoint.clone().or(endpoint_before),
         client_tags,
+    })
+}
+
+/// The status for a member that lacks some of the `required` client tags. Its own tags are sorted.
+fn missing_tags(required: &[String], member: &Metadata) -> Option<Status> {
+    let is_missing = |key: &&str| member.client_tags.binary_search_by(|tag| str::cmp(&tag.key, key)).is_err();
+    let missing: Vec<&str> = required.iter().map(String::as_str).filter(is_missing).collect();
+    (!missing.is_empty()).then(|| {
+        StatusCode::MissingClientTags.with(format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        ))
     })
 }
 
@@ -277,14 +307,23 @@ fn check_tasks<'a>(
 }
 
 /// Raises the group epoch if anything that the assignment depends on has changed.
-fn update_epoch(draft: &mut Draft<'_>, configured: &ConfiguredTopology, topology_epoch: i32, is_member_changed: bool) {
-    let standbys =
-        KeyValue { key: STANDBY_REPLICAS.into(), value: standby_replicas(&draft.name, draft.at).to_string().into() };
+fn update_epoch(
+    draft: &mut Draft<'_>,
+    configured: &ConfiguredTopology,
+    topology_epoch: i32,
+    rack_aware_tags: &[String],
+    is_member_changed: bool,
+) {
+    let config = |key: &str, value: String| KeyValue { key: key.into(), value: value.into() };
+    let mut configs = vec![config(STANDBY_REPLICAS, standby_replicas(&draft.name, draft.at).to_string())];
+    if !rack_aware_tags.is_empty() {
+        configs.push(config(RACK_AWARE_TAGS, rack_aware_tags.join(",")));
+    }
     let epoch = Epoch {
-        epoch: draft.group.epoch.epoch,
         metadata_hash: configured.metadata_hash,
         validated_topology_epoch: if configured.trouble.is_none() { topology_epoch } else { -1 },
-        last_assignment_configs: Some(vec![standbys]),
+        last_assignment_configs: Some(configs),
+        ..*draft.group.epoch
     };
     if is_member_changed || epoch != *draft.group.epoch {
         raise_epoch(draft, epoch);
@@ -320,7 +359,8 @@ fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopolo
     });
     let members = group.members.iter().map(|(id, member)| MemberSpec {
         process_id: &member.process_id,
-        previous: group.targets.get(id).map(|target| &**target),
+        current: group.current.get(id).map(|current| &**current),
+        offsets: group.soft.task_offsets.get(id).map_or(&[][..], |reported| &reported.offsets[..]),
     });
     let standbys = group.epoch.last_assignment_configs.iter().flatten().find(|it| &*it.key == STANDBY_REPLICAS);
     let standbys = standbys.and_then(|config| config.value.parse().ok()).unwrap_or(0);
@@ -357,12 +397,16 @@ fn leave(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = Draft::existing(shard, &request.group_id, at)?;
-    draft.check_member(&request.member_id)?;
+    instances::check_member(&draft, request)?;
 
     note_shutdown(&mut draft, request);
-    let member_id = Arc::clone(&request.member_id);
-    let response = StreamsGroupHeartbeatResponse { member_id, member_epoch: LEAVE_EPOCH, ..without_status() };
+    let (member_id, member_epoch) = (Arc::clone(&request.member_id), request.member_epoch);
+    let response = StreamsGroupHeartbeatResponse { member_id, member_epoch, ..without_status() };
     let reply = GroupReply::StreamsGroupHeartbeat(response, Vec::new());
+    if member_epoch == LEAVE_FOR_A_WHILE_EPOCH {
+        instances::leave_for_a_while(&mut draft, &request.member_id);
+        return Ok(draft.finish(Some(reply)));
+    }
     Ok(fence(draft, std::slice::from_ref(&request.member_id), Some(reply)))
 }
 
@@ -374,7 +418,7 @@ pub(in crate::group) fn fence(
 ) -> Outcome<GroupShard> {
     for id in members {
         draft.remove(id);
-        draft.soft().in_doubt.remove(id);
+        draft.soft().forget(id);
         let epoch = Epoch::clone(&draft.group.epoch);
         raise_epoch(&mut draft, epoch);
     }

@@ -1,13 +1,15 @@
 //! Streams groups (KIP-1071): the coordinator derives tasks from an application's topology, and assigns them.
 //!
-//! Absent, as in Kafka 4.3.1: static members, patterns, warm-up tasks, task offsets, and changes of the topology.
+//! Absent, as in Kafka 4.4.0: patterns, changes of the topology, and the assignment of warm-up tasks.
 
 mod assignor;
 mod describe;
 mod heartbeat;
+mod instances;
 mod membership;
 mod reconcile;
 mod request;
+mod task_offsets;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -24,6 +26,8 @@ use super::record::streams::{STABLE, Streams};
 use super::timers::GroupTimers;
 use crate::shard::Millis;
 use crate::small_map::SmallMap;
+use crate::weight::{Weigh as _, Weighed};
+use task_offsets::TaskOffsets;
 use topology::ConfiguredTopology;
 
 pub(super) use describe::describe;
@@ -34,6 +38,9 @@ pub(super) type StreamsGroup = ModernGroup<Streams>;
 
 type Draft<'a> = draft::Draft<'a, StreamsGroup>;
 
+/// The assignments of more tasks and their standbys may not fit into one batch.
+const TASKS_IN_ONE_BATCH: i32 = 20_000;
+
 /// What a streams group keeps without a record.
 #[derive(Clone, Debug, Default)]
 pub struct Soft {
@@ -42,10 +49,20 @@ pub struct Soft {
     delayed_until: Option<Millis>,
     /// The first member that asked to shut the application down. It counts until the group is empty.
     shutdown_by: Option<Arc<str>>,
-    /// Rises when a member with an endpoint gets other tasks.
+    /// Rises when a member changes its endpoint, or has one and gets other tasks.
     endpoint_information_epoch: i32,
     /// The members whose last answer may be lost: it had new tasks and no new epoch, or came from the previous coordinator.
     in_doubt: SmallMap<Arc<str>, ()>,
+    /// What each member last reported of its local state.
+    task_offsets: Weighed<TaskOffsets>,
+}
+
+impl Soft {
+    /// Forgets a member that is gone.
+    fn forget(&mut self, member: &str) {
+        self.in_doubt.remove(member);
+        self.task_offsets.remove(member);
+    }
 }
 
 impl Kind for Streams {
@@ -53,6 +70,10 @@ impl Kind for Streams {
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Streams { group, entry }
+    }
+
+    fn soft_weight(soft: &Soft) -> usize {
+        soft.task_offsets.weight()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Takes a member one step towards its part of the target assignment.
 //!
 //! A member first gives back what it must not keep. Then it gets the target's epoch, and each new task once that is free: an
-//! active task when no member has it active, and any task when no member of the same process has it.
-//! Source: `CurrentAssignmentBuilder`.
+//! active task when no member has it active, and any task when no member of the same process has it. A member's own task
+//! changes its role without being closed, so that it keeps its state. Source: `CurrentAssignmentBuilder`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ pub(super) fn check_epoch(member: &Current, request: &StreamsGroupHeartbeatReque
             && received == member.previous_member_epoch
             && is_within(request.active_tasks.as_deref(), &member.active_tasks)
             && is_within(request.standby_tasks.as_deref(), &member.standby_tasks)
+            && is_within(request.warmup_tasks.as_deref(), &member.warmup_tasks)
     {
         Ok(())
     } else {
@@ -47,10 +48,13 @@ pub(super) fn next_step(
     let (member, target_epoch) = (group.current_of(id), group.target_epoch.assignment_epoch);
     let epoch = member.member_epoch;
     let (active, standby) = (request.active_tasks.as_deref(), request.standby_tasks.as_deref());
-    let may_run = |of_active: &Tasks<'_>, of_standby: &Tasks<'_>| match active.zip(standby) {
+    // A member that has missed a promotion still reports the task as a standby.
+    let may_run = |of_active: &Tasks<'_>, of_standby: &Tasks<'_>, kept_standby: &Tasks<'_>| match active.zip(standby) {
         Some((active, standby)) => {
             each(active).any(|task| of_active.contains_key(&task))
-                || each(standby).any(|task| of_standby.contains_key(&task))
+                || each(standby).any(|task| {
+                    of_standby.contains_key(&task) || of_active.contains_key(&task) && !kept_standby.contains_key(&task)
+                })
         }
         None => true,
     };
@@ -60,7 +64,7 @@ pub(super) fn next_step(
         STABLE | UNRELEASED_TASKS => epoch,
         UNREVOKED_TASKS => {
             let pending = [&member.active_tasks_pending_revocation, &member.standby_tasks_pending_revocation];
-            if may_run(&held(pending[0], epoch), &held(pending[1], epoch)) {
+            if may_run(&held(pending[0], epoch), &held(pending[1], epoch), &held(&member.standby_tasks, epoch)) {
                 return Ok(None);
             }
             epoch.saturating_add(1)
@@ -71,21 +75,31 @@ pub(super) fn next_step(
 
     let mut active = Difference::between(held(&member.active_tasks, epoch), &target.active_tasks, target_epoch);
     let mut standby = Difference::between(held(&member.standby_tasks, epoch), &target.standby_tasks, target_epoch);
+    // A standby that is to become active runs on until then.
+    let (mut promoted, revoked): (Tasks<'_>, Tasks<'_>) =
+        standby.revoked.into_iter().partition(|(task, _)| active.new.contains_key(task));
+    standby.revoked = revoked;
+    let wanted = active.new.len() + standby.new.len();
+    if wanted > 0 {
+        remove_unreleased(group, id, &mut active.new, &mut standby.new);
+    }
+    let is_complete = active.new.len() + standby.new.len() == wanted;
+    // An active task that is to become a standby does so with its revocation.
+    standby.kept.extend(standby.new.iter().filter(|(task, _)| active.revoked.contains_key(*task)));
+
     let mut next = Current { previous_member_epoch: epoch, ..Current::default() };
-    if !(active.revoked.is_empty() && standby.revoked.is_empty()) && may_run(&active.revoked, &standby.revoked) {
+    let has_revoked = !(active.revoked.is_empty() && standby.revoked.is_empty());
+    if has_revoked && may_run(&active.revoked, &standby.revoked, &standby.kept) {
         (next.state, next.member_epoch) = (UNREVOKED_TASKS, epoch_while_revoking);
         next.active_tasks_pending_revocation = with_epochs(active.revoked);
         next.standby_tasks_pending_revocation = without_epochs(standby.revoked);
     } else {
-        let wanted = active.new.len() + standby.new.len();
-        if wanted > 0 {
-            remove_unreleased(group, id, &mut active.new, &mut standby.new);
-        }
-        let is_complete = active.new.len() + standby.new.len() == wanted;
         (next.state, next.member_epoch) = (if is_complete { STABLE } else { UNRELEASED_TASKS }, target_epoch);
+        promoted.retain(|task, _| !active.new.contains_key(task));
         active.kept.append(&mut active.new);
         standby.kept.append(&mut standby.new);
     }
+    standby.kept.append(&mut promoted);
     (next.active_tasks, next.standby_tasks) = (with_epochs(active.kept), without_epochs(standby.kept));
     Ok(Some(next).filter(|next| *next != *member))
 }
@@ -131,14 +145,16 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// Leaves only the tasks that the member can get now.
+/// Leaves only the tasks that the member can get now. Its own tasks are in the way only while it revokes them.
 fn remove_unreleased<'a>(group: &'a StreamsGroup, id: &str, active: &mut Tasks<'a>, standby: &mut Tasks<'a>) {
     let process_of = |id: &str| group.members.get(id).map(|member| &member.process_id);
     let process = process_of(id);
     for (other_id, other) in group.current.iter() {
-        let its_active = other.active_tasks.iter().chain(&other.active_tasks_pending_revocation);
+        let is_own = **other_id == *id;
+        let assigned = |tasks: &'a [HeldTasks]| if is_own { &tasks[..0] } else { tasks };
+        let its_active = assigned(&other.active_tasks).iter().chain(&other.active_tasks_pending_revocation);
         if process_of(other_id) == process {
-            let all = its_active.chain(&other.standby_tasks).chain(&other.standby_tasks_pending_revocation);
+            let all = its_active.chain(assigned(&other.standby_tasks)).chain(&other.standby_tasks_pending_revocation);
             for task in all.flat_map(keys) {
                 active.remove(&task);
                 standby.remove(&task);

@@ -11,20 +11,17 @@ use crate::group::text::is_blank;
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let parts = request.topology.as_ref().map_or(&[][..], |topology| &topology.subtopologies);
     let has_patterns = parts.iter().any(|part| !part.source_topic_regex.is_empty());
-    require(request.instance_id.is_none(), "Static membership is not yet supported.")?;
-    require(request.task_offsets.is_none(), "TaskOffsets are not supported yet.")?;
-    require(request.task_end_offsets.is_none(), "TaskEndOffsets are not supported yet.")?;
-    require(request.warmup_tasks.as_ref().is_none_or(Vec::is_empty), "WarmupTasks are not supported yet.")?;
     require(!has_patterns, "Regular expressions for source topics are not supported yet.")?;
 
     require(!is_blank(&request.member_id), "MemberId can't be empty.")?;
     require(!is_blank(&request.group_id), "GroupId can't be empty.")?;
+    require(!request.instance_id.as_deref().is_some_and(is_blank), "InstanceId can't be empty.")?;
     require(!request.rack_id.as_deref().is_some_and(is_blank), "RackId can't be empty.")?;
     let epoch = request.member_epoch;
     if epoch == JOIN_EPOCH {
         return check_join(request, parts);
     }
-    require(epoch != LEAVE_FOR_A_WHILE_EPOCH, "InstanceId can't be null.")?;
+    require(epoch != LEAVE_FOR_A_WHILE_EPOCH || request.instance_id.is_some(), "InstanceId can't be null.")?;
     if epoch < LEAVE_FOR_A_WHILE_EPOCH {
         return Err(GroupError::InvalidValue(format!(
             "MemberEpoch is {epoch}, but must be greater than or equal to -2."

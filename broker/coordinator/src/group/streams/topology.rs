@@ -31,6 +31,7 @@ pub(super) enum StatusCode {
     MissingInternalTopics = 3,
     ShutdownApplication = 4,
     AssignmentDelayed = 5,
+    MissingClientTags = 6,
 }
 
 impl StatusCode {

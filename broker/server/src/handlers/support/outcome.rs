@@ -16,7 +16,7 @@ mod messages {
         ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse,
     };
     pub(crate) use milena_protocol::messages::streams_group::{
-        StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
+        StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateResponse,
     };
     pub(crate) use milena_protocol::messages::txn_offset_commit::TxnOffsetCommitResponse;
     pub(crate) use milena_protocol::messages::unregister_controller::UnregisterControllerResponse;
@@ -162,6 +162,7 @@ error_codes! {
     ShareGroupHeartbeatResponse: error_code;
     StreamsGroupDescribeResponse: groups.error_code;
     StreamsGroupHeartbeatResponse: error_code;
+    StreamsGroupTopologyDescriptionUpdateResponse: error_code;
     SyncGroupResponse: error_code;
     TxnOffsetCommitResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;

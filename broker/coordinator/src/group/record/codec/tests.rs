@@ -264,6 +264,7 @@ fn records_of_streams_groups_have_kafkas_bytes() {
         metadata_hash: 77,
         validated_topology_epoch: 1,
         last_assignment_configs: Some(pairs()),
+        ..streams::Epoch::default()
     };
     let metadata = streams::Metadata {
         instance_id: None,
@@ -321,6 +322,19 @@ fn records_of_streams_groups_have_kafkas_bytes() {
     ] {
         check_bytes(name, GroupRecord::Streams { group: text("g"), entry });
     }
+}
+
+#[test]
+fn the_epochs_of_topology_descriptions_are_read() {
+    let value = b"\0\0\0\0\0\x05\0\0\0\0\0\0\0\0\x02\x02\x04\xff\xff\xff\xfe\x03\x04\0\0\0\x07";
+    let epoch = streams::Epoch {
+        epoch: 5,
+        stored_description_topology_epoch: -2,
+        failed_description_topology_epoch: 7,
+        ..streams::Epoch::default()
+    };
+    let record = GroupRecord::Streams { group: text("g"), entry: Entry::Epoch(Some(epoch.into())) };
+    assert_eq!(GroupRecord::read(b"\0\x11\0\x01g", Some(value)), Ok(Some(record)));
 }
 
 #[test]

@@ -1,4 +1,6 @@
+mod instances;
 mod model;
+mod task_state;
 mod topologies;
 
 use std::collections::BTreeSet;
@@ -6,7 +8,8 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use milena_protocol::messages::streams_group::{
-    Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo, Topology,
+    Endpoint, KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo,
+    Topology,
 };
 use milena_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -24,6 +27,7 @@ use crate::test_support::{LogEntry, client};
 struct Thread {
     id: Arc<str>,
     process: Arc<str>,
+    instance: Option<Arc<str>>,
     topology: Topology,
     epoch: i32,
     active: Vec<TaskIds>,
@@ -42,6 +46,7 @@ impl Thread {
             group_id: "group".into(),
             member_id: Arc::clone(&self.id),
             member_epoch: self.epoch,
+            instance_id: self.instance.clone(),
             rebalance_timeout_ms: 20_000,
             topology: (self.epoch == 0).then(|| self.topology.clone()),
             active_tasks: Some(self.active.clone()),
@@ -358,7 +363,9 @@ fn heartbeats_are_refused_in_kafkas_words() {
     };
 
     let (known, new) = (thread.request(), Thread::new("2", "q").request());
-    check(&known, |it| it.instance_id = Some("i".into()), 42, "Static membership is not yet supported.");
+    check(&known, |it| it.instance_id = Some("i".into()), 25, "Instance id i is unknown.");
+    check(&known, |it| it.instance_id = Some(" ".into()), 42, "InstanceId can't be empty.");
+    check(&known, |it| it.member_epoch = -2, 42, "InstanceId can't be null.");
     check(&known, |it| it.group_id = "".into(), 42, "GroupId can't be empty.");
     check(&known, |it| it.member_epoch = -3, 42, "MemberEpoch is -3, but must be greater than or equal to -2.");
     check(&known, |it| it.standby_tasks = None, 42, "If one task-type is non-null, all must be non-null.");
@@ -376,6 +383,33 @@ fn heartbeats_are_refused_in_kafkas_words() {
 
     let mut stale = Thread { topology: Topology::default(), ..Thread::new("2", "q") };
     assert_eq!(codes(&stale.beat(&mut groups)), [0]);
+}
+
+#[test]
+fn only_version_1_hears_of_missing_client_tags_and_the_required_tags_raise_the_epoch() {
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    let epoch = thread.beat(&mut groups).member_epoch;
+    groups.set_config("streams.rack.aware.assignment.tags", "zone, row, hall");
+    groups.set_config("streams.acceptable.recovery.lag", "5000000000");
+    assert_eq!((codes(&thread.beat(&mut groups)), thread.epoch), (vec![], epoch + 1));
+
+    let client_tags = Some(vec![KeyValue { key: "row".into(), value: "1".into() }]);
+    let request = Box::new(StreamsGroupHeartbeatRequest { client_tags, ..thread.request() });
+    let reply = groups.call(GroupRequest::StreamsGroupHeartbeat { client: client("client", 1), request });
+    let GroupReply::StreamsGroupHeartbeat(response, _) = reply else { panic!("{reply:?}") };
+    assert_eq!((response.acceptable_recovery_lag, response.task_offset_interval_ms), (5_000_000_000, 60_000));
+    assert_eq!(codes(&response), [6]);
+    assert!(response.status.unwrap()[0].status_detail.contains("assignment: [zone, hall]. Configure"));
+}
+
+#[test]
+fn the_first_member_of_an_emptied_group_waits_for_no_assignment_interval() {
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    groups.settings.streams = GroupSettings::default().streams;
+    groups.advance(1);
+    thread.beat(&mut groups);
+    thread.leave(&mut groups);
+    assert_eq!((codes(&thread.beat(&mut groups)), indexes(&thread.active)), (vec![], vec![0, 1, 2, 3]));
 }
 
 /// KAFKA-20254: after compaction the offsets came before the group's records, and the shard did not load.

@@ -1,0 +1,87 @@
+//! Static members: a member with `group.instance.id` may leave for a while, and its tasks wait for it until its session ends.
+//!
+//! Source: `GroupMetadataManager.getOrMaybeCreateStaticStreamsGroupMember`, `streamsGroupStaticMemberGroupLeave`.
+
+use std::sync::Arc;
+
+use milena_protocol::messages::streams_group::StreamsGroupHeartbeatRequest;
+
+use super::{Draft, StreamsGroup, TASKS_IN_ONE_BATCH};
+use crate::group::error::GroupError;
+use crate::group::modern::{JOIN_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use crate::group::record::modern::Entry;
+use crate::group::record::streams::{Current, Metadata};
+
+/// Lets a member join. A static one takes the place of the member that has left with its instance id.
+pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+    let id = &request.member_id;
+    let Some((instance, owner)) = request.instance_id.clone().zip(owner_of(&draft.group, request)) else {
+        let max_size = draft.at.settings.group_streams_max_size;
+        return if draft.group.members.contains_key(id) { Ok(()) } else { draft.check_size(max_size) };
+    };
+    let current = draft.group.current_of(&owner);
+    if current.member_epoch != LEAVE_FOR_A_WHILE_EPOCH {
+        return Err(GroupError::UnreleasedInstance { member: Arc::clone(id), instance, owner });
+    }
+
+    if owner != *id {
+        let metadata = draft.group.members.get(&owner).cloned();
+        let target = draft.group.targets.get(&owner).cloned().unwrap_or_default();
+        draft.remove(&owner);
+        draft.soft().forget(&owner);
+
+        // The copies must fit into one batch. With more tasks, the member joins as a new one.
+        let held = current.active_tasks.iter().chain(&current.standby_tasks).map(|it| it.partitions.len());
+        let wanted = target.active_tasks.iter().chain(&target.standby_tasks).map(|it| it.partitions.len());
+        if held.sum::<usize>().max(wanted.sum()) > TASKS_IN_ONE_BATCH as usize {
+            return Ok(());
+        }
+        draft.push(Entry::Member(Arc::clone(id), metadata));
+        draft.push(Entry::Target(Arc::clone(id), Some(target)));
+    }
+    let current = Current { member_epoch: JOIN_EPOCH, previous_member_epoch: JOIN_EPOCH, ..Current::clone(&current) };
+    draft.push(Entry::Current(Arc::clone(id), Some(current.into())));
+    Ok(())
+}
+
+/// Checks that a member that does not join is known, and owns the instance id that it names.
+pub(super) fn check_member(draft: &Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
+    let id = &request.member_id;
+    let Some(instance) = request.instance_id.clone() else { return draft.check_member(id) };
+    match owner_of(&draft.group, request) {
+        Some(owner) if owner == *id => Ok(()),
+        Some(owner) => Err(GroupError::FencedInstance { member: Arc::clone(id), instance, owner }),
+        None => Err(GroupError::UnknownInstance(instance)),
+    }
+}
+
+/// Whether a change of a static member needs a new assignment. A restart alone does not.
+pub(super) fn affects_assignment(before: &Metadata, after: &Metadata) -> bool {
+    before.topology_epoch != after.topology_epoch
+        || before.rack_id != after.rack_id
+        || before.client_tags != after.client_tags
+        || before.process_id != after.process_id
+}
+
+/// The member keeps its tasks, except those that it had to give back. Its successor may commit for them with any epoch.
+pub(super) fn leave_for_a_while(draft: &mut Draft<'_>, id: &Arc<str>) {
+    let mut current = Current {
+        member_epoch: LEAVE_FOR_A_WHILE_EPOCH,
+        active_tasks_pending_revocation: Vec::new(),
+        standby_tasks_pending_revocation: Vec::new(),
+        warmup_tasks_pending_revocation: Vec::new(),
+        ..Current::clone(&draft.group.current_of(id))
+    };
+    for tasks in &mut current.active_tasks {
+        tasks.assignment_epochs = Some(vec![0; tasks.partitions.len()]);
+    }
+    draft.push(Entry::Current(Arc::clone(id), Some(current.into())));
+    draft.set_revocation_timeout(id, None);
+}
+
+/// The member with the request's instance id. It is usually the sender, so that one is tried first.
+fn owner_of(group: &StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Option<Arc<str>> {
+    let instance = request.instance_id.as_ref()?;
+    let mut members = group.members.get_key_value(&request.member_id).into_iter().chain(group.members.iter());
+    members.find(|(_, member)| member.instance_id.as_ref() == Some(instance)).map(|(id, _)| Arc::clone(id))
+}

@@ -1,0 +1,64 @@
+//! Tasks stay with their local state: reported offsets, and changes of a task's role.
+
+use milena_protocol::messages::streams_group::TaskOffset;
+
+use super::*;
+
+/// Reports offsets for tasks of the subtopology "0". Returns the error code.
+fn report(groups: &mut Groups, thread: &Thread, offsets: &[(i32, i64)]) -> i16 {
+    let offsets =
+        offsets.iter().map(|&(partition, offset)| TaskOffset { subtopology_id: "0".into(), partition, offset });
+    let request = StreamsGroupHeartbeatRequest { task_offsets: Some(offsets.collect()), ..thread.request() };
+    send(groups, request).0.error_code
+}
+
+/// The tasks for which the first member has reported offsets.
+fn reported(groups: &mut Groups) -> Vec<i32> {
+    let reply = groups.call(GroupRequest::DescribeStreamsGroup { group: "group".into() });
+    let GroupReply::DescribeStreamsGroup(described) = reply else { panic!("{reply:?}") };
+    described.members[0].task_offsets.iter().map(|it| it.partition).collect()
+}
+
+fn roles(thread: &Thread) -> (usize, usize) {
+    (indexes(&thread.active).len(), indexes(&thread.standby).len())
+}
+
+#[test]
+fn a_task_without_an_owner_goes_to_the_member_with_the_most_state() {
+    let (mut groups, mut threads) = (groups(&[("in", 1), ("log", 1)]), ["p", "q", "r"].map(|id| Thread::new(id, id)));
+    settle(&mut groups, &mut threads);
+    report(&mut groups, &threads[1], &[(0, 10)]);
+    report(&mut groups, &threads[2], &[(0, 20)]);
+    threads[0].leave(&mut groups);
+    settle(&mut groups, &mut threads[1..]);
+    assert_eq!([roles(&threads[1]), roles(&threads[2])], [(0, 0), (1, 0)]);
+}
+
+#[test]
+fn offsets_are_described_and_dropped_when_memory_is_short() {
+    let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
+    thread.beat(&mut groups);
+    assert_eq!(report(&mut groups, &thread, &[(3, 1), (0, 1)]), 0);
+    assert_eq!(report(&mut groups, &thread, &[(1, 1), (2, 1), (1, 2)]), 42);
+    thread.beat(&mut groups);
+    assert_eq!(reported(&mut groups), [0, 3]);
+
+    groups.memory = 0;
+    assert_eq!(report(&mut groups, &thread, &[(0, 1), (1, 1), (2, 1)]), 0);
+    assert!(reported(&mut groups).is_empty());
+}
+
+#[test]
+fn a_task_changes_its_role_on_a_member_without_a_gap() {
+    let (mut groups, mut threads) = (groups(&[("in", 2), ("log", 2)]), ["p", "q"].map(|id| Thread::new(id, id)));
+    groups.set_config("streams.num.standby.replicas", "1");
+    threads[0].beat(&mut groups);
+    threads[1].beat(&mut groups);
+    threads[0].beat(&mut groups);
+    assert_eq!(roles(&threads[0]), (1, 1));
+
+    settle(&mut groups, &mut threads);
+    threads[1].leave(&mut groups);
+    threads[0].beat(&mut groups);
+    assert_eq!((roles(&threads[0]), state(&groups)), ((2, 0), "Stable"));
+}
