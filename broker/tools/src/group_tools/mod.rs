@@ -21,6 +21,9 @@ use crate::{
 /// Stands in a table for a value that does not exist.
 pub(crate) const MISSING: &str = "-";
 
+/// The options that say what `--describe` shows of every kind of group.
+pub(crate) const VIEWS: &[&str] = &["members", "offsets", "state"];
+
 /// A client with the time of `--timeout` for each operation.
 pub(crate) fn client(options: &Options, shell: &Shell) -> Result<Client, End> {
     let mut client = shell.client(options)?;
@@ -29,14 +32,13 @@ pub(crate) fn client(options: &Options, shell: &Shell) -> Result<Client, End> {
 }
 
 /// Checks the options that say what `--describe` shows.
-pub(crate) fn check_views(options: &Options) -> Result<(), End> {
+pub(crate) fn check_views(options: &Options, views: &[&str]) -> Result<(), End> {
     if !options.has("describe") {
         return Ok(());
     }
-    if ["members", "offsets", "state"].into_iter().filter(|view| options.has(view)).count() > 1 {
-        return Err(
-            options.usage("Option [describe] takes at most one of these options: [members], [offsets], [state]")
-        );
+    if views.iter().filter(|view| options.has(view)).count() > 1 {
+        let views = views.join("], [");
+        return Err(options.usage(format!("Option [describe] takes at most one of these options: [{views}]")));
     }
     if options.value("state")?.is_some() {
         return Err(options.usage("Option [describe] does not take a value for [state]"));
@@ -45,9 +47,9 @@ pub(crate) fn check_views(options: &Options) -> Result<(), End> {
 }
 
 /// Refuses the options of `--describe` with another action. The tool for consumer groups ignores them.
-pub(crate) fn check_available(options: &Options) -> Result<(), End> {
+pub(crate) fn check_available(options: &Options, views: &[&str]) -> Result<(), End> {
     let is_available = |name: &str| options.has("describe") || name == "state" && options.has("list");
-    let views = ["members", "offsets", "state", "verbose"].into_iter();
+    let views = views.iter().copied().chain(["verbose"]);
     let refused: Vec<&str> = views.filter(|name| options.has(name) && !is_available(name)).collect();
     if refused.is_empty() {
         return Ok(());

@@ -83,7 +83,7 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
     if ["describe", "delete", "reset-offsets"].contains(&action) && !has_groups {
         return Err(options.usage(format!("Option [{action}] takes one of these options: [group], [all-groups]")));
     }
-    group_tools::check_views(options)?;
+    group_tools::check_views(options, group_tools::VIEWS)?;
     if action == "delete" && options.has("topic") {
         let message = "The consumer does not support topic-specific offset deletion from a consumer group.";
         return Err(options.usage(message));

@@ -82,10 +82,10 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 }
 
 fn check_options(options: &Options) -> Result<(), End> {
-    group_tools::check_available(options)?;
+    group_tools::check_available(options, group_tools::VIEWS)?;
     options.required("bootstrap-server")?;
     requires_one_of(options, "describe", &["all-groups", "group"])?;
-    group_tools::check_views(options)?;
+    group_tools::check_views(options, group_tools::VIEWS)?;
 
     let has = |name| options.has(name);
     for (action, is_wrong, rule) in [

@@ -3,6 +3,7 @@
 //! What brokers refuse is told on standard output.
 
 mod describe;
+mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +41,7 @@ const OPTIONS: &[Opt] = &[
     flag(&["members"], "describe: the members of the group, and their tasks."),
     flag(&["offsets"], "describe: the lag (the default)."),
     optional(&["state"], "state,…", "describe: the state of the group. list: show states, or only groups in these states."),
+    flag(&["topology"], "describe: the topology, if the broker stores a description of it."),
     flag(&["verbose"], "describe: show more."),
     flag(&["dry-run"], "reset-offsets: only show the new offsets."),
     flag(&["execute"], "reset-offsets: change the offsets."),
@@ -50,6 +52,7 @@ const OPTIONS: &[Opt] = &[
 
 const KIND: GroupKind = GroupKind::Streams;
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const VIEWS: &[&str] = &["members", "offsets", "state", "topology"];
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
@@ -65,6 +68,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let client = &mut group_tools::client(&options, shell)?;
     match action {
         "list" => group_tools::print_list(client, KIND, &STATES, &options, shell).await,
+        "describe" if options.has("topology") => topology::run(client, &options, shell).await,
         "describe" => describe::run(client, &options, shell).await,
         "delete" => delete(client, &options, shell).await,
         "reset-offsets" => Box::pin(reset_offsets(client, &options, shell)).await,
@@ -73,12 +77,12 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 }
 
 fn check_options(options: &Options) -> Result<(), End> {
-    group_tools::check_available(options)?;
+    group_tools::check_available(options, VIEWS)?;
     options.required("bootstrap-server")?;
     for action in ["describe", "delete", "reset-offsets"] {
         requires_one_of(options, action, &["all-groups", "group"])?;
     }
-    group_tools::check_views(options)?;
+    group_tools::check_views(options, VIEWS)?;
     requires_one_of(options, "delete-all-internal-topics", &["delete", "reset-offsets"])?;
 
     let has = |name| options.has(name);

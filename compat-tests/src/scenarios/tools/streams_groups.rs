@@ -57,11 +57,14 @@ fn streams_groups(context: &mut Context<'_>) -> Outcome {
         ("members", "--describe --group app --members"),
         ("members-verbose", "--describe --group app --members --verbose"),
         ("state", "--describe --group app --state --verbose"),
+        ("topology", "--describe --group app --topology"),
         ("reset-of-the-living", &format!("{reset} --all-input-topics --to-earliest --execute")),
         ("delete-the-living", "--delete --group app"),
     ] {
         run(context, step, STREAMS_GROUPS, words, "")?;
     }
+    run_to_fail(context, "two-views", STREAMS_GROUPS, "--describe --group app --topology --members", "")?;
+    run_to_fail(context, "topology-of-a-list", STREAMS_GROUPS, "--list --topology", "")?;
     run(context, "groups", "org.apache.kafka.tools.GroupsCommand", "--list --streams", "")?;
 
     context.demand(0, &StreamsGroupHeartbeatRequest { member_epoch: -1, ..member })?;

@@ -45,12 +45,15 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
             let headers = [
                 ("GROUP", 15),
                 ("COORDINATOR (ID)", 25),
+                ("ASSIGNOR", 15),
                 ("STATE", 25),
                 ("GROUP-EPOCH", 15),
                 ("TARGET-ASSIGNMENT-EPOCH", 25),
                 ("#MEMBERS", 0),
             ];
-            shell.say(columns_without(hidden, &headers, [group_tools::state_row(&group, coordinator.as_ref(), " ")]));
+            let mut row = group_tools::state_row(&group, coordinator.as_ref(), " ");
+            row.insert(2, group.assignor);
+            shell.say(columns_without(hidden, &headers, [row]));
         } else if !group.members.is_empty() && options.has("members") {
             shell.say(members(&streams_group.described, hidden));
         } else if !group.members.is_empty() {
