@@ -406,7 +406,6 @@ fn only_version_1_hears_of_missing_client_tags_and_the_required_tags_raise_the_e
 fn the_first_member_of_an_emptied_group_waits_for_no_assignment_interval() {
     let (mut groups, mut thread) = (ready(), Thread::new("1", "p"));
     groups.settings.streams = GroupSettings::default().streams;
-    groups.advance(1);
     thread.beat(&mut groups);
     thread.leave(&mut groups);
     assert_eq!((codes(&thread.beat(&mut groups)), indexes(&thread.active)), (vec![], vec![0, 1, 2, 3]));
