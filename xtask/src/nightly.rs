@@ -32,7 +32,7 @@ const CLUSTERS: [&str; 13] = [
     "soak --minutes 3",
     "distant --seconds 30",
     "copiers --reassignments 12",
-    "share-failover --rounds 2",
+    "share-failover --rounds 3",
 ];
 /// Not beside [`CLUSTERS`], as in the gate.
 const DISKS: [&str; 4] = ["faults --rounds 5", "full-cluster", "crash-groups --rounds 25", "crash --rounds 50"];

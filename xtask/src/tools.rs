@@ -28,7 +28,7 @@ const KAFKA_3_VERSION: &str = "3.9.1";
 /// Further Kafkas whose directories `cargo xtask moving` adopts. The gate does not need them.
 const OLDER_KAFKAS: [&str; 3] = ["2.8.2", "3.3.2", "3.7.2"];
 const OLDER_KAFKAS_4: [&str; 2] = ["4.0.1", "4.3.1"];
-/// The newest file connectors that the tests could get from Maven. They run in a later Connect, too.
+/// The newest file connectors that the tests could get from Maven. `compat-tests/java/AppInfoParser.java` lets them run in Kafka 4.4.
 const FILE_CONNECTORS_VERSION: &str = "4.3.1";
 /// What kafka-streams keeps its state in: the version that its release names.
 const ROCKSDB_VERSION: &str = "10.1.3";

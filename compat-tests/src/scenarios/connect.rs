@@ -97,6 +97,7 @@ fn worker_properties(context: &Context<'_>, port: u16) -> String {
 fn worker(context: &Context<'_>, class: &str, files: &[PathBuf]) -> Outcome<Daemon> {
     let (jars, classes) = (context.tools.apps_class_path(), context.cluster.scratch_dir().join("classes"));
     if !classes.exists() {
+        java::compile("AppInfoParser", &jars, &classes)?;
         java::compile("ConnectWorker", &jars, &classes)?;
     }
     let mut java = Command::new("java");
