@@ -1,7 +1,9 @@
 //! Decides the five requests of the share coordinator, with Kafka's checks in Kafka's order.
 //!
 //! Each success but a summary writes a record, also if nothing changes. A former coordinator cannot commit it, and so cannot
-//! answer. Unlike in Kafka, an epoch of -1 does not pass the fences (KAFKA-20743), and a write never lowers the start offset.
+//! answer.
+
+use std::cmp::Ordering;
 
 use kafka_protocol::ResponseError;
 use milena_protocol::Offset;
@@ -24,9 +26,7 @@ impl ShareStateShard {
         key: SharePartitionKey,
         request: StateRequest,
     ) -> Result<(StateReply, Option<ShareStateRecord>), StateError> {
-        if key.partition < 0 {
-            return Err(StateError::invalid("The partition id cannot be a negative number."));
-        }
+        check_signs(&key, &request)?;
 
         let state = self.states.get(&key);
         let initialized = |operation: &str| {
@@ -119,14 +119,18 @@ fn write(
     check_count(request.state_batches.len())?;
 
     // The count of a late write refers to an earlier start offset.
-    let is_late = (0..value.start_offset).contains(&request.start_offset);
+    let delivery_complete_count = match request.start_offset.cmp(&value.start_offset) {
+        Ordering::Less => value.delivery_complete_count,
+        Ordering::Equal => request.delivery_complete_count.max(value.delivery_complete_count),
+        Ordering::Greater => request.delivery_complete_count,
+    };
     let start_offset = request.start_offset.max(value.start_offset);
     let update = ShareUpdateValue {
         snapshot_epoch: value.snapshot_epoch,
         leader_epoch: value.leader_epoch,
         start_offset,
         state_batches: combine(&request.state_batches, start_offset),
-        delivery_complete_count: if is_late { value.delivery_complete_count } else { request.delivery_complete_count },
+        delivery_complete_count,
     };
     change(at, key, state, update)
 }
@@ -155,6 +159,20 @@ fn next_snapshot(at: At<'_>, key: SharePartitionKey, mut value: ShareSnapshotVal
 fn summary(value: &ShareSnapshotValue) -> StateSummary {
     let ShareSnapshotValue { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = *value;
     StateSummary { state_epoch, leader_epoch, start_offset, delivery_complete_count }
+}
+
+fn check_signs(key: &SharePartitionKey, request: &StateRequest) -> Result<(), StateError> {
+    let (leader_epoch, state_epoch) = match request {
+        StateRequest::Initialize { state_epoch, .. } => (0, *state_epoch),
+        StateRequest::Read { leader_epoch } => (*leader_epoch, 0),
+        StateRequest::Write(write) => (write.leader_epoch, write.state_epoch),
+        StateRequest::Summary | StateRequest::Delete => (0, 0),
+    };
+    let numbers = [("partition id", key.partition), ("leader epoch", leader_epoch), ("state epoch", state_epoch)];
+    match numbers.into_iter().find(|(_, number)| *number < 0) {
+        Some((name, _)) => Err(StateError::invalid(&format!("The {name} cannot be a negative number."))),
+        None => Ok(()),
+    }
 }
 
 fn check_topic(at: At<'_>, key: &SharePartitionKey) -> Result<(), StateError> {

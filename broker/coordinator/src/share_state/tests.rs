@@ -96,19 +96,19 @@ fn checks_come_in_kafkas_order() {
 
 /// KAFKA-20743: a request with epoch -1 overwrote the state of a newer leader.
 #[test]
-fn older_epochs_are_fenced_and_so_is_minus_one() {
+fn older_epochs_are_fenced_and_minus_one_is_refused() {
     let mut states = states();
     ask(&mut states, 0, initialize(5, -1)).unwrap();
     ask(&mut states, 0, read(3)).unwrap();
     for (request, error) in [
         (initialize(4, 0), FencedStateEpoch),
-        (initialize(-1, 0), FencedStateEpoch),
+        (initialize(-1, 0), InvalidRequest),
         (read(2), FencedLeaderEpoch),
-        (read(-1), FencedLeaderEpoch),
+        (read(-1), InvalidRequest),
         (write((4, 2), 0, &[]), FencedLeaderEpoch),
-        (write((5, -1), 0, &[]), FencedLeaderEpoch),
+        (write((5, -1), 0, &[]), InvalidRequest),
         (write((4, 3), 0, &[]), FencedStateEpoch),
-        (write((-1, 3), 0, &[]), FencedStateEpoch),
+        (write((-1, 3), 0, &[]), InvalidRequest),
     ] {
         assert_eq!(ask(&mut states, 0, request), Err(error));
     }
@@ -142,6 +142,17 @@ fn late_requests_undo_nothing() {
     }
     let reply = ask(&mut states, 0, read(0)).unwrap();
     assert_eq!((reply.summary.start_offset, reply.batches), (10, vec![batch(10, 11, 0, 2), batch(12, 15, 2, 1)]));
+}
+
+#[test]
+fn the_count_of_finished_records_falls_only_when_the_start_offset_rises() {
+    let mut states = states();
+    ask(&mut states, 0, initialize(0, 0)).unwrap();
+    for (start_offset, delivery_complete_count, expected) in [(5, 3, 3), (5, 2, 3), (4, 9, 3), (-1, 9, 3), (6, 1, 1)] {
+        let write = WritePartition { start_offset, delivery_complete_count, ..Default::default() };
+        ask(&mut states, 0, StateRequest::Write(WritePartition { state_epoch: 0, leader_epoch: 0, ..write })).unwrap();
+        assert_eq!(ask(&mut states, 0, StateRequest::Summary).unwrap().summary.delivery_complete_count, expected);
+    }
 }
 
 #[test]
