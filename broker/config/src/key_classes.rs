@@ -44,7 +44,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 19] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 18] = [
     (
         "this broker sizes its own threads and queues",
         &[
@@ -77,7 +77,6 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 19] = [
     ),
     ("two-phase commit is not served", &["transaction.two.phase.commit.enable"]),
     ("share groups always use the assignor simple", &["group.share.assignors"]),
-    ("dead-letter topics are not served", &["errors.deadletterqueue."]),
     ("streams groups always use the assignor sticky", &["group.streams.assignors"]),
     (
         "as in Kafka, no warm-up tasks are assigned",

@@ -43,6 +43,46 @@ pub struct Activity {
     pub unreachable_leaders: BTreeMap<i32, String>,
     /// The listeners on which a user has bitnami's default password. Empty unless the client has ALTER on the cluster.
     pub default_passwords: Vec<String>,
+    /// At most 1,000 partitions whose dead letters wait. The client may describe the group and both topics of each.
+    pub blocked_letters: Vec<BlockedLetters>,
+}
+
+/// The dead letters of one share group and one partition, while they cannot be written.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockedLetters {
+    /// The group's id.
+    pub group: String,
+    /// The topic of the records.
+    pub topic: String,
+    /// The partition of the records.
+    pub partition: i32,
+    /// The topic that the group names. It may be any text.
+    pub dead_letter_topic: String,
+    /// The number of records that wait.
+    pub count: i64,
+    /// Why the last attempt has failed.
+    pub obstacle: Obstacle,
+    /// The details, as a sentence about the dead-letter topic.
+    pub reason: String,
+}
+
+/// Why dead letters cannot be written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// The topic does not exist, and the broker does not or cannot create it.
+    Missing,
+    /// Its name is invalid, or lacks `errors.deadletterqueue.topic.name.prefix`.
+    WrongName,
+    /// It lacks `errors.deadletterqueue.group.enable=true`.
+    NotEnabled,
+    /// The principal of the brokers lacks Write on it.
+    Denied,
+    /// The write fails, or the read of the records.
+    #[default]
+    #[serde(other)]
+    Failing,
 }
 
 /// What lies aside in a log dir.

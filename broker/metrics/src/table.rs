@@ -386,6 +386,17 @@ metrics! {
     SHARE_LOCK_TIMEOUTS: Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total" []
         ("kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec" "Count")
         "Records whose lock has expired, in all share groups.";
+    SHARE_DEAD_LETTERS: Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" []
+        ("kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueRecordCount" "Count")
+        "Records that this broker has written to dead-letter topics, for all share groups.";
+    SHARE_DEAD_LETTER_REQUESTS: Counter "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests_total" []
+        ("kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueTotalProduceRequestsPerSec" "Count")
+        "Attempts to write a batch of dead letters.";
+    SHARE_DEAD_LETTER_FAILURES: Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" []
+        ("kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueFailedProduceRequestsPerSec" "Count")
+        "Those of the attempts that have failed. They are repeated.";
+    SHARE_BLOCKED_LETTERS: Gauge "milena_share_blocked_dead_letters" []
+        "Records whose dead letters cannot be written. `milena doctor` names the cause.";
     SHARE_IN_FLIGHT: Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" [group topic partition]
         ("kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount" "Value")
         "Offsets from the start offset of a share group to the last one that was delivered.";

@@ -295,7 +295,6 @@ impl Opened {
             &controller,
             &config.static_config,
         );
-        let shares = Shares::new(&replicas, &live, &coordinators.share_states, &env.clock);
         let successors = Successors::new(&replicas, &brokers, &controller);
         let base = Arc::new(ReplicaNode {
             id: config.node_id,
@@ -311,6 +310,7 @@ impl Opened {
             log_cleaner_metrics: LogCleanerMetrics::default(),
             clock: Arc::clone(&env.clock),
         });
+        let shares = Shares::new(&base, &coordinators.share_states, &brokers, config.authorizer.is_some());
         Ok(Arc::new(Node {
             base,
             config,

@@ -39,6 +39,8 @@ pub struct ShareConfig {
     pub renew_acknowledge_enable: bool,
     /// Whether `share.isolation.level` is `read_committed`.
     pub is_read_committed: bool,
+    /// Whether the group names a dead-letter topic, and `share.version` allows that.
+    pub has_dead_letter_topic: bool,
 }
 
 impl ShareConfig {
@@ -63,6 +65,8 @@ impl ShareConfig {
             renew_acknowledge_enable: !own("share.renew.acknowledge.enable")
                 .is_some_and(|value| value.eq_ignore_ascii_case("false")),
             is_read_committed: own("share.isolation.level") == Some("read_committed"),
+            has_dead_letter_topic: own("errors.deadletterqueue.topic.name").is_some_and(|name| !name.is_empty())
+                && image.features.has_dead_letter_topics(),
         }
     }
 }

@@ -6,14 +6,16 @@
 //! Absent on purpose: IO, clocks, randomness, hash order. The time is an argument.
 
 mod config;
+mod letters;
 mod origin;
 mod session;
 mod window;
 
 pub use config::{Bounded, DeadLetterConfig, ShareConfig, ShareSettings};
+pub use letters::{Composed, Letters};
 pub use origin::Origin;
 pub use session::{FINAL_EPOCH, Member, PartitionId, Sessions};
-pub use window::{Ask, Batch, Change, Counted, Refusal, Window, are_well_formed};
+pub use window::{Ask, Batch, Cause, Change, Counted, DeadRecord, Refusal, Window, are_well_formed};
 
 /// Milliseconds on a clock that never jumps.
 pub type Millis = i64;

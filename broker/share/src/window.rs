@@ -11,6 +11,7 @@
 
 mod acknowledge;
 mod acquire;
+mod dead;
 #[cfg(test)]
 mod tests;
 
@@ -21,13 +22,15 @@ use std::sync::Arc;
 use milena_protocol::Offset;
 use milena_protocol::messages::share_state::StateBatch;
 
-use crate::Millis;
+use crate::{Millis, ShareConfig};
 pub use acknowledge::{Counted, Refusal, are_well_formed};
 pub use acquire::{Ask, Batch};
+pub use dead::{Cause, DeadRecord};
 
 /// The numbers of the states in `__share_group_state`.
 const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
+const ARCHIVING: i8 = 3;
 const ARCHIVED: i8 = 4;
 
 /// The delivery of one partition to one share group.
@@ -57,6 +60,8 @@ enum State {
     Available,
     Acquired { member: Arc<str>, lock_ends: Millis },
     Acknowledged,
+    /// It waits for its dead letter. The cause is not stored, so a loaded record has none.
+    Archiving(Option<Cause>),
     Archived,
 }
 
@@ -98,11 +103,17 @@ impl Run {
         if let State::Acquired { member, .. } = &self.state { Some(member) } else { None }
     }
 
-    /// Ends a delivery. A record that has reached the limit is archived instead of becoming available.
-    fn end_delivery(&mut self, state: State, delivery_count_limit: i16) {
-        let is_given_up = state == State::Available && self.delivery_count >= delivery_count_limit;
-        self.state = if is_given_up { State::Archived } else { state };
+    /// Ends a delivery. A record that has reached the limit is given up instead of becoming available.
+    fn end_delivery(&mut self, state: State, config: &ShareConfig) {
+        let is_exhausted = state == State::Available && self.delivery_count >= config.delivery_count_limit;
+        self.state = if is_exhausted { State::given_up(Cause::Exhausted, config) } else { state };
         self.storing = Storing::Wanted;
+    }
+}
+
+impl State {
+    fn given_up(cause: Cause, config: &ShareConfig) -> Self {
+        if config.has_dead_letter_topic { Self::Archiving(Some(cause)) } else { Self::Archived }
     }
 }
 
@@ -114,6 +125,7 @@ impl Window {
             let offsets = batch.first_offset.max(window.end())..batch.last_offset.saturating_add(1);
             let state = match batch.delivery_state {
                 ACKNOWLEDGED => State::Acknowledged,
+                ARCHIVING => State::Archiving(None),
                 ARCHIVED => State::Archived,
                 _ => State::Available,
             };
@@ -153,22 +165,28 @@ impl Window {
     }
 
     /// Releases the records whose locks have ended. Returns their number.
-    pub fn expire(&mut self, now: Millis, delivery_count_limit: i16) -> i64 {
+    pub fn expire(&mut self, now: Millis, config: &ShareConfig) -> i64 {
         let has_ended = |run: &Run| matches!(run.state, State::Acquired { lock_ends, .. } if lock_ends <= now);
-        self.release_if(has_ended, delivery_count_limit)
+        self.release_if(has_ended, config)
     }
 
     /// Releases the records of a member whose session has ended.
-    pub fn release(&mut self, member: &str, delivery_count_limit: i16) {
-        self.release_if(|run| run.holder() == Some(member), delivery_count_limit);
+    pub fn release(&mut self, member: &str, config: &ShareConfig) {
+        self.release_if(|run| run.holder() == Some(member), config);
     }
 
-    /// Retention or DeleteRecords has removed the records below this offset.
-    pub fn on_log_start(&mut self, log_start_offset: Offset) {
+    /// Retention or DeleteRecords has removed the records below this offset. Those that need or may need a dead letter stay.
+    ///
+    /// Call it before each delivery: a record that has stayed may have become available again.
+    pub fn on_log_start(&mut self, log_start_offset: Offset, config: &ShareConfig) {
         if log_start_offset > self.start_offset {
-            self.split_at(log_start_offset);
-            self.runs = self.runs.split_off(&log_start_offset);
-            self.start_offset = log_start_offset;
+            let stays = |run: &Run| run.is_dead() || (config.has_dead_letter_topic && run.holder().is_some());
+            let staying = self.runs.range(..log_start_offset).find(|(_, run)| stays(run));
+            let start_offset = staying.map_or(log_start_offset, |(first, _)| *first);
+            self.split_at(start_offset);
+            self.runs = self.runs.split_off(&start_offset);
+            self.start_offset = start_offset;
+            self.archive_removed(start_offset..log_start_offset);
             self.advance();
         }
     }
@@ -193,6 +211,7 @@ impl Window {
             run.storing = Storing::Begun;
             let delivery_state = match run.state {
                 State::Acknowledged => ACKNOWLEDGED,
+                State::Archiving(_) => ARCHIVING,
                 State::Archived => ARCHIVED,
                 State::Available | State::Acquired { .. } => AVAILABLE,
             };
@@ -202,7 +221,7 @@ impl Window {
                 Some(before)
                     if (before.last_offset + 1, before.delivery_state, before.delivery_count)
                         == (first_offset, delivery_state, delivery_count)
-                        && run.is_finished() =>
+                        && delivery_state != AVAILABLE =>
                 {
                     before.last_offset = last_offset;
                 }
@@ -252,10 +271,10 @@ impl Window {
         self.runs.range_mut(offsets).map(|(_, run)| run)
     }
 
-    fn release_if(&mut self, is_released: impl Fn(&Run) -> bool, delivery_count_limit: i16) -> i64 {
+    fn release_if(&mut self, is_released: impl Fn(&Run) -> bool, config: &ShareConfig) -> i64 {
         let mut count = 0;
         for (first, run) in self.runs.iter_mut().filter(|(_, run)| is_released(run)) {
-            run.end_delivery(State::Available, delivery_count_limit);
+            run.end_delivery(State::Available, config);
             count += run.end - first;
         }
         self.has_changed |= count > 0;

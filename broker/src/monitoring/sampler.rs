@@ -113,6 +113,7 @@ fn tick(node: &Node, interval: Duration) -> Sample {
     let shares = &node.shares.counts;
     [&shares.accepted, &shares.released, &shares.rejected, &shares.renewed, &shares.lock_timeouts]
         .into_iter()
+        .chain([&shares.dead_letters, &shares.dead_letter_requests, &shares.failed_dead_letter_requests])
         .for_each(tick);
 
     let [messages_in, bytes_in, bytes_out] = [Counted::MessagesIn, Counted::BytesIn, Counted::BytesOut]

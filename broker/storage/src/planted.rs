@@ -85,6 +85,8 @@ pub enum Bug {
     ReleaseOthersRecords,
     /// An acknowledgement is confirmed before the share coordinator has stored it.
     ConfirmAcceptBeforeWrite,
+    /// A rejected or exhausted record is archived before its dead letter is written.
+    ArchiveBeforeDeadLetter,
     /// Local retention removes closed segments that are not in the tier yet.
     RetainBeforeCommit,
     /// A read that the store fails is answered with OFFSET_OUT_OF_RANGE.
@@ -145,7 +147,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 46] = [
+const BUGS: [Bug; 47] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -182,6 +184,7 @@ const BUGS: [Bug; 46] = [
     Bug::SkipUnstoredRecords,
     Bug::ReleaseOthersRecords,
     Bug::ConfirmAcceptBeforeWrite,
+    Bug::ArchiveBeforeDeadLetter,
     Bug::RetainBeforeCommit,
     Bug::SkipUnreadableTier,
     Bug::AnswerAsFormerLeader,

@@ -45,11 +45,11 @@ const DOCUMENTATION: [(&str, &str); 27] = [
     ),
     (
         "errors.deadletterqueue.copy.record.enable",
-        "Whether a dead letter of this share group has the key and the value of its record, or only headers that say where the record is. It has no effect.",
+        "Whether a dead letter of this share group has the key and the value of its record, or only headers that say where the record is.",
     ),
     (
         "errors.deadletterqueue.topic.name",
-        "Topic that gets the records that this share group rejects or gives up; empty means none. It has no effect.",
+        "Topic that gets the records that this share group rejects or gives up; empty means none.",
     ),
     ("share.assignment.interval.ms", "Shortest time in milliseconds between two new assignments of this share group."),
     (

@@ -223,7 +223,7 @@ impl Fetch<'_> {
         }
         row.is_checked &= window.is_doubted();
 
-        window.on_log_start(self.shares, partition.log_start_offset());
+        window.on_log_start(self.shares, partition.log_start_offset(), self.config);
         Ok(window.wanted(&self.ask, self.config).map(|wanted| (partition, window, wanted.start)))
     }
 

@@ -3,12 +3,14 @@
 //! ```text
 //!  ShareFetch -> session -> for each partition: window -> read the log -> acquire -> file ranges
 //!  acknowledgements, ended locks -> window -> one write at a time to the share coordinator -> answer
+//!  rejected and exhausted records -> stored -> dead-letter topic -> archived
 //! ```
 //!
-//! `milena-share` decides; this module reads, waits and stores. A window exists while its group has a session on this broker.
-//! Source: `SharePartitionManager`.
+//! `milena-share` decides; this module reads, waits and stores. A window exists while its group has a session on this broker,
+//! or has dead letters to write. Source: `SharePartitionManager`.
 
 mod batches;
+mod dead_letter_topic;
 mod fetch;
 mod partition;
 
@@ -20,7 +22,10 @@ use kafka_protocol::ResponseError;
 use milena_config::LiveConfig;
 use milena_coordinator::share_state::SharePartitionKey;
 use milena_metrics::Meter;
+use milena_metrics::activity::BlockedLetters;
 use milena_protocol::LeaderEpoch;
+use milena_replica::brokers::Brokers;
+use milena_replica::node::ReplicaNode;
 use milena_replica::replica::Replicas;
 use milena_replica::replica::partition::{Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
@@ -32,6 +37,7 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use crate::coordinators::ShareStates;
+use dead_letter_topic::DeadLetterTopics;
 pub use fetch::{Delivered, Failure, Fetch};
 pub use partition::{SharePartition, Stored};
 
@@ -43,6 +49,7 @@ pub struct Shares {
     live: Arc<LiveConfig>,
     states: Arc<ShareStates>,
     clock: Arc<dyn Clock>,
+    dead_letter_topics: DeadLetterTopics,
     /// Taken before the lock of a window.
     tables: Mutex<Tables>,
     last_connection: AtomicU64,
@@ -56,7 +63,7 @@ struct Tables {
     partitions: BTreeMap<SharePartitionKey, Arc<SharePartition>>,
 }
 
-/// Numbers of records.
+/// Numbers of records and requests.
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "named as the types of acknowledgements")]
 pub struct Counts {
@@ -66,6 +73,12 @@ pub struct Counts {
     pub renewed: Meter,
     /// Records whose locks have ended.
     pub lock_timeouts: Meter,
+    /// Records that were written to dead-letter topics.
+    pub dead_letters: Meter,
+    /// Attempts to write a batch of them.
+    pub dead_letter_requests: Meter,
+    /// Those of the attempts that have failed.
+    pub failed_dead_letter_requests: Meter,
 }
 
 /// What the metrics show.
@@ -117,17 +130,18 @@ impl std::fmt::Debug for SessionOwner {
 impl Shares {
     /// No sessions yet.
     pub fn new(
-        replicas: &Arc<Replicas>,
-        live: &Arc<LiveConfig>,
+        node: &Arc<ReplicaNode>,
         states: &Arc<ShareStates>,
-        clock: &Arc<dyn Clock>,
+        brokers: &Arc<Brokers>,
+        has_authorizer: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             counts: Counts::default(),
-            replicas: Arc::clone(replicas),
-            live: Arc::clone(live),
+            replicas: Arc::clone(&node.replicas),
+            live: Arc::clone(&node.live),
             states: Arc::clone(states),
-            clock: Arc::clone(clock),
+            clock: Arc::clone(&node.clock),
+            dead_letter_topics: DeadLetterTopics::new(node, brokers, has_authorizer),
             tables: Mutex::default(),
             last_connection: AtomicU64::new(0),
             session_ended: Notify::new(),
@@ -203,14 +217,18 @@ impl Shares {
         Summary { sessions, session_partitions, windows: windows.collect() }
     }
 
+    /// The windows whose dead letters cannot be written.
+    pub fn blocked_letters(&self) -> Vec<BlockedLetters> {
+        self.tables.lock().partitions.values().filter_map(|window| window.blocked()).collect()
+    }
+
     fn end_in(&self, tables: &mut Tables, member: &Member) {
         tables.sessions.end(member);
         self.session_ended.notify_one();
-        let (limit, is_last) =
-            (self.config(&member.group).delivery_count_limit, !tables.sessions.has_group(&member.group));
+        let (config, is_last) = (self.config(&member.group), !tables.sessions.has_group(&member.group));
         let first = SharePartitionKey { group: Arc::clone(&member.group), topic_id: Uuid::nil(), partition: i32::MIN };
         for (_, window) in tables.partitions.range(first..).take_while(|(key, _)| key.group == member.group) {
-            window.release(&member.id, limit);
+            window.release(&member.id, &config);
             // An administrator may now reset or delete the offsets, so the next session must read them again.
             if is_last {
                 window.abandon();

@@ -5,6 +5,8 @@
 //!
 //! A window that may have outlived its group's members is compared with the stored state before it delivers or writes again.
 
+mod letters;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -13,6 +15,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use milena_coordinator::share_state::{SharePartitionKey, StoredState};
 use milena_metadata::group_config::OffsetReset;
+use milena_metrics::activity::BlockedLetters;
 use milena_protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords};
 use milena_protocol::messages::share_state::WritePartition;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -53,6 +56,18 @@ pub struct SharePartition {
     state: Mutex<State>,
     /// Wakes the task.
     work: Notify,
+    /// Wakes the part of the task that writes dead letters.
+    letters: Notify,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Usage {
+    #[default]
+    Used,
+    /// The group has had no session on this broker. The window stores what is left, writes its dead letters, and ends.
+    Abandoned,
+    /// Abandoned, and a new session waits for the next window. Dead letters that are blocked are left to that one.
+    Superseded,
 }
 
 #[derive(Debug, Default)]
@@ -61,8 +76,9 @@ struct State {
     window: Option<Window>,
     /// Why it could not be loaded.
     failure: Option<StateError>,
-    /// The group has had no session on this broker. The window stores what is left, and ends.
-    is_abandoned: bool,
+    usage: Usage,
+    /// Why its dead letters are not written.
+    blocked: Option<BlockedLetters>,
     /// The `share.auto.offset.reset` that chose the start offset, until it is stored. A new leader could choose a higher offset.
     unstored_choice: Option<OffsetReset>,
     /// The window delivers nothing until the task has compared it with the stored state.
@@ -94,15 +110,28 @@ impl Stored {
 impl State {
     /// The window, if members may use it.
     fn usable(&mut self) -> Option<&mut Window> {
-        self.window.as_mut().filter(|_| !self.is_abandoned)
+        self.window.as_mut().filter(|_| self.usage == Usage::Used)
+    }
+
+    fn has_dead_records(&self) -> bool {
+        self.window.as_ref().is_some_and(|window| window.dead_count() > 0)
+    }
+
+    /// Whether the window ends once its changes are stored.
+    fn may_end(&self) -> bool {
+        match self.usage {
+            Usage::Used => false,
+            Usage::Abandoned => !self.has_dead_records(),
+            Usage::Superseded => !self.has_dead_records() || self.blocked.is_some(),
+        }
     }
 }
 
 impl SharePartition {
     /// Starts the task. It ends with the window, or when the broker stops.
     pub(super) fn begin(shares: &Arc<Shares>, key: SharePartitionKey, leader_epoch: LeaderEpoch) -> Arc<Self> {
-        let (waiters, state, work) = Default::default();
-        let this = Arc::new(Self { waiters, key, leader_epoch: leader_epoch.into(), state, work });
+        let (waiters, state, work, letters) = Default::default();
+        let this = Arc::new(Self { waiters, key, leader_epoch: leader_epoch.into(), state, work, letters });
         let (shares, task) = (Arc::clone(shares), Arc::clone(&this));
         tokio::spawn(async move {
             let mut has_stopped = shares.has_stopped.subscribe();
@@ -110,6 +139,7 @@ impl SharePartition {
                 biased;
                 _ = has_stopped.wait_for(|has_stopped| *has_stopped) => Some(GONE),
                 ended = task.live(&shares, leader_epoch) => ended.err(),
+                () = task.write_letters(&shares) => None,
             };
             shares.forget(&task.key, &task);
             *task.state.lock() = State { failure, ..State::default() };
@@ -154,14 +184,19 @@ impl SharePartition {
 
     /// Records that a fetch uses the window. Returns whether it was unused for more than `UNUSED_MS`.
     pub(super) fn touch(&self, now: Millis) -> bool {
-        now - std::mem::replace(&mut self.state.lock().used_at, now) > UNUSED_MS
+        let mut state = self.state.lock();
+        if state.usage == Usage::Abandoned {
+            state.usage = Usage::Superseded;
+            self.work.notify_one();
+        }
+        now - std::mem::replace(&mut state.used_at, now) > UNUSED_MS
     }
 
-    /// Raises the window's start offset to the log start offset.
-    pub(super) fn on_log_start(&self, shares: &Shares, log_start_offset: Offset) {
+    /// As [`Window::on_log_start`].
+    pub(super) fn on_log_start(&self, shares: &Shares, log_start_offset: Offset, config: &ShareConfig) {
         let moved = self.with_window(|window| {
             let from = window.start_offset();
-            window.on_log_start(log_start_offset);
+            window.on_log_start(log_start_offset, config);
             from
         });
         if let Some(from) = moved.filter(|from| *from < log_start_offset) {
@@ -232,11 +267,11 @@ impl SharePartition {
     }
 
     /// Releases the records of a member whose session has ended.
-    pub(super) fn release(&self, member: &str, delivery_count_limit: i16) {
+    pub(super) fn release(&self, member: &str, config: &ShareConfig) {
         if let Some(window) = &mut self.state.lock().window {
-            window.release(member, delivery_count_limit);
+            window.release(member, config);
             if planted::is(Bug::ReleaseOthersRecords) {
-                window.expire(Millis::MAX, delivery_count_limit);
+                window.expire(Millis::MAX, config);
             }
             if window.has_changed() {
                 self.work.notify_one();
@@ -246,7 +281,7 @@ impl SharePartition {
 
     /// The group's last session on this broker has ended.
     pub(super) fn abandon(&self) {
-        self.state.lock().is_abandoned = true;
+        self.state.lock().usage = Usage::Abandoned;
         self.work.notify_one();
     }
 
@@ -281,13 +316,13 @@ impl SharePartition {
             let (change, confirmations, wakes_at) = {
                 let state = &mut *self.state.lock();
                 let Some(window) = &mut state.window else { break };
-                shares.counts.lock_timeouts.add(window.expire(now, config.delivery_count_limit) as u64);
-                let change = window.next_change();
-                if change.is_none() && state.is_abandoned {
+                shares.counts.lock_timeouts.add(window.expire(now, &config) as u64);
+                let (change, deadline) = (window.next_change(), window.deadline());
+                if change.is_none() && state.may_end() {
                     break;
                 }
                 let latest = now + IDLE_MS.min(config.record_lock_duration_ms.into());
-                state.wakes_at = window.deadline().map_or(latest, |deadline| deadline.min(latest));
+                state.wakes_at = deadline.map_or(latest, |deadline| deadline.min(latest));
                 (change, std::mem::take(&mut state.confirmations), state.wakes_at)
             };
             let Some(Change { start_offset, delivery_complete_count, batches }) = change else {
@@ -360,6 +395,9 @@ impl SharePartition {
         match written {
             Ok(()) => {
                 window.on_stored();
+                if window.dead_count() > 0 {
+                    self.letters.notify_one();
+                }
                 state.unstored_choice = None;
                 self.waiters.wake_all();
             }
@@ -399,6 +437,7 @@ impl SharePartition {
         state.window = Some(Window::new(stored.start_offset, &stored.batches));
         (state.unstored_choice, state.used_at) = (reset.filter(|reset| *reset != OffsetReset::Earliest), shares.now());
         self.waiters.wake_all();
+        self.letters.notify_one();
         Ok(origin)
     }
 

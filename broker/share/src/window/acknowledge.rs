@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use milena_protocol::Offset;
 use milena_protocol::messages::share_fetch::AcknowledgementBatch;
 
-use super::{State, Window};
+use super::{Cause, State, Window};
 use crate::{Millis, ShareConfig};
 
 /// The types of acknowledgements. A gap is an offset without a record.
@@ -99,14 +99,14 @@ impl Window {
             let (count, ending) = match kind {
                 ACCEPT => (&mut counted.accepted, Some(State::Acknowledged)),
                 RELEASE => (&mut counted.released, Some(State::Available)),
-                REJECT => (&mut counted.rejected, Some(State::Archived)),
+                REJECT => (&mut counted.rejected, Some(State::given_up(Cause::Rejected, config))),
                 RENEW => (&mut counted.renewed, None),
                 _ => (&mut counted.gaps, Some(State::Archived)),
             };
             *count += offsets.end.abs_diff(offsets.start);
             for run in self.runs_in(offsets) {
                 if let Some(ending) = &ending {
-                    run.end_delivery(ending.clone(), config.delivery_count_limit);
+                    run.end_delivery(ending.clone(), config);
                 } else if let State::Acquired { lock_ends, .. } = &mut run.state {
                     *lock_ends = now + Millis::from(config.record_lock_duration_ms);
                 }

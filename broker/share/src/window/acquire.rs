@@ -192,8 +192,8 @@ impl Window {
         range
     }
 
-    /// Archives offsets whose batches compaction has removed. That is not stored: the next leader sees the same gap.
-    fn archive_removed(&mut self, gap: Range<Offset>) {
+    /// Archives offsets whose batches are removed. That is not stored: the next leader sees the same gap.
+    pub(super) fn archive_removed(&mut self, gap: Range<Offset>) {
         if gap.is_empty() {
             return;
         }

@@ -21,6 +21,7 @@ const CONFIG: ShareConfig = ShareConfig {
     auto_offset_reset: OffsetReset::Earliest,
     renew_acknowledge_enable: true,
     is_read_committed: true,
+    has_dead_letter_topic: false,
 };
 
 /// First offset, last offset and delivery count.
@@ -141,7 +142,7 @@ fn a_member_that_leaves_releases_all_its_records_and_no_others() {
     for member in ["a", "b", "a"] {
         bench.fetch(&Ask { is_exact: true, ..ask(member, 3) });
     }
-    bench.window.release("a", 5);
+    bench.window.release("a", &CONFIG);
     bench.store();
     assert_eq!(bench.fetch(&ask("c", 9)), [(0, 2, 2), (6, 8, 2)]);
 }
@@ -152,7 +153,7 @@ fn a_start_offset_may_lie_inside_a_batch() {
     let mut bench = Bench::new(2, 10);
     bench.window = Window::new(4, &[]);
     assert_eq!(bench.fetch(&ask("a", 1)), [(4, 9, 1)]);
-    bench.window.on_log_start(7);
+    bench.window.on_log_start(7, &CONFIG);
     assert_eq!(bench.fetch(&ask("b", 99)), [(10, 19, 1)]);
     assert_eq!(bench.acknowledge("a", 4, 9, &[RELEASE]).unwrap().released, 3);
     assert_eq!(bench.store().batches, [stored(7, 9, AVAILABLE, 1)]);
@@ -178,7 +179,7 @@ fn a_consumer_that_never_acknowledges_fills_the_window_and_no_more() {
     while !bench.fetch(&ask("a", 30)).is_empty() {}
     assert_eq!((bench.window.width(), bench.window.deadline()), (100, Some(100)));
 
-    assert_eq!((bench.window.expire(99, 5), bench.window.expire(100, 5)), (0, 100));
+    assert_eq!((bench.window.expire(99, &CONFIG), bench.window.expire(100, &CONFIG)), (0, 100));
     bench.store();
     assert_eq!(bench.fetch(&ask("b", 40)), [(0, 29, 2), (30, 59, 2)]);
 }
@@ -195,7 +196,7 @@ fn a_renewal_begins_the_lock_again_and_is_not_stored() {
     bench.fetch(&ask("a", 4));
     bench.now = 50;
     assert!(!bench.acknowledge("a", 0, 1, &[RENEW]).unwrap().must_be_stored());
-    assert_eq!((bench.window.next_change(), bench.window.expire(100, 5)), (None, 2));
+    assert_eq!((bench.window.next_change(), bench.window.expire(100, &CONFIG)), (None, 2));
     assert_eq!(bench.window.deadline(), Some(150));
 
     bench.config.renew_acknowledge_enable = false;
@@ -210,7 +211,7 @@ fn aborted_and_removed_records_are_archived() {
     assert_eq!((bench.fetch(&ask("a", 50)), bench.window.start_offset()), (vec![], 1200));
     assert_eq!(bench.fetch(&ask("a", 50)), [(1200, 1204, 1), (1210, 1214, 1)]);
 
-    bench.window.release("a", 5);
+    bench.window.release("a", &CONFIG);
     bench.store();
     bench.log.drain(..3);
     assert_eq!((bench.fetch(&ask("a", 50)), bench.window.start_offset()), (vec![(1210, 1214, 2)], 1210));
@@ -250,4 +251,44 @@ fn malformed_acknowledgements_are_recognized() {
     assert!(!one(4, 3, &[ACCEPT]) && !one(0, 0, &[]) && !one(0, 2, &[1, 1]) && !one(-2, 0, &[ACCEPT]));
     assert!(!one(0, 0, &[-1]) && !one(0, 0, &[RENEW]) && are_well_formed(&[acknowledgement(0, 0, &[RENEW])], true));
     assert!(!are_well_formed(&[acknowledgement(5, 9, &[ACCEPT]), acknowledgement(0, 4, &[ACCEPT])], false));
+}
+
+fn dead(offset: Offset, delivery_count: i16, cause: Cause) -> DeadRecord {
+    DeadRecord { offset, delivery_count, cause }
+}
+
+#[test]
+fn a_record_is_archived_only_after_its_dead_letter_and_a_gap_gets_none() {
+    let mut bench = Bench::new(1, 4);
+    bench.config = ShareConfig { has_dead_letter_topic: true, delivery_count_limit: 2, ..CONFIG };
+    bench.fetch(&ask("a", 4));
+    bench.acknowledge("a", 0, 3, &[0, REJECT, RELEASE, ACCEPT]).unwrap();
+    assert_eq!(bench.window.dead_records(&bench.config).count(), 0);
+    let change = bench.store();
+    assert_eq!((change.delivery_complete_count, &change.batches[1]), (2, &stored(1, 1, ARCHIVING, 1)));
+
+    assert_eq!(bench.fetch(&ask("a", 4)), [(2, 2, 2)]);
+    bench.window.expire(100, &bench.config);
+    bench.store();
+    let due: Vec<_> = bench.window.dead_records(&bench.config).collect();
+    assert_eq!(due, [dead(1, 1, Cause::Rejected), dead(2, 2, Cause::Exhausted)]);
+    assert_eq!((bench.fetch(&ask("a", 4)), bench.window.start_offset()), (vec![], 1));
+
+    bench.window.archive(&due);
+    assert_eq!(bench.store().batches, [stored(1, 1, ARCHIVED, 1), stored(2, 2, ARCHIVED, 2)]);
+    assert_eq!(bench.window.start_offset(), 4);
+}
+
+#[test]
+fn a_loaded_dead_record_outlives_its_deletion_and_its_count_tells_the_cause() {
+    let mut bench = Bench::new(2, 10);
+    bench.window = Window::new(0, &[stored(2, 2, ARCHIVING, 1), stored(4, 4, AVAILABLE, 1), stored(6, 6, ARCHIVING, 5)]);
+    bench.window.on_log_start(10, &CONFIG);
+    assert_eq!((bench.fetch(&ask("a", 99)), bench.window.start_offset()), (vec![(10, 19, 1)], 2));
+
+    let due: Vec<_> = bench.window.dead_records(&CONFIG).collect();
+    assert_eq!(due, [dead(2, 1, Cause::Rejected), dead(6, 5, Cause::Exhausted)]);
+    bench.window.archive(&due);
+    bench.store();
+    assert_eq!(bench.window.start_offset(), 10);
 }

@@ -13,6 +13,11 @@ pub(super) fn write(out: &mut Out<'_, '_>, node: &Node, detail: Detail) -> usize
     out.put(&table::SHARE_SESSIONS, &[], summary.sessions);
     out.put(&table::SHARE_SESSION_PARTITIONS, &[], summary.session_partitions);
     out.put(&table::SHARE_LOCK_TIMEOUTS, &[], counts.lock_timeouts.rates());
+    out.put(&table::SHARE_DEAD_LETTERS, &[], counts.dead_letters.rates());
+    out.put(&table::SHARE_DEAD_LETTER_REQUESTS, &[], counts.dead_letter_requests.rates());
+    out.put(&table::SHARE_DEAD_LETTER_FAILURES, &[], counts.failed_dead_letter_requests.rates());
+    let blocked: usize = node.shares.blocked_letters().iter().map(|blocked| blocked.count as usize).sum();
+    out.put(&table::SHARE_BLOCKED_LETTERS, &[], blocked);
     let meters = [&counts.accepted, &counts.released, &counts.rejected, &counts.renewed];
     for (name, meter) in ["Accept", "Release", "Reject", "Renew"].into_iter().zip(meters) {
         out.put(&table::SHARE_ACKNOWLEDGEMENTS, &[name], meter.rates());

@@ -26,7 +26,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         .valid(Validator::AtLeast(0))
         .doc("Time in milliseconds for which compaction keeps the marks of deleted keys. A consumer that reads from the beginning must get past them in this time to see every deletion."),
     ConfigDef::new("errors.deadletterqueue.group.enable", ConfigType::Boolean, Some("false"))
-        .doc("Whether share groups may use this topic as their dead-letter topic. Dead-letter topics are not served, so it has no effect."),
+        .doc("Whether share groups may use this topic as their dead-letter topic."),
     ConfigDef::new("file.delete.delay.ms", ConfigType::Long, Some("60000"))
         .valid(Validator::AtLeast(0))
         .doc("Time in milliseconds between the deletion of a segment and the removal of its files, so that consumers can finish reading. On a full disk they are removed at once."),

@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Alter, ClusterAction, Describe};
-use milena_metrics::activity::{self, Activity, Aside, Connection, Tiering, TopicRates};
+use milena_metrics::activity::{self, Activity, Aside, BlockedLetters, Connection, Tiering, TopicRates};
 use milena_replica::brokers::HIGH_WATERMARKS;
 use milena_replica::metrics::traffic::Counted;
 use uuid::Uuid;
@@ -25,6 +25,7 @@ use crate::handlers::{Reply, encode_with};
 /// Key, version and correlation id.
 const BEFORE_CLIENT_ID: usize = 8;
 const CONNECTIONS_MAX: usize = 1000;
+const BLOCKED_LETTERS_MAX: usize = 1000;
 
 /// The name of the request with this key.
 pub(crate) fn name(key: i16) -> Option<&'static str> {
@@ -103,8 +104,17 @@ fn activity(context: &Context<'_>) -> Result<Vec<u8>, ResponseError> {
         hanging: hanging.map(|directory| directory.path.display().to_string()).collect(),
         unreachable_leaders: node.brokers.unreachable_leaders.lock().clone(),
         default_passwords: if is_admin { node.sasl.with_default_password(&node.image()) } else { Vec::new() },
+        blocked_letters: blocked_letters(context),
     };
     serde_json::to_vec(&activity).map_err(|_| ResponseError::UnknownServerError)
+}
+
+fn blocked_letters(context: &Context<'_>) -> Vec<BlockedLetters> {
+    let is_visible = |it: &BlockedLetters| {
+        OnGroup::listed(Describe).allows(context, &it.group)
+            && [&it.topic, &it.dead_letter_topic].iter().all(|topic| OnTopic::listed(Describe).allows(context, topic))
+    };
+    context.node.shares.blocked_letters().into_iter().filter(is_visible).take(BLOCKED_LETTERS_MAX).collect()
 }
 
 fn aside(context: &Context<'_>) -> Vec<Aside> {

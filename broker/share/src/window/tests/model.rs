@@ -1,7 +1,7 @@
 //! Random histories of one window, against a model that knows each offset by itself.
 //!
 //! Members fetch, acknowledge, leave and fall silent. Writes succeed, fail, or are stored without an answer. The leader
-//! changes, and compaction and retention remove records.
+//! changes, and compaction and retention remove records. Every second history has a dead-letter topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +27,8 @@ struct Model {
     confirmed: BTreeSet<Offset>,
     /// Accepted or rejected at some time, or delivered as often as the limit allows.
     may_be_finished: BTreeSet<Offset>,
+    /// With a dead-letter topic: accepted at some time, or in that topic.
+    settled: BTreeSet<Offset>,
 }
 
 impl Model {
@@ -39,8 +41,9 @@ impl Model {
         }
         bench.config.delivery_count_limit = random.random_range(2..8);
         bench.config.partition_max_record_locks = random.random_range(10..100);
+        bench.config.has_dead_letter_topic = seed.is_multiple_of(2);
         let (stored, holders) = (BTreeMap::new(), BTreeMap::new());
-        let [accepted, confirmed, may_be_finished] = Default::default();
+        let [accepted, confirmed, may_be_finished, settled] = Default::default();
         Self {
             bench,
             random,
@@ -52,22 +55,24 @@ impl Model {
             accepted,
             confirmed,
             may_be_finished,
+            settled,
         }
     }
 
     fn step(&mut self) {
-        let (member, limit) = (MEMBERS[self.random.random_range(0..3)], self.bench.config.delivery_count_limit);
+        let (member, config) = (MEMBERS[self.random.random_range(0..3)], self.bench.config);
         match self.random.random_range(0..100) {
             0..30 => self.fetch(member),
             30..55 => self.acknowledge(member),
-            55..85 => self.write(0.8),
+            55..80 => self.write(0.8),
+            80..85 => self.write_letters(0.5),
             85..92 => {
                 self.bench.now += self.random.random_range(0..60);
-                self.bench.window.expire(self.bench.now, limit);
+                self.bench.window.expire(self.bench.now, &config);
                 self.holders.retain(|_, (_, lock_ends)| *lock_ends > self.bench.now);
             }
             92..95 => {
-                self.bench.window.release(member, limit);
+                self.bench.window.release(member, &config);
                 self.holders.retain(|_, (holder, _)| *holder != member);
             }
             95..97 => self.change_leader(),
@@ -76,14 +81,17 @@ impl Model {
             }
             _ => {
                 self.log_start += self.random.random_range(0..6);
-                self.bench.window.on_log_start(self.log_start);
-                self.holders = self.holders.split_off(&self.log_start);
+                self.bench.window.on_log_start(self.log_start, &config);
+                if !config.has_dead_letter_topic {
+                    self.holders = self.holders.split_off(&self.log_start);
+                }
             }
         }
         self.check_nothing_is_lost(self.bench.window.start_offset());
     }
 
     fn fetch(&mut self, member: &'static str) {
+        self.bench.window.on_log_start(self.log_start, &self.bench.config);
         let (max_records, batch_size) = (self.random.random_range(1..30), self.random.random_range(1..20));
         let ask =
             Ask { member: member.into(), max_records, batch_size, is_exact: self.random.random(), is_first: true };
@@ -129,6 +137,7 @@ impl Model {
             }
             if kind == ACCEPT {
                 self.accepted.insert(offset);
+                self.settled.insert(offset);
             }
         }
     }
@@ -156,6 +165,20 @@ impl Model {
         }
     }
 
+    /// Writes the first dead letters. The answer may get lost.
+    fn write_letters(&mut self, success: f64) {
+        let count = self.random.random_range(1..20);
+        let dead: Vec<_> = self.bench.window.dead_records(&self.bench.config).take(count).collect();
+        for record in &dead {
+            assert!(self.may_be_finished.contains(&record.offset), "{record:?} was not given up");
+            assert_eq!(self.stored[&record.offset], (ARCHIVING, record.delivery_count));
+            self.settled.insert(record.offset);
+        }
+        if self.random.random_bool(success) {
+            self.bench.window.archive(&dead);
+        }
+    }
+
     fn change_leader(&mut self) {
         let mut batches: Vec<StateBatch> = Vec::new();
         for (&offset, &(state, count)) in self.stored.range(self.stored_start..) {
@@ -165,7 +188,7 @@ impl Model {
             }
         }
         self.bench.window = Window::new(self.stored_start, &batches);
-        self.bench.window.on_log_start(self.log_start);
+        self.bench.window.on_log_start(self.log_start, &self.bench.config);
         self.writing = None;
         self.holders.clear();
         self.accepted.clear();
@@ -175,13 +198,18 @@ impl Model {
         let records = self.bench.log.iter().filter(|batch| !batch.is_aborted).flat_map(|batch| batch.offsets.clone());
         for offset in records.take_while(|offset| *offset < start_offset).filter(|offset| *offset >= self.log_start) {
             assert!(self.may_be_finished.contains(&offset), "{offset} is lost");
+            let is_settled = !self.bench.config.has_dead_letter_topic || self.settled.contains(&offset);
+            assert!(is_settled, "{offset} has no dead letter");
+        }
+        for (offset, _) in self.stored.range(..start_offset).filter(|(_, (state, _))| *state == ARCHIVING) {
+            assert!(self.settled.contains(offset), "{offset} has lost its dead letter");
         }
     }
 
     /// One member accepts everything that is left.
     fn finish(&mut self) {
         for member in MEMBERS {
-            self.bench.window.release(member, self.bench.config.delivery_count_limit);
+            self.bench.window.release(member, &self.bench.config);
         }
         self.holders.clear();
         let end = self.bench.log.last().unwrap().offsets.end;
@@ -193,7 +221,9 @@ impl Model {
             for offset in std::mem::take(&mut self.holders).into_keys() {
                 self.bench.acknowledge("a", offset, offset, &[ACCEPT]).unwrap();
                 self.may_be_finished.insert(offset);
+                self.settled.insert(offset);
             }
+            self.write_letters(1.0);
             (0..3).for_each(|_| self.write(1.0));
         }
         assert!(self.bench.window.start_offset() >= end, "{:?}", self.bench.window);
