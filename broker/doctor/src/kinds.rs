@@ -451,6 +451,26 @@ kinds! {
         cure: "Check that every tiered topic has its records, and that no other cluster with this id uses the store. \
             Then allow the removal.",
     }
+    DEAD_LETTER_TOPIC_MISSING "dead-letter-topic-missing" Error {
+        title: "The dead-letter topic of a share group does not exist",
+        consequence: "Rejected and exhausted records wait. A partition stops delivering to the group once \
+            share.partition.max.record.locks offsets follow such a record.",
+        cure: "Create the topic, or correct errors.deadletterqueue.topic.name of the group. The broker keeps trying.",
+    }
+    DEAD_LETTER_TOPIC_FORBIDDEN "dead-letter-topic-forbidden" Error {
+        title: "A share group may not write to its dead-letter topic",
+        consequence: "Rejected and exhausted records wait. A partition stops delivering to the group once \
+            share.partition.max.record.locks offsets follow such a record.",
+        cure: "Check that the group names the right topic. Its name must have the brokers' prefix, it needs \
+            errors.deadletterqueue.group.enable=true, and the principal of the brokers needs Write on it.",
+    }
+    DEAD_LETTER_TOPIC_UNWRITABLE "dead-letter-topic-unwritable" Error {
+        title: "The dead letters of a share group cannot be written",
+        consequence: "Rejected and exhausted records wait. A partition stops delivering to the group once \
+            share.partition.max.record.locks offsets follow such a record.",
+        cure: "Correct the error in the evidence: start the topic's brokers, free their disks, or raise its \
+            max.message.bytes. A compacted topic refuses letters without a key. The broker keeps trying.",
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use milena_client::{
     activity::{Activity, Aside, Refusal},
 };
 
-use super::{ask_brokers, disks::size, layout::Layout, store};
+use super::{ask_brokers, dead_letters, disks::size, layout::Layout, store};
 use crate::{
     CLIENT_ID, kinds,
     report::{Finding, Observations, Report, list},
@@ -27,7 +27,9 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
     report.add("certificates", judge_certificates(&brokers), gaps.clone());
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
     report.add("aside", judge_aside(&brokers), gaps.clone());
-    report.add("health", judge_health(layout, &brokers), gaps.clone());
+    let mut health = judge_health(layout, &brokers);
+    health.extend(dead_letters::judge(&brokers));
+    report.add("health", health, gaps.clone());
     store::examine(&brokers, gaps, report);
     report.excuse(ONLY_MILENA);
 }

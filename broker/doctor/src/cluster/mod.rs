@@ -3,6 +3,7 @@
 mod activity;
 mod application;
 mod configs;
+mod dead_letters;
 mod disks;
 mod groups;
 mod layout;
