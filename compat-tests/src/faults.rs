@@ -6,6 +6,7 @@
 
 mod broker;
 mod damage;
+mod dead_letters;
 mod full_disk;
 pub(crate) mod loop_disk;
 mod power_cut;
@@ -70,7 +71,7 @@ struct Bench<'a> {
 }
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [system_calls::CASES, full_disk::CASES, power_cut::CASES, damage::CASES].into_iter().flatten()
+    [system_calls::CASES, full_disk::CASES, power_cut::CASES, damage::CASES, dead_letters::CASES].into_iter().flatten()
 }
 
 /// The names of all cases.

@@ -48,16 +48,27 @@ const WRONG_CHECKSUM: Part = fault("wrong-checksum");
 const FLIPPED_BYTE: Part = fault("flipped-byte");
 const TORN_TAIL: Part = fault("torn-tail");
 const HIGH_WATERMARK: Part = fault("below-the-high-watermark");
+const DEAD_LETTER: Part = fault("dead-letter-waits");
 
-const PARTS: [Part; 9] =
-    [CRASH_GROUPS, CRASH, POWER_CUT, NO_ROOM, SYNC_ERROR, WRONG_CHECKSUM, FLIPPED_BYTE, TORN_TAIL, HIGH_WATERMARK];
+const PARTS: [Part; 10] = [
+    CRASH_GROUPS,
+    CRASH,
+    POWER_CUT,
+    NO_ROOM,
+    SYNC_ERROR,
+    WRONG_CHECKSUM,
+    FLIPPED_BYTE,
+    TORN_TAIL,
+    HIGH_WATERMARK,
+    DEAD_LETTER,
+];
 
 /// A part ends with the first thing that it notices. So many rounds are needed only by a bug that rarely shows: of the
 /// power cuts one in four finds a recovery point that runs ahead.
 const ROUNDS_WITH_A_BUG: &str = "30";
 
 /// First come those whose brokers are waited for in vain, and then those that take longest.
-const BUGS: [(&str, Part); 16] = [
+const BUGS: [(&str, Part); 17] = [
     ("AcknowledgeBeforeSync", POWER_CUT),
     ("AcknowledgeMetadataBeforeSync", POWER_CUT),
     ("RecoveryPointAhead", POWER_CUT),
@@ -74,6 +85,7 @@ const BUGS: [(&str, Part); 16] = [
     ("SkipCrcOfColdReads", FLIPPED_BYTE),
     ("KeepTornTail", TORN_TAIL),
     ("ServeAboveHighWatermark", HIGH_WATERMARK),
+    ("ArchiveBeforeDeadLetter", DEAD_LETTER),
 ];
 
 /// How many parts run side by side. Each has a broker of its own, and most of them wait.

@@ -39,7 +39,7 @@ mod restart;
 mod retention;
 mod sasl;
 mod security;
-mod share;
+pub(crate) mod share;
 mod shippers;
 mod streams;
 mod streams_groups;
