@@ -58,7 +58,10 @@ struct Run {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Available,
-    Acquired { member: Arc<str>, lock_ends: Millis },
+    Acquired {
+        member: Arc<str>,
+        lock_ends: Millis,
+    },
     Acknowledged,
     /// It waits for its dead letter. The cause is not stored, so a loaded record has none.
     Archiving(Option<Cause>),

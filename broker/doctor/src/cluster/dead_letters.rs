@@ -15,9 +15,10 @@ pub(super) fn judge(brokers: &[(i32, Activity)]) -> Vec<Finding> {
         let BlockedLetters { group, topic, partition, dead_letter_topic, count, obstacle, reason } = blocked;
         let name = word(dead_letter_topic);
         let (kind, command) = match obstacle {
-            Obstacle::Missing => {
-                (&kinds::DEAD_LETTER_TOPIC_MISSING, tool("topics", format!("--create --topic {name} --config {CONSENT}")))
-            }
+            Obstacle::Missing => (
+                &kinds::DEAD_LETTER_TOPIC_MISSING,
+                tool("topics", format!("--create --topic {name} --config {CONSENT}")),
+            ),
             Obstacle::NotEnabled => {
                 let options = format!("--entity-type topics --entity-name {name} --alter --add-config {CONSENT}");
                 (&kinds::DEAD_LETTER_TOPIC_FORBIDDEN, tool("configs", options))

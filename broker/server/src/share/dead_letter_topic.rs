@@ -272,7 +272,10 @@ fn check_topic(config: &DeadLetterConfig, exists: bool, settings: &ShareSettings
     if name.starts_with("__") || validate_topic_name(name).is_err() {
         Err((Obstacle::WrongName, "its name is invalid or internal".to_owned()))
     } else if !name.starts_with(prefix) {
-        Err((Obstacle::WrongName, format!("its name does not begin with errors.deadletterqueue.topic.name.prefix={prefix}")))
+        Err((
+            Obstacle::WrongName,
+            format!("its name does not begin with errors.deadletterqueue.topic.name.prefix={prefix}"),
+        ))
     } else if exists && !config.group_enable {
         Err((Obstacle::NotEnabled, "it lacks errors.deadletterqueue.group.enable=true".to_owned()))
     } else if !exists && !settings.deadletterqueue_auto_create_topics_enable {

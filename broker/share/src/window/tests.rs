@@ -282,7 +282,8 @@ fn a_record_is_archived_only_after_its_dead_letter_and_a_gap_gets_none() {
 #[test]
 fn a_loaded_dead_record_outlives_its_deletion_and_its_count_tells_the_cause() {
     let mut bench = Bench::new(2, 10);
-    bench.window = Window::new(0, &[stored(2, 2, ARCHIVING, 1), stored(4, 4, AVAILABLE, 1), stored(6, 6, ARCHIVING, 5)]);
+    bench.window =
+        Window::new(0, &[stored(2, 2, ARCHIVING, 1), stored(4, 4, AVAILABLE, 1), stored(6, 6, ARCHIVING, 5)]);
     bench.window.on_log_start(10, &CONFIG);
     assert_eq!((bench.fetch(&ask("a", 99)), bench.window.start_offset()), (vec![(10, 19, 1)], 2));
 
