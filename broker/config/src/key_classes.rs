@@ -44,7 +44,7 @@ const PLUG_INS: [(&str, &[&str]); 12] = [
 ];
 
 /// Keys without effect, by the reason that is given. A name ending in `.` stands for all keys that start with it.
-const WITHOUT_EFFECT: [(&str, &[&str]); 18] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
     (
         "this broker sizes its own threads and queues",
         &[

@@ -58,8 +58,8 @@ fn sorted(reported: &[TaskOffset]) -> Result<Arc<[TaskOffset]>, GroupError> {
 
     let mut offsets = reported.to_vec();
     offsets.sort_unstable_by(|one, other| task(one).cmp(&task(other)));
-    if let Some(pair) = offsets.windows(2).find(|pair| task(&pair[0]) == task(&pair[1])) {
-        let (id, partition) = task(&pair[0]);
+    if let Some([twice, _]) = offsets.array_windows().find(|[one, next]| task(one) == task(next)) {
+        let (id, partition) = task(twice);
         return Err(GroupError::InvalidValue(format!(
             "Task offsets contain a duplicate entry for subtopology {id} and partition {partition}."
         )));
