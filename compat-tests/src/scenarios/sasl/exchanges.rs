@@ -39,7 +39,8 @@ enum Sent<'a> {
 fn send(connection: &mut Connection, sent: Sent<'_>) -> Outcome<Value> {
     Ok(match sent {
         Versions(version) => {
-            let mut answer = connection.call_like(version, 0, &ApiVersionsRequest::default())?.to_json();
+            connection.send_body(18, version, if version < 3 { 1 } else { 2 }, &[])?;
+            let mut answer = connection.receive::<ApiVersionsRequest>(0)?.to_json();
             answer.get_mut("error_code").map(Value::take).unwrap_or(answer)
         }
         Expecting(cluster_id, node_id) => {
