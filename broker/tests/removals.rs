@@ -63,10 +63,11 @@ const BARE_CALLS: [&str; 9] = [
 ];
 
 /// The files that have such calls, how many, and what they touch.
-const WITHOUT_REASON: [(&str, usize, &str); 18] = [
+const WITHOUT_REASON: [(&str, usize, &str); 19] = [
     ("replica/src/remote.rs", 1, "objects; it takes a reason"),
     ("replica/src/remote/chunk.rs", 1, "the cache"),
     ("replica/src/replica/directories.rs", 1, "a note"),
+    ("server/src/bootstrap_records.rs", 1, "the empty directory of a snapshot that it has moved"),
     ("server/src/kafka_guard.rs", 1, "notes of an adoption or a release"),
     ("server/src/replaced_metadata.rs", 1, "a note"),
     ("server/src/startup.rs", 1, "a note"),

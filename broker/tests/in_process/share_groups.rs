@@ -127,8 +127,11 @@ impl Member {
     fn fetch(&mut self, min_bytes: i32) -> Vec<(i64, i64, i16)> {
         self.send(min_bytes);
         let answer: ShareFetchResponse = self.client.receive(ApiKey::ShareFetch, 2);
-        let partition = &answer.responses[0].partitions[0];
-        assert_eq!((answer.error_code, partition.error_code), (0, 0), "{answer:?}");
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        // A session's later answers leave out a partition without news.
+        let Some(topic) = answer.responses.first() else { return Vec::new() };
+        let partition = &topic.partitions[0];
+        assert_eq!(partition.error_code, 0, "{answer:?}");
         partition
             .acquired_records
             .iter()
