@@ -48,6 +48,12 @@ impl Brokers {
         })
     }
 
+    /// The same brokers, with connections of its own. It is for requests that a quota throttles: the other broker then reads
+    /// nothing from their connection for a while.
+    pub fn with_own_connections(&self) -> Arc<Self> {
+        Self::new(self.id, &self.listener, self.connector.clone(), &self.replicas)
+    }
+
     /// Sends a request and returns the body of its answer, which holds a message of this API and version.
     ///
     /// # Errors

@@ -77,7 +77,7 @@ enum Source {
 impl DeadLetterTopics {
     pub(super) fn new(node: &Arc<ReplicaNode>, brokers: &Arc<Brokers>, has_authorizer: bool) -> Self {
         let attempts = Semaphore::new(ATTEMPTS_AT_ONCE);
-        Self { node: Arc::clone(node), brokers: Arc::clone(brokers), has_authorizer, attempts }
+        Self { node: Arc::clone(node), brokers: brokers.with_own_connections(), has_authorizer, attempts }
     }
 
     /// Writes the letters for the first of the `dead` records. After a failure some may be written nevertheless.
