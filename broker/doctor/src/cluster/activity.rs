@@ -17,7 +17,7 @@ const HOUR_MS: i64 = 3_600_000;
 /// How long before its expiry a certificate is reported.
 const EXPIRY_NOTICE_MS: i64 = 30 * 24 * HOUR_MS;
 
-pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut Report) {
+pub(super) async fn examine(client: &mut Client, layout: &Layout, unfit: &[dead_letters::Unfit], report: &mut Report) {
     let (answers, mut gaps) = ask_brokers(client, layout, async |client, id| client.activity(id).await).await;
     if answers.iter().any(|(_, activity)| activity.is_none()) {
         gaps.push(ONLY_MILENA.to_owned());
@@ -28,7 +28,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, report: &mut R
     report.add("refusals", judge_refusals(&brokers), gaps.clone());
     report.add("aside", judge_aside(&brokers), gaps.clone());
     let mut health = judge_health(layout, &brokers);
-    health.extend(dead_letters::judge(&brokers));
+    health.extend(dead_letters::judge(&brokers, unfit));
     report.add("health", health, gaps.clone());
     store::examine(&brokers, gaps, report);
     report.excuse(ONLY_MILENA);

@@ -14,7 +14,7 @@ use milena_client::{
 use super::{
     SHORT,
     application::{self, Application},
-    ask_brokers,
+    ask_brokers, dead_letters,
     layout::{Layout, Topic},
     partitions::replicate,
     within,
@@ -25,8 +25,9 @@ use crate::{
 };
 
 /// Resource types of DescribeConfigs.
-const TOPIC: i8 = 2;
+pub(super) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
 /// The config source of a dynamic value that is set for all brokers.
 const DYNAMIC_DEFAULT: i8 = 3;
 
@@ -82,7 +83,7 @@ pub(super) async fn examine(
     report: &mut Report,
 ) -> Known {
     let own = [LEADER_RATE, FOLLOWER_RATE, DEFAULT_FACTOR, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
-    let keys = [&own[..], application::BROKER_KEYS].concat();
+    let keys = [&own[..], application::BROKER_KEYS, dead_letters::BROKER_KEYS].concat();
     let (brokers, mut gaps) = ask_brokers(client, layout, async |client, id| {
         let rows = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
         rows.first().map_or(Ok(Configs::new()), configs)
@@ -124,6 +125,23 @@ pub(super) async fn examine(
 async fn has_share_groups(client: &mut Client, layout: &Layout) -> Result<bool, Error> {
     layout.require_all_brokers()?;
     Ok(groups::list(client, &[], &[]).await?.iter().any(|group| GroupKind::of(group) == GroupKind::Share))
+}
+
+/// Returns the value of one config for each resource, or the reason why it is unknown. The value of an unknown key is empty.
+pub(super) async fn values(
+    client: &mut Client,
+    resource_type: i8,
+    names: &BTreeSet<String>,
+    key: &str,
+) -> BTreeMap<String, Result<String, Error>> {
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let read = |row: &DescribeConfigsResult| configs(row).map(|it| value(&it, key).unwrap_or("").trim().to_owned());
+    match within(SHORT, describe(client, To::Any, resource_type, names, &[key])).await {
+        Ok(rows) => rows.iter().map(|row| (row.resource_name.to_string(), read(row))).collect(),
+        Err(error) => names.iter().map(|name| (name.clone(), Err(error.clone()))).collect(),
+    }
 }
 
 async fn describe(

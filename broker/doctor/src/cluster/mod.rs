@@ -96,7 +96,8 @@ async fn run_checks(
     disks::examine(client, &layout, &configs.tiered(), free_disk_percent, report).await;
     report.add_outcome("transactions", within(LONG, transactions::examine(client, &layout)).await);
     offsets::examine(client, &layout, report).await;
-    activity::examine(client, &layout, report).await;
+    let unfit = dead_letters::examine(client, &layout, &configs, report).await;
+    activity::examine(client, &layout, &unfit, report).await;
 }
 
 /// Limits the time of a request: the client's own timeouts may be long, and some of its functions retry.
