@@ -366,9 +366,15 @@ impl SharePartition {
         confirmed: Origin,
         last_sent: Offset,
     ) -> bool {
-        let stored = loop {
-            match shares.states.read(&self.key, leader_epoch).await.map_err(for_members) {
-                Ok(stored) => break stored,
+        loop {
+            let read = shares.states.read(&self.key, leader_epoch).await;
+            // If nothing is stored, the window is the only state there is.
+            if shares.states.is_stored && is_replaced(read.as_ref().map(origin), confirmed, last_sent) {
+                self.warn_of_dropped_letters(shares);
+                return false;
+            }
+            match read.map_err(for_members) {
+                Ok(_) => break,
                 Err(failure)
                     if failure.error == ResponseError::CoordinatorNotAvailable && shares.led(&self.key).is_ok() =>
                 {
@@ -376,11 +382,9 @@ impl SharePartition {
                 }
                 Err(_) => return false,
             }
-        };
+        }
         let (reset, state) = (shares.config(&self.key.group).auto_offset_reset, &mut *self.state.lock());
-        // If nothing is stored, the window is the only state there is.
-        let is_current = state.unstored_choice.is_none_or(|choice| choice == reset)
-            && (!shares.states.is_stored || origin(&stored).continues(confirmed, last_sent));
+        let is_current = state.unstored_choice.is_none_or(|choice| choice == reset);
         if is_current {
             (state.is_doubted, state.used_at) = (false, shares.now());
             self.waiters.wake_all();
@@ -464,6 +468,14 @@ fn origin(stored: &StoredState) -> Origin {
     }
 }
 
+/// Whether a read shows that the offsets were reset or deleted. The coordinator calls the read of a deleted state invalid.
+fn is_replaced(read: Result<Origin, &StateError>, confirmed: Origin, last_sent: Offset) -> bool {
+    match read {
+        Ok(stored) => !stored.continues(confirmed, last_sent),
+        Err(failure) => failure.error == ResponseError::InvalidRequest,
+    }
+}
+
 /// The error that members get for one of the share coordinator. Source: `SharePartition.fetchPersisterError`.
 fn for_members(StateError { error, message }: StateError) -> StateError {
     let error = match error {
@@ -477,4 +489,21 @@ fn for_members(StateError { error, message }: StateError) -> StateError {
         _ => ResponseError::UnknownServerError,
     };
     StateError { error, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reset_or_a_deletion_replaces_the_state() {
+        let confirmed = Origin { state_epoch: 2, start_offset: 10, has_batches: true };
+        assert!(!is_replaced(Ok(confirmed), confirmed, 10));
+        assert!(is_replaced(Ok(Origin { state_epoch: 3, ..confirmed }), confirmed, 10));
+
+        let after = |error| is_replaced(Err(&StateError { error, message: None }), confirmed, 10);
+        assert!(after(ResponseError::InvalidRequest));
+        assert!(!after(ResponseError::FencedLeaderEpoch));
+        assert!(!after(ResponseError::CoordinatorNotAvailable));
+    }
 }

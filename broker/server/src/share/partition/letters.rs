@@ -20,6 +20,7 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 /// This many failures of a write are not reported, because a change of the leader causes some.
 const QUIET_FAILURES: u32 = 4;
 /// After this many failures, an unused window checks again whether its group was reset or deleted.
+/// An abandoned window checks after each failure.
 const FAILURES_PER_CHECK: u32 = 12;
 /// Maximum characters of a topic's name in a report. The group's config may hold any text.
 const NAME_CHARS_MAX: usize = 250;
@@ -66,7 +67,8 @@ impl SharePartition {
                     if failure.0 != Obstacle::Failing || failures > QUIET_FAILURES {
                         self.block(shares, &config, failure);
                     }
-                    if failures.is_multiple_of(FAILURES_PER_CHECK) {
+                    let is_abandoned = self.state.lock().usage == Usage::Abandoned;
+                    if is_abandoned || failures.is_multiple_of(FAILURES_PER_CHECK) {
                         self.doubt_if_unused(shares);
                     }
                     // The leadership may have ended, or a fetch may wait for the end of this window.
@@ -74,6 +76,15 @@ impl SharePartition {
                     tokio::time::sleep((RETRY.0 * 2_u32.pow((failures - 1).min(10))).min(RETRY.1)).await;
                 }
             }
+        }
+    }
+
+    /// The stored state was replaced, so the window ends. That also ends its report to the doctor.
+    pub(super) fn warn_of_dropped_letters(&self, shares: &Shares) {
+        let count = self.state.lock().window.as_ref().map_or(0, Window::dead_count);
+        if count > 0 {
+            let (group, name) = (&self.key.group, self.name(shares));
+            tracing::warn!(target: LOGGER, "The share group {group:?} drops {count} waiting dead letters of {name}: its offsets were reset or deleted");
         }
     }
 
