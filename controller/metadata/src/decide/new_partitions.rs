@@ -13,7 +13,8 @@ use super::answer::ApiError;
 
 /// The replicas of one partition as a request gives them, checked (`validateManualPartitionAssignment`).
 ///
-/// Unlike in Kafka, a cordoned broker may keep one of the `present` replicas. So cordoned brokers can be emptied one by one.
+/// Unlike in Kafka, a cordoned broker may keep one of the `present` replicas, if the list also has a broker that is not cordoned.
+/// So cordoned brokers can be emptied one by one.
 pub(super) fn check_assignment(
     image: &MetadataImage,
     broker_ids: &[BrokerId],
@@ -27,6 +28,7 @@ pub(super) fn check_assignment(
     let replicas: Vec<i32> = broker_ids.iter().map(|id| id.0).collect();
     let mut sorted = replicas.clone();
     sorted.sort_unstable();
+    let has_uncordoned = replicas.iter().filter_map(|id| image.brokers.get(*id)).any(|broker| !broker.is_cordoned());
     let mut previous = None;
     for id in sorted {
         let Some(broker) = image.brokers.get(id) else {
@@ -34,7 +36,7 @@ pub(super) fn check_assignment(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));
         };
-        if broker.is_cordoned() && !present.contains(&id) {
+        if broker.is_cordoned() && !(has_uncordoned && present.contains(&id)) {
             return refuse(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
             ));

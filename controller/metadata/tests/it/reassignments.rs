@@ -51,6 +51,7 @@ fn a_cordoned_broker_keeps_a_replica_and_gets_no_new_one() {
 
     let cordoned = "The manual partition assignment includes broker 3, but all its log directories are cordoned.";
     assert_eq!(reassign(&mut cluster, Some(&[1, 3])), (39, Some(cordoned.to_owned())));
+    assert_eq!(reassign(&mut cluster, Some(&[2])).0, 39, "only cordoned brokers would remain");
     assert_eq!(reassign(&mut cluster, Some(&[4, 2])), (0, None));
 
     create(&mut cluster, vec![assigned("u", &[(0, &[1, 2])])]);
