@@ -1,11 +1,12 @@
 //! Which of the keys about SASL have an effect. `milena-sasl` reads them.
 
 /// The beginnings of keys without effect, by the reason that is given.
-const WITHOUT_EFFECT: [(&str, &[&str]); 3] = [
+const WITHOUT_EFFECT: [(&str, &[&str]); 4] = [
     (
         "the system's Kerberos library renews tickets from the keytab",
         &["sasl.kerberos.kinit.", "sasl.kerberos.min.time.", "sasl.kerberos.ticket."],
     ),
+    ("the scope of a signed token decides nothing", &["sasl.oauthbearer.scope.claim.name"]),
     (
         "this broker has its own times for asking an identity provider",
         &["sasl.login.connect.", "sasl.login.read.", "sasl.login.refresh."],

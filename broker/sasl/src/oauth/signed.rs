@@ -1,9 +1,6 @@
 //! Tokens that an identity provider has signed. Source: `BrokerJwtValidator`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use serde_json::Value;
 
 use super::jwks::Jwks;
 use super::jwt::{Jwt, Rejection};
@@ -19,7 +16,6 @@ pub(crate) struct Rules {
     /// `None` accepts every audience.
     audiences: Option<Vec<String>>,
     user_claim: String,
-    scope_claim: String,
     skew_ms: i64,
 }
 
@@ -52,7 +48,6 @@ impl Rules {
             issuer: issuer.map(str::to_owned),
             audiences: audiences.map(|audiences| list(audiences).map(str::to_owned).collect()),
             user_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
-            scope_claim: settings.text("sasl.oauthbearer.scope.claim.name").unwrap_or("scope").to_owned(),
             skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
         })
     }
@@ -84,7 +79,8 @@ impl Rules {
         Ok(identity)
     }
 
-    /// Refuses what Kafka cannot read, although these claims grant nothing here.
+    /// Refuses what Kafka cannot read, although these claims grant nothing here. The scope is not read: providers write an empty
+    /// one for a client without scopes, and such clients of earlier releases must still log in.
     fn check_form(&self, jwt: &Jwt<'_>) -> Result<(), Rejection> {
         let content_type = jwt.header["cty"].as_str().unwrap_or_default();
         if ["jwt", "application/jwt"].iter().any(|nested| content_type.eq_ignore_ascii_case(nested)) {
@@ -94,17 +90,6 @@ impl Rules {
         let mut texts = ["iss", "sub", "jti"].into_iter().map(|claim| &jwt.claims[claim]).chain(audiences);
         if texts.any(|value| !value.is_string() && !value.is_null()) {
             return Err("a name in the token is no text".into());
-        }
-
-        let scopes = match &jwt.claims[&self.scope_claim] {
-            Value::Array(scopes) => scopes.as_slice(),
-            scope @ Value::String(_) => std::slice::from_ref(scope),
-            _ => &[],
-        };
-        let mut seen = BTreeSet::new();
-        let mut scopes = scopes.iter().map(|scope| scope.as_str().unwrap_or_default().trim_ascii());
-        if scopes.any(|scope| scope.is_empty() || !seen.insert(scope)) {
-            return Err("the token has an empty or a repeated scope".into());
         }
         Ok(())
     }
