@@ -45,6 +45,12 @@ impl<'a> Jwt<'a> {
         Ok(parsed.ok_or("the token is no JSON Web Token")?)
     }
 
+    /// Whether an object of the header or the claims has a name twice. Parsing keeps only the last of its values.
+    pub(super) fn repeats_a_name(&self) -> bool {
+        let mut parts = self.signed.split('.').map(decode).zip([&self.header, &self.claims]);
+        parts.any(|(text, parsed)| count_names(&text.unwrap_or_default()) != count_names(parsed.to_string().as_bytes()))
+    }
+
     /// A claim that is a time.
     pub(super) fn time_ms(&self, claim: &str) -> Result<Option<i64>, Rejection> {
         let Some(value) = self.claims.get(claim) else { return Ok(None) };
@@ -75,6 +81,20 @@ impl<'a> Jwt<'a> {
         let user = self.claims[user_claim].as_str().map(str::trim_ascii).filter(|user| !user.is_empty());
         Ok(Identity { expiry_ms: Some(expiry_ms), ..Identity::user(user.ok_or("the token names no user")?) })
     }
+}
+
+/// Counts the names in valid JSON: a colon outside of strings follows each.
+fn count_names(json: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut count) = (json.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b':' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Base64 for URLs, with or without padding.

@@ -61,6 +61,9 @@ impl Rules {
 
     pub(super) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<Identity, Rejection> {
         self.jwks.verify(jwt)?;
+        if jwt.repeats_a_name() {
+            return Err("the token has a claim twice".into());
+        }
         if jwt.header.get("crit").is_some() {
             return Err("the token needs an unknown extension".into());
         }

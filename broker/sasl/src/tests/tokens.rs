@@ -74,6 +74,22 @@ fn every_claim_is_checked() {
     }
 }
 
+/// A provider that appends custom claims must not let them replace the user.
+#[test]
+fn a_token_with_a_claim_twice_is_refused() {
+    let valid = format!(r#""sub":"alice","iss":"provider","aud":"kafka","iat":{NOW},"exp":{NOW}"#);
+    for (more, expected) in [
+        (r#""url":"a\":\u003a\\","in":[{"sub":1}]"#, "alice"),
+        (r#""sub":"admin""#, "the token has a claim twice"),
+        (r#""\u0073ub":"admin""#, "the token has a claim twice"),
+    ] {
+        let parts = [json!({"alg": "EdDSA", "kid": "1"}).to_string(), format!("{{{valid},{more}}}")];
+        let signed = parts.map(|part| BASE64.encode(part)).join(".");
+        let token = format!("{signed}.{}", BASE64.encode(key(1).sign(signed.as_bytes())));
+        assert_eq!(verdict(&server(), &token), expected, "{more}");
+    }
+}
+
 #[test]
 fn cve_2026_33557_a_token_needs_the_signature_of_the_provider() {
     for (algorithm, signer) in [("none", None), ("EdDSA", None), ("EdDSA", Some(2)), ("HS256", Some(1))] {
