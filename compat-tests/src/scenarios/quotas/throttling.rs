@@ -9,7 +9,10 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use milena_protocol::messages::{delete_groups::DeleteGroupsRequest, txn_offset_commit::TxnOffsetCommitRequest};
+use milena_protocol::messages::{
+    delete_groups::DeleteGroupsRequest, txn_offset_commit::TxnOffsetCommitRequest,
+    unregister_controller::UnregisterControllerRequest,
+};
 use serde_json::{Value, json};
 
 use super::{altering_quotas, first_node_as, set_quotas, until_metadata_is_applied};
@@ -20,6 +23,7 @@ use crate::{
         Answer, Batch, Connection, records,
         requests::{Topic, fetch, from_offset, list_offsets, metadata, produce},
         share::{acknowledged, share_fetch},
+        streams::{description_update, streams_describe, streams_join},
         topic_name,
     },
     scenarios::{
@@ -156,12 +160,17 @@ pub(super) fn request_percentage(context: &mut Context<'_>) -> Outcome {
     let name = "quota-request";
     let topic = Topic { name, id: context.create_topic(name, 1, &[])? };
     set_quotas(context, &[("client-id=busy", "request_percentage=1e-12")])?;
+    let unregistration = UnregisterControllerRequest { controller_id: 77 };
     for (step, mut answer) in [
         ("api-versions", answer_to_client(context, "busy", 2, &ApiVersionsRequest::default())?),
         ("api-versions-5", call_expecting(&mut first_node_as(context, "busy")?, None, -1)?.to_json()),
         ("misrouted", call_expecting(&mut first_node_as(context, "busy")?, Some("other"), 1)?.to_json()),
         ("txn-offset-commit", answer_to_client(context, "busy", 6, &TxnOffsetCommitRequest::default())?),
         ("delete-groups", answer_to_client(context, "busy", 3, &DeleteGroupsRequest::default())?),
+        ("streams-heartbeat", answer_to_client(context, "busy", 1, &streams_join(name, "", &[]))?),
+        ("streams-describe", answer_to_client(context, "busy", 1, &streams_describe(&[]))?),
+        ("description-update", answer_to_client(context, "busy", 0, &description_update(name, "member"))?),
+        ("unregister-controller", answer_to_client(context, "busy", 0, &unregistration)?),
         ("metadata", answer_to_client(context, "busy", 12, &metadata(&[name]))?),
         ("produce", answer_to_client(context, "busy", 9, &producing_bytes(9, topic, 1))?),
         ("fetch", answer_to_client(context, "busy", 12, &fetch(12, topic, vec![from_offset(0, 0)]))?),
