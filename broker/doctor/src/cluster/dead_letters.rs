@@ -126,10 +126,9 @@ pub(super) fn judge(brokers: &[(i32, Activity)], unfit: &[Unfit]) -> Vec<Finding
 fn remedy(obstacle: Obstacle, group: &str, topic: &str) -> (&'static Kind, String) {
     let name = word(topic);
     match obstacle {
-        Obstacle::Missing => (
-            &kinds::DEAD_LETTER_TOPIC_MISSING,
-            tool("topics", format!("--create --topic {name} --config {CONSENT}")),
-        ),
+        Obstacle::Missing => {
+            (&kinds::DEAD_LETTER_TOPIC_MISSING, tool("topics", format!("--create --topic {name} --config {CONSENT}")))
+        }
         Obstacle::NotEnabled => {
             let options = format!("--entity-type topics --entity-name {name} --alter --add-config {CONSENT}");
             (&kinds::DEAD_LETTER_TOPIC_FORBIDDEN, tool("configs", options))
