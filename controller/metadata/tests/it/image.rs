@@ -13,7 +13,7 @@ use crate::topics::{create, new_topic};
 #[test]
 fn a_fresh_cluster_begins_as_kafkas_does() {
     let image = Cluster::empty().image;
-    assert_eq!(image.features.metadata_version(), 30);
+    assert_eq!(image.features.metadata_version(), 33);
     assert!(image.features.elr_enabled());
     assert!(image.features.share_groups_enabled() && image.features.streams_groups_enabled());
     assert_eq!((image.features.level("group.version"), image.features.transaction_version()), (1, 2));
