@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn an_undefined_version_of_api_versions_needs_no_more_than_its_correlation_id() {
-        for version in [-1_i16, 5, 99, i16::MAX, i16::MIN] {
+        for version in [-1_i16, 6, 99, i16::MAX, i16::MIN] {
             let mut bytes = vec![0, 18];
             bytes.extend_from_slice(&version.to_be_bytes());
             bytes.extend_from_slice(&[0, 0, 0, 7]);
