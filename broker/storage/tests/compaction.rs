@@ -282,6 +282,7 @@ fn a_lowered_record_limit_stops_cleaning_and_neither_replication_nor_recovery() 
     drop(log);
 
     let mut log = limited.open();
+    log.flush(NOW).unwrap();
     let error = clean(&mut log, &disk, NOW).unwrap_err();
     assert!(error.contains("exceeds max.decompressed.message.bytes=99"), "{error}");
     assert_eq!(read_bytes(&log.reader(), 0), stored.to_vec());
