@@ -6,6 +6,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import kafka.cluster.Partition;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ListTopicsOptions;
@@ -171,10 +173,12 @@ public final class StandIn {
 
     /** A partition or its log, if the node runs and has its directory. */
     private Option<?> replica(TopicPartition partition, Class<?> type) {
-        File dir = node.config().logDirs().stream()
+        // A move between log dirs ends with two renames. Between them only the future log exists.
+        String current = Pattern.quote(partition.toString());
+        File dir = Stream.of(current, current + "\\.[0-9a-f]+-future", current)
+            .flatMap(name -> node.config().logDirs().stream().filter(logDir -> has(logDir, name)))
             .map(logDir -> new File(logDir, partition.toString()).getAbsoluteFile())
-            .filter(File::exists)
-            .findAny()
+            .findFirst()
             .orElse(null);
         if (dir == null || !node.isAlive()) {
             return Option.empty();
@@ -188,6 +192,11 @@ public final class StandIn {
             case "leaderLogIfLocal" -> leads(partition) ? replica(partition, UnifiedLog.class) : Option.empty();
             default -> answer(type.getSimpleName() + ".", call);
         }));
+    }
+
+    private static boolean has(String logDir, String pattern) {
+        String[] names = new File(logDir).list((dir, name) -> name.matches(pattern));
+        return names != null && names.length > 0;
     }
 
     private LeaderAndIsr leaderAndIsr(TopicPartition partition) throws Exception {
