@@ -105,7 +105,7 @@ pub fn read(disk: &dyn Disk, metadata_log_dir: &Path) -> Result<KraftLog, ReadEr
     Ok(log)
 }
 
-/// The snapshot of a format, if it is the only file of the log and names no voters. It then says no more than [`BOOTSTRAP`].
+/// The snapshot of a format, if it is the only file of the log and names no voters. It then holds the same records as [`BOOTSTRAP`].
 pub fn lone_bootstrap_snapshot(disk: &dyn Disk, metadata_log_dir: &Path) -> Option<PathBuf> {
     let dir = metadata_log_dir.join(DIRECTORY);
     let is_alone = matches!(&disk.read_dir(&dir).ok()?[..], [only] if only.name == BOOTSTRAP_SNAPSHOT);

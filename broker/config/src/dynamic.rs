@@ -473,8 +473,8 @@ fn check_whole(
     check_listeners(config, &new, before, after)
 }
 
-/// `DynamicLogConfig.validateReconfiguration`: what is kept locally is a part of what is kept at all, and uploads do not wait
-/// for longer. A file may say otherwise, so only a change of the logs' settings is checked.
+/// `DynamicLogConfig.validateReconfiguration`: local retention must not exceed total retention, and the lag of uploads must
+/// not exceed local retention. A file may break these rules, so only a change of the logs' settings is checked.
 fn check_local_retention(old: &Values, new: &Values) -> Result<(), InvalidAlteration> {
     const AS_THE_WHOLE: i64 = -2;
     let log = log_config::of_broker(new);

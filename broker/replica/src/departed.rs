@@ -3,7 +3,7 @@
 //! | workaround | needed by | without it |
 //! |---|---|---|
 //! | The answer waits until another broker leads, but never long. | Java | it sees no change, and asks again after up to a second |
-//! | The answer to a producer first waits `NEWS_DELAY`. | Java, librdkafka | the client notices the death before this broker does |
+//! | The broker delays a producer's answer by `NEWS_DELAY`. | Java, librdkafka | the client notices the death before this broker does |
 //! | The answer goes on naming the departed broker for a moment. | librdkafka | it forgets a new leader if the same answer drops the old one |
 //! | The last broker that stops names itself. | librdkafka | it drops all brokers that are not named, and has none left to ask |
 //!

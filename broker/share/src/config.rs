@@ -83,7 +83,7 @@ pub struct DeadLetterConfig {
 }
 
 impl DeadLetterConfig {
-    /// What holds for this group now; `None` if it names no topic.
+    /// The group's current settings; `None` if it names no topic.
     pub fn of(group: &Arc<str>, image: &MetadataImage) -> Option<Self> {
         let resource = ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) };
         let configs = image.configs.get(&resource);

@@ -65,7 +65,7 @@ impl Letters<'_> {
     /// A control record gets no letter. A record that compaction has removed, or that cannot be decoded, gets one without a copy.
     pub fn with_log(&self, dead: &[DeadRecord], mut log: &[u8]) -> Composed {
         let (mut composed, mut scratch) = (Composed::default(), Vec::new());
-        // A batch that has expanded far is the last one. That limits the work of one call.
+        // Stop after a batch that is large when decompressed. That limits the work of one call.
         while scratch.len() <= BATCH_BYTES_MAX
             && let Ok(header) = BatchHeader::parse(log).or_else(|_| MessageView::peek_batch_header(log))
             && let Some((batch, rest)) = log.split_at_checked(header.size_in_bytes())

@@ -37,7 +37,7 @@ pub fn needs_restart(tier: &Tier, offset: Offset) -> bool {
     tier.is_on() && offset > tier.start
 }
 
-/// Whether `remote.copy.lag.*` allow the upload of a closed segment, which has `newer_bytes` behind it. One of the two limits
+/// Whether `remote.copy.lag.*` allow the upload of a closed segment. Later segments hold `newer_bytes`. One of the two limits
 /// is enough. Source: `RemoteLogManager.isEligibleForUpload`.
 pub fn is_upload_due(config: &LogConfig, timestamp: Timestamp, newer_bytes: u64, now: Timestamp) -> bool {
     let (local_ms, local_bytes) = config.local_retention();

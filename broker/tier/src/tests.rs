@@ -206,7 +206,7 @@ fn retention_counts_each_byte_once_and_the_summary_never_deletes_more() {
 
 #[test]
 fn an_upload_waits_until_one_of_its_lags_is_reached() {
-    // Each pair is milliseconds and bytes. The segment is 100 ms old, and 50 bytes are behind it.
+    // Each pair is a limit in milliseconds and one in bytes. The segment is 100 ms old, and later segments hold 50 bytes.
     for (lag, local, total, expected) in [
         ((0, -1), (-2, -2), (-1, -1), true),
         ((-1, 0), (-2, -2), (-1, -1), true),

@@ -124,7 +124,7 @@ impl Action<'_> {
             && self.is_from_host(acl, features)
     }
 
-    /// A DENY of a network matches wherever some Kafka 4.4 matches it, and an ALLOW only where every Kafka does.
+    /// A DENY of a network matches if Kafka 4.4 would match it on any machine. An ALLOW matches only if it would on every machine.
     ///
     /// Earlier releases stored any host and ignored networks. An upgrade alone must not put such an ALLOW in force.
     fn is_from_host(&self, acl: &Acl, features: &FeaturesImage) -> bool {

@@ -104,7 +104,7 @@ fn java_int(text: &str) -> Option<i32> {
     text.chars().map(to_ascii).collect::<String>().parse().ok()
 }
 
-/// Java allows any number of leading zeros, and Rust does not.
+/// Parses an IPv6 address as Java does. Java allows any number of leading zeros in a group, and Rust's parser does not.
 fn java_ipv6(literal: &str) -> Option<Ipv6Addr> {
     if literal.split(':').any(|group| group.contains('.') && group.len() > EMBEDDED_BYTES_MAX) {
         return None;

@@ -36,7 +36,7 @@ impl ApiVersionsRequest {
         (version < 3 || names_software) && self.cluster_id.is_none() == (self.node_id == NO_NODE)
     }
 
-    /// Whether the client expects another cluster or node than these.
+    /// Whether the request names a cluster id or a node id that differs from the arguments.
     pub fn is_misrouted(&self, cluster_id: &str, node_id: i32) -> bool {
         self.cluster_id.as_deref().is_some_and(|expected| expected != cluster_id || self.node_id != node_id)
     }

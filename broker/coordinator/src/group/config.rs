@@ -77,7 +77,7 @@ pub struct TaskConfig {
 }
 
 impl TaskConfig {
-    /// What holds for a group with these configs of its own.
+    /// The settings of a group that has these configs.
     pub fn of(configs: &ConfigMap, settings: &GroupSettings) -> Self {
         let interval = settings.group_streams_task_offset_interval_ms;
         let warmup = settings.group_streams_num_warmup_replicas;

@@ -2,7 +2,7 @@
 //!
 //! Versions 0-5: v3 flexible with client software name (KIP-511) and features (KIP-584), v4 says features whose
 //! lowest level is 0 (KAFKA-17492), v5 checks the cluster and the node that the client expects (KIP-1242). The response header
-//! is always v0, so that a client can read it before it knows anything. Any other version is answered in v0 with
+//! is always v0, because the client does not know the broker's versions yet. An unknown version is answered in v0 with
 //! UNSUPPORTED_VERSION and this API's own range.
 
 use bytes::{BufMut, BytesMut};

@@ -58,7 +58,7 @@ pub(super) struct DeadLetterTopics {
     attempts: Semaphore,
 }
 
-/// What a successful attempt has done.
+/// The result of a successful attempt.
 #[derive(Default)]
 pub(super) struct Written {
     /// The number of records that may be archived. It is 0 after the creation of the topic.
@@ -67,7 +67,7 @@ pub(super) struct Written {
     pub(super) too_large: Option<Offset>,
 }
 
-/// What the log has for the letters.
+/// The source records that were read for the letters.
 enum Source {
     Batches(Chunk),
     /// The letters of the records below this offset have no copies.

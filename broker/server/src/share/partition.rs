@@ -66,7 +66,7 @@ enum Usage {
     Used,
     /// The group has had no session on this broker. The window stores what is left, writes its dead letters, and ends.
     Abandoned,
-    /// Abandoned, and a new session waits for the next window. Dead letters that are blocked are left to that one.
+    /// The window is abandoned, and a new session waits for the next window. That window takes over the blocked dead letters.
     Superseded,
 }
 

@@ -30,7 +30,7 @@ pub trait Kind: Schema {
     /// The record of an entry.
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord;
 
-    /// The memory of what clients have put into the part without records.
+    /// The memory of the state that clients send and that no record stores.
     fn soft_weight(_soft: &Self::Soft) -> usize {
         0
     }

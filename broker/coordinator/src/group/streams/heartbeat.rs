@@ -27,7 +27,7 @@ use crate::weight::{Weigh as _, fits};
 
 /// A key of the assignor's configuration in the group's record.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
-/// The other key, which is left out if there are no tags.
+/// The key of the rack-aware tags in the group's record. It is left out if there are no tags.
 const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 /// The first version whose clients know the status for missing client tags.
 const MISSING_TAGS_VERSION: i16 = 1;
@@ -210,7 +210,7 @@ fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>
     Ok(draft)
 }
 
-/// What the member says is new; the rest is as it was. Only a member that joins can give up its endpoint.
+/// Fields that the heartbeat leaves out keep their values. Only a member that joins can give up its endpoint.
 fn new_metadata(
     before: Metadata,
     client: &Client,

@@ -44,7 +44,7 @@ pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatReques
     Ok(())
 }
 
-/// Checks that a member that does not join is known, and owns the instance id that it names.
+/// Checks a heartbeat that is not a join: the member must be known, and must own its instance id.
 pub(super) fn check_member(draft: &Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let id = &request.member_id;
     let Some(instance) = request.instance_id.clone() else { return draft.check_member(id) };

@@ -75,7 +75,7 @@ pub(super) fn next_step(
 
     let mut active = Difference::between(held(&member.active_tasks, epoch), &target.active_tasks, target_epoch);
     let mut standby = Difference::between(held(&member.standby_tasks, epoch), &target.standby_tasks, target_epoch);
-    // A standby that is to become active runs on until then.
+    // The member keeps running a standby task until that task becomes active.
     let (mut promoted, revoked): (Tasks<'_>, Tasks<'_>) =
         standby.revoked.into_iter().partition(|(task, _)| active.new.contains_key(task));
     standby.revoked = revoked;
@@ -84,7 +84,7 @@ pub(super) fn next_step(
         remove_unreleased(group, id, &mut active.new, &mut standby.new);
     }
     let is_complete = active.new.len() + standby.new.len() == wanted;
-    // An active task that is to become a standby does so with its revocation.
+    // An active task becomes a standby task when the member revokes it.
     standby.kept.extend(standby.new.iter().filter(|(task, _)| active.revoked.contains_key(*task)));
 
     let mut next = Current { previous_member_epoch: epoch, ..Current::default() };
@@ -145,7 +145,7 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// Leaves only the tasks that the member can get now. Its own tasks are in the way only while it revokes them.
+/// Leaves only the tasks that the member can get now. A task that it already holds is blocked only while it revokes that task.
 fn remove_unreleased<'a>(group: &'a StreamsGroup, id: &str, active: &mut Tasks<'a>, standby: &mut Tasks<'a>) {
     let process_of = |id: &str| group.members.get(id).map(|member| &member.process_id);
     let process = process_of(id);

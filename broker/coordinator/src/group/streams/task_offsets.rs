@@ -1,4 +1,4 @@
-//! How far the local state of each task has come on a member. The assignor prefers members that have state.
+//! The offsets that each member reports for the local state of its tasks. The assignor prefers members that have state.
 //!
 //! Reports have no records, so a new coordinator begins without them. Source: `MemberTaskOffsets`.
 
