@@ -9,6 +9,7 @@
 
 pub mod api;
 mod bytes_at;
+pub mod checksum;
 pub mod compression;
 pub mod control_record;
 pub mod coordinator_key;

@@ -358,7 +358,7 @@ impl<'a> BatchView<'a> {
 
     /// The checksum the bytes should carry.
     pub fn computed_crc(&self) -> u32 {
-        crc32c::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default())
+        crate::checksum::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default())
     }
 }
 
@@ -454,7 +454,7 @@ pub fn set_max_timestamp_and_type(batch: &mut [u8], timestamp_type: TimestampTyp
 
 /// Store the checksum of the bytes. `batch` must be exactly one batch.
 pub fn recompute_crc(batch: &mut [u8]) {
-    let crc = crc32c::crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default());
+    let crc = crate::checksum::crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default());
     put(batch, CRC_AT, &crc.to_be_bytes());
 }
 

@@ -71,7 +71,9 @@ impl FoundSegment {
 impl ChunkEntry {
     /// Checks the bytes that the store has for `chunk`.
     pub fn check(&self, chunk: Object, bytes: &[u8]) -> Result<(), Damaged> {
-        (crc32c::crc32c(bytes) == self.checksum).then_some(()).ok_or(chunk.damaged("its checksum is wrong"))
+        (milena_protocol::checksum::crc32c(bytes) == self.checksum)
+            .then_some(())
+            .ok_or(chunk.damaged("its checksum is wrong"))
     }
 }
 
@@ -159,7 +161,7 @@ impl SegmentWriter {
             end: segment.extent.end,
             max_timestamp,
             bytes: batches.len() as u32,
-            checksum: crc32c::crc32c(batches),
+            checksum: milena_protocol::checksum::crc32c(batches),
         });
         segment.max_timestamp = segment.max_timestamp.max(max_timestamp);
         segment.extent.bytes += batches.len() as u64;

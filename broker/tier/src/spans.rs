@@ -27,7 +27,7 @@ pub struct Spans(Vec<Span>);
 impl Span {
     /// Whether these are its bytes.
     pub fn is_intact(&self, bytes: &[u8]) -> bool {
-        crc32c::crc32c(bytes) == self.checksum
+        milena_protocol::checksum::crc32c(bytes) == self.checksum
     }
 
     /// The place in the chunk of the first batch that ends behind `offset`. `bytes` are those of the span.
@@ -53,7 +53,7 @@ impl Spans {
             position = next;
         }
         for span in &mut spans {
-            span.checksum = crc32c::crc32c(&chunk[span.bytes.clone()]);
+            span.checksum = milena_protocol::checksum::crc32c(&chunk[span.bytes.clone()]);
         }
         Self(spans)
     }
