@@ -123,7 +123,7 @@ async fn take_lease(node: &ReplicaNode, answer: Answer) {
 }
 
 fn wish(node: &ReplicaNode, wants_fence: &AtomicBool) -> Wish {
-    if node.replicas.host().is_leaving.load(Ordering::Relaxed) {
+    if node.replicas.host().is_leaving.load(Ordering::SeqCst) {
         // Any other wish would unfence the broker again.
         Wish::Leave
     } else if wants_fence.load(Ordering::Relaxed) {
@@ -156,7 +156,8 @@ pub(crate) async fn leave(node: &ReplicaNode) {
         return;
     }
     let host = node.replicas.host();
-    host.is_leaving.store(true, Ordering::Relaxed);
+    // This ends the lease, and has the same ordering: readers must see it before another broker can lead.
+    host.is_leaving.store(true, Ordering::SeqCst);
     let answered = || async {
         loop {
             // The controller answers when the next leaders act on the change.

@@ -55,7 +55,7 @@ impl Successors {
     pub(crate) async fn doubtful(&self, partitions: impl FnOnce() -> BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
         let host = self.replicas.host();
         // A broker that leaves has asked for successors itself.
-        let is_leaving = host.is_leaving.load(Ordering::Relaxed);
+        let is_leaving = host.is_leaving.load(Ordering::SeqCst);
         let has_lease = host.mandate.has_lease() && !is_leaving;
         if has_lease || !self.controller.has_company() || planted::is(Bug::AnswerAsFormerLeader) {
             return BTreeSet::new();

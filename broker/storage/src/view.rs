@@ -8,7 +8,7 @@ mod timestamps;
 mod upload;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use milena_protocol::file_range::{FileRange, FileSource};
 use milena_protocol::record_batch::BatchHeader;
@@ -99,6 +99,8 @@ impl LogReader {
     /// Call it before a truncation changes a file, and again when its view is published.
     pub(crate) fn note_cut(&self) {
         self.cuts.fetch_add(1, Ordering::SeqCst);
+        // Orders the count before the changes of the file. Pairs with the fence in `was_cut_since`.
+        fence(Ordering::Release);
     }
 
     /// The present moment. Take it before a read is planned.
@@ -108,6 +110,8 @@ impl LogReader {
 
     /// Whether a truncation was under way at `earlier`, or has begun since. A read that failed meanwhile proves no damage.
     pub fn was_cut_since(&self, earlier: Cuts) -> bool {
+        // Orders the read of the file before the second load of the count. The load orders only what follows it.
+        fence(Ordering::Acquire);
         earlier.0 % 2 == 1 || self.cuts().0 != earlier.0
     }
 

@@ -36,10 +36,11 @@ impl Directory {
             };
             kind.because(format_args!("{}: {error}", path.display()))
         };
-        let has_existed = self.has_existed.load(Ordering::Relaxed);
+        // Orders this request after the creation and the sync of the root by another thread.
+        let has_existed = self.has_existed.load(Ordering::Acquire);
         let found = if has_existed { fs::metadata(self.root.join(".")).map(drop) } else { create_durably(&self.root) };
         found.map_err(|error| failure(error, &self.root, Failure::NoBucket))?;
-        self.has_existed.store(true, Ordering::Relaxed);
+        self.has_existed.store(true, Ordering::Release);
 
         let path = self.root.join(name);
         request(&path).map_err(|error| failure(error, &path, Failure::NotFound))

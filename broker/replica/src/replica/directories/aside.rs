@@ -22,7 +22,7 @@ impl Directory {
     }
 
     pub(in crate::replica) fn note_aside(&self) {
-        self.has_new_aside.store(true, Ordering::Relaxed);
+        self.has_new_aside.store(true, Ordering::Release);
     }
 }
 
@@ -51,7 +51,8 @@ impl Directories {
     /// Counts what lies aside in a log dir, for [`Directory::aside`]. Blocks for the disk.
     pub fn count_aside(&self, log_dir: usize) {
         let directory = &self.all[log_dir];
-        directory.has_new_aside.store(false, Ordering::Relaxed);
+        // Orders the listing after each rename whose note is cleared here.
+        directory.has_new_aside.swap(false, Ordering::Acquire);
         if let Some(Ok(found)) = self.with(log_dir, |dir| aside::list(&**dir.disk(), dir.path())) {
             *directory.aside.lock() = (found.len(), found.iter().map(|it| it.bytes).sum());
         }
