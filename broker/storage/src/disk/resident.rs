@@ -1,7 +1,8 @@
 //! Whether the page cache holds the bytes of a file: reads that never wait for the device.
 //!
 //! `preadv2` with `RWF_NOWAIT` reads and tells in one system call. tmpfs and overlayfs refuse the flag. What lies on tmpfs
-//! is in memory; elsewhere `mincore` is asked about a mapping of the range. For 1000 bytes in memory that takes
+//! is in memory; elsewhere `mincore` is asked about a mapping of the range. The same applies where an old kernel, an emulator
+//! or a sandbox refuses the call. For 1000 bytes in memory that takes
 //!
 //! | file system | calls | time |
 //! |---|---|---|
@@ -16,15 +17,17 @@ use std::os::fd::BorrowedFd;
 use memmap2::MmapOptions;
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
 
-/// The `f_type` of tmpfs and overlayfs (`linux/magic.h`).
+/// The `f_type` of file systems (`linux/magic.h`).
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 const OVERLAYFS_MAGIC: rustix::fs::FsWord = 0x794c_7630;
+const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
+const XFS_MAGIC: rustix::fs::FsWord = 0x5846_5342;
 
 /// Reads what the page cache holds without waiting for the device. How many bytes that was; 0 if the first one is not
 /// there.
 pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> usize {
     match read_without_waiting(descriptor, buffer, position) {
-        Err(Errno::OPNOTSUPP) if is_in_memory(descriptor, position, buffer.len()) => {
+        Err(error) if is_refusal(error) && is_in_memory(descriptor, position, buffer.len()) => {
             pread(descriptor, buffer, position).unwrap_or(0)
         }
         answer => answer.unwrap_or(0),
@@ -33,22 +36,32 @@ pub fn read_resident(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u6
 
 /// Whether a read of the byte at `position` would be answered from the page cache.
 pub fn is_resident(descriptor: BorrowedFd<'_>, position: u64) -> bool {
-    match read_without_waiting(descriptor, &mut [0], position) {
-        Err(Errno::OPNOTSUPP) => is_in_memory(descriptor, position, 1),
-        answer => answer != Err(Errno::AGAIN),
+    shows_residency(read_without_waiting(descriptor, &mut [0], position), || is_in_memory(descriptor, position, 1))
+}
+
+/// Interprets the read of one byte. In doubt the byte is not resident, so that it is read on another thread and verified.
+fn shows_residency(read: Result<usize, Errno>, is_in_memory: impl FnOnce() -> bool) -> bool {
+    match read {
+        // Linux 5.9 and 5.10 may answer 0 instead of EAGAIN.
+        Ok(bytes) => bytes > 0,
+        Err(error) => is_refusal(error) && is_in_memory(),
     }
+}
+
+/// Whether the call or its flag is not available. A seccomp filter answers EPERM.
+fn is_refusal(error: Errno) -> bool {
+    matches!(error, Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM)
 }
 
 fn read_without_waiting(descriptor: BorrowedFd<'_>, buffer: &mut [u8], position: u64) -> Result<usize, Errno> {
     preadv2(descriptor, &mut [io::IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT)
 }
 
-/// The same for a file system that refuses the flag. On one that is neither of these two, such as NFS, even a read from
-/// the page cache may wait.
+/// The same without the flag. On other file systems than these, such as NFS, even a read from the page cache may wait.
 fn is_in_memory(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
     match rustix::fs::fstatfs(descriptor).map(|file_system| file_system.f_type) {
         Ok(TMPFS_MAGIC) => true,
-        Ok(OVERLAYFS_MAGIC) => is_mapping_resident(descriptor, position, len),
+        Ok(OVERLAYFS_MAGIC | EXT4_MAGIC | XFS_MAGIC) => is_mapping_resident(descriptor, position, len),
         _ => false,
     }
 }
@@ -58,16 +71,20 @@ fn is_in_memory(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
 fn is_mapping_resident(descriptor: BorrowedFd<'_>, position: u64, len: usize) -> bool {
     // SAFETY: it reads a constant of this process.
     let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
-    let before = (position % page as u64) as usize;
-    let length = before + len;
-    let Ok(mapping) = MmapOptions::new().offset(position - before as u64).len(length).map_raw_read_only(&descriptor)
-    else {
+    let (offset, length) = from_page_start(position, len, page);
+    let Ok(mapping) = MmapOptions::new().offset(offset).len(length).map_raw_read_only(&descriptor) else {
         return false;
     };
     let mut pages = vec![0_u8; length.div_ceil(page)];
     // SAFETY: the range is the mapping, which is never read, and there is one byte for each of its pages.
     let answer = unsafe { libc::mincore(mapping.as_mut_ptr().cast(), length, pages.as_mut_ptr()) };
     len > 0 && answer == 0 && pages.iter().all(|page| page & 1 == 1)
+}
+
+/// The position and length of a range that is extended back to the start of its first page.
+fn from_page_start(position: u64, len: usize, page_bytes: usize) -> (u64, usize) {
+    let before = position % page_bytes as u64;
+    (position - before, before as usize + len)
 }
 
 #[cfg(test)]
@@ -109,10 +126,28 @@ mod tests {
         let is_mapped = is_mapping_resident(file.as_fd(), 5_000, 1);
         match read_without_waiting(file.as_fd(), &mut [0], 5_000) {
             Err(Errno::AGAIN) => assert!(!is_mapped),
-            Err(Errno::OPNOTSUPP) => {}
+            Err(error) => assert!(is_refusal(error), "{error}"),
             // Also where nothing was mapped: the call begins to read ahead, and a fast device may have answered by then.
             read => assert_eq!(read, Ok(1)),
         }
+    }
+
+    /// Without `preadv2` every range counted as resident, and went from the device to the socket without a check.
+    #[test]
+    fn a_failed_read_does_not_show_residency() {
+        for refusal in [Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL, Errno::PERM] {
+            assert!(shows_residency(Err(refusal), || true) && !shows_residency(Err(refusal), || false), "{refusal}");
+        }
+        for read in [Ok(0), Err(Errno::AGAIN), Err(Errno::IO)] {
+            assert!(!shows_residency(read, || true), "{read:?}");
+        }
+        assert!(shows_residency(Ok(1), || false));
+    }
+
+    #[test]
+    fn a_mapping_begins_at_a_page_of_any_size() {
+        let mappings = [4, 16, 64].map(|kibibytes| from_page_start(90_000, 10, kibibytes * 1024));
+        assert_eq!(mappings, [(86_016, 3_994), (81_920, 8_090), (65_536, 24_474)]);
     }
 
     #[test]
