@@ -1,7 +1,7 @@
 //! Writing an answer: pieces of memory gathered into one `writev`, file ranges handed to the kernel by `sendfile`.
 //!
 //! A file range below `COPY_BELOW_BYTES` is read and sent with its neighbours: one system call either way, and no
-//! second packet. A range whose source has no descriptor (a simulated disk) is read in bounded steps.
+//! second packet. A range whose source has no descriptor (a simulated disk), or that `sendfile` refuses, is read in bounded steps.
 //! With TLS, everything is gathered and encrypted in bounded steps.
 //! A range that turns out shorter than promised after its header left is an error: the connection must be closed.
 
@@ -136,7 +136,7 @@ impl Sender {
 
     async fn send_file(&mut self, range: &FileRange) -> io::Result<()> {
         let (Some(file), Writing::Machine(socket)) = (range.source.descriptor(), &self.socket) else {
-            return self.copy_file(range).await;
+            return self.copy_file(range, 0).await;
         };
         let mut position = range.position;
         let end = range.position + range.len as u64;
@@ -147,18 +147,23 @@ impl Sender {
                 let mut at = position;
                 rustix::fs::sendfile(socket, file, Some(&mut at), left)
             })
-            .await?;
+            .await;
+            let sent = match sent {
+                // EINVAL, ENOSYS or EOPNOTSUPP: the file system or a sandbox lacks the call.
+                Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => break,
+                sent => sent?,
+            };
             if sent == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
             }
             position += sent as u64;
             self.bytes_sent_by_kernel += sent as u64;
         }
-        Ok(())
+        self.copy_file(range, (position - range.position) as usize).await
     }
 
-    async fn copy_file(&mut self, range: &FileRange) -> io::Result<()> {
-        let mut done = 0;
+    /// Sends the rest of a range through memory, after `done` bytes.
+    async fn copy_file(&mut self, range: &FileRange, mut done: usize) -> io::Result<()> {
         while done < range.len {
             let step = (range.len - done).min(COPY_STEP_BYTES);
             self.write_all(&mut vec![read(range, done, step)?], done + step < range.len).await?;
@@ -232,7 +237,6 @@ fn read(range: &FileRange, from: usize, len: usize) -> io::Result<Bytes> {
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
-    use std::os::fd::AsFd as _;
     use std::os::unix::fs::FileExt as _;
     use std::sync::Arc;
 
@@ -246,12 +250,12 @@ mod tests {
     #[derive(Debug)]
     struct Source {
         file: std::fs::File,
-        has_descriptor: bool,
+        descriptor: Option<std::fs::File>,
     }
 
     impl FileSource for Source {
         fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-            self.has_descriptor.then(|| self.file.as_fd())
+            self.descriptor.as_ref().map(AsFd::as_fd)
         }
 
         fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
@@ -259,11 +263,14 @@ mod tests {
         }
     }
 
-    async fn sent(range_bytes: usize, has_descriptor: bool) -> (Vec<u8>, (u64, u64)) {
+    async fn sent(
+        range_bytes: usize,
+        descriptor: fn(&std::fs::File) -> Option<std::fs::File>,
+    ) -> (Vec<u8>, (u64, u64)) {
         let mut file = tempfile::tempfile().unwrap();
         let content: Vec<u8> = (0..range_bytes + 10).map(|index| index as u8).collect();
         file.write_all(&content).unwrap();
-        let source = Arc::new(Source { file, has_descriptor });
+        let source = Arc::new(Source { descriptor: descriptor(&file), file });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (_, writer) = listener.accept().await.unwrap().0.into_split();
@@ -288,7 +295,8 @@ mod tests {
     #[tokio::test]
     async fn an_answer_breaks_off_if_its_file_is_truncated_while_the_kernel_sends_it() {
         const BYTES: usize = 1 << 30;
-        let source = Arc::new(Source { file: tempfile::tempfile().unwrap(), has_descriptor: true });
+        let file = tempfile::tempfile().unwrap();
+        let source = Arc::new(Source { descriptor: file.try_clone().ok(), file });
         source.file.set_len(BYTES as u64).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -310,8 +318,15 @@ mod tests {
 
     #[tokio::test]
     async fn large_ranges_are_sent_by_the_kernel_and_small_ones_with_their_neighbours() {
-        assert_eq!(sent(3 << 20, true).await.1, (8, 3 << 20));
-        assert_eq!(sent(100, true).await.1, (108, 0));
-        assert_eq!(sent(1 << 20, false).await.1, (8 + (1 << 20), 0));
+        assert_eq!(sent(3 << 20, |file| file.try_clone().ok()).await.1, (8, 3 << 20));
+        assert_eq!(sent(100, |file| file.try_clone().ok()).await.1, (108, 0));
+        assert_eq!(sent(1 << 20, |_| None).await.1, (8 + (1 << 20), 0));
+    }
+
+    #[tokio::test]
+    async fn a_range_that_sendfile_refuses_is_copied() {
+        // A directory gets the same EINVAL as a file system without the call.
+        let directory = |_: &std::fs::File| Some(std::fs::File::open("/").unwrap());
+        assert_eq!(sent(1 << 20, directory).await.1, (8 + (1 << 20), 0));
     }
 }
