@@ -15,8 +15,6 @@ use crate::{
 const MEMORY_MB: u32 = 512;
 const SECONDS_PER_INPUT: u32 = 5;
 const INPUT_BYTES_MAX: u32 = 16 * 1024;
-/// Where cargo-fuzz puts programs.
-const HOST: &str = "x86_64-unknown-linux-gnu";
 
 /// A target, and the features that it needs.
 const TARGETS: [(&str, &[&str]); 6] = [
@@ -77,7 +75,9 @@ fn fuzz(name: &str, seconds: u64, artifacts: &std::path::Path) -> Command {
 }
 
 fn program(name: &str) -> Command {
-    Command::new(dir(HOST).join("release").join(name))
+    // Where cargo-fuzz puts programs.
+    let host = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    Command::new(dir(&host).join("release").join(name))
 }
 
 fn dir(below: &str) -> PathBuf {

@@ -242,7 +242,7 @@ fn checkpoint_error(bench: &mut Bench<'_>) -> Outcome {
     let mut two = TwoDirs::start(bench, &settings, &[])?;
     let checkpoint = two.broker.log_dirs()[0].join("replication-offset-checkpoint");
     let temporary = checkpoint.with_extension("tmp");
-    two.loses_its_first_dir("rename,renameat,renameat2:error=EIO", &[checkpoint, temporary])
+    two.loses_its_first_dir(&format!("{RENAME}:error=EIO"), &[checkpoint, temporary])
 }
 
 fn no_room_for_a_checkpoint(bench: &mut Bench<'_>) -> Outcome {
@@ -330,8 +330,12 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     two.works()
 }
 
+/// All forms of these calls. arm64 has only those with `at`.
+const RENAME: &str = "rename,renameat,renameat2";
+const UNLINK: &str = "unlink,unlinkat";
+
 /// What a broker may be doing when it dies.
-const CALLS: [&str; 6] = ["pwrite64", "fdatasync", "rename", "openat", "sendfile", "ftruncate"];
+const CALLS: [&str; 6] = ["pwrite64", "fdatasync", RENAME, "openat", "sendfile", "ftruncate"];
 
 fn killed_inside(bench: &mut Bench<'_>) -> Outcome {
     let settings =
@@ -363,8 +367,7 @@ fn killed_inside_recovery(bench: &mut Bench<'_>) -> Outcome {
         thread::sleep(UNDER_LOAD);
         two.broker.kill()?;
         two.load.finish(running, Finish::Wait)?;
-        let call =
-            ["pwrite64", "ftruncate", "fdatasync", "rename", "openat", "unlink"][bench.random.random_range(0..6)];
+        let call = ["pwrite64", "ftruncate", "fdatasync", RENAME, "openat", UNLINK][bench.random.random_range(0..6)];
         let nth = bench.random.random_range(1..30);
         two.broker.start_under = strace::start_under(&format!("{call}:signal=KILL:when={nth}"), &[]);
         if two.broker.start().is_ok() {
