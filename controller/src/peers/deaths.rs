@@ -135,7 +135,7 @@ async fn is_closed(address: &VoterAddress) -> bool {
 /// Each listener is tried once, at the address that the broker registered.
 async fn is_broker_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
     sleep(SETTLING).await;
-    if peers.reversed.has(broker.id) {
+    if peers.reversed.has(broker.id).await {
         return false;
     }
     let mut is_refused = false;
@@ -146,5 +146,5 @@ async fn is_broker_dead(peers: &Peers, broker: &BrokerRegistration) -> bool {
         }
     }
     // It may have come back meanwhile.
-    is_refused && !peers.reversed.has(broker.id)
+    is_refused && !peers.reversed.has(broker.id).await
 }

@@ -1,10 +1,18 @@
 //! One connection to another node: introduced at its opening, then a request and its answer at a time.
 
-use std::{io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use milena_net::PeerStream;
 use milena_storage::planted::{self, Bug};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
 use uuid::Uuid;
 
 use super::{
@@ -40,7 +48,8 @@ pub(crate) enum LinkError {
 /// A connection that the other end has agreed to.
 #[derive(Debug)]
 pub(crate) struct Link {
-    stream: PeerStream,
+    /// Locked during a call. Only a [`Witness`] shares it.
+    stream: Arc<Mutex<PeerStream>>,
     statistics: Arc<Statistics>,
     /// Who answers, and what it said of itself.
     pub(crate) welcome: Welcome,
@@ -107,6 +116,7 @@ impl Link {
         heard.map_err(|older| not_sent(format!("the node at {host}:{port} is refused: {older}")))?;
         peers.profiles.note(welcome.node.id, &welcome.profile);
         peers.refusals.withdraw(&format!("{host}:{port}"));
+        let stream = Arc::new(Mutex::new(stream));
         Ok(Self { stream, statistics: Arc::clone(&peers.statistics), welcome, incarnation_id: None, log_end: None })
     }
 
@@ -172,7 +182,7 @@ impl Link {
     /// The other end of a connection: the node that said `hello` answers on it.
     pub(super) fn reversed(stream: PeerStream, hello: &Hello, peers: &Peers) -> Self {
         Self {
-            stream,
+            stream: Arc::new(Mutex::new(stream)),
             statistics: Arc::clone(&peers.statistics),
             welcome: hello.as_welcome(),
             incarnation_id: hello.incarnation_id,
@@ -181,14 +191,20 @@ impl Link {
     }
 
     /// Turns the connection round: from now on this node answers on it.
-    pub(super) async fn reverse(mut self) -> io::Result<(PeerStream, Welcome)> {
-        self.stream.send(&Request::Reverse.encode()).await?;
-        Ok((self.stream, self.welcome))
+    pub(super) async fn reverse(self) -> io::Result<(PeerStream, Welcome)> {
+        let mut stream = Arc::into_inner(self.stream).expect("a link that this node opens has no witness").into_inner();
+        stream.send(&Request::Reverse.encode()).await?;
+        Ok((stream, self.welcome))
+    }
+
+    pub(super) fn witness(&self) -> Witness {
+        Witness(Arc::downgrade(&self.stream))
     }
 
     /// Whether it may carry another request.
     pub(crate) fn is_idle(&mut self) -> bool {
-        self.stream.is_idle()
+        // A witness gets the lock when a call ends, and holds it for a moment.
+        self.stream.try_lock().map_or(true, |mut stream| stream.is_idle())
     }
 
     /// Whether it is idle, and leads to the newest start of a node that belongs to the cluster.
@@ -201,10 +217,27 @@ impl Link {
     pub(crate) async fn call(&mut self, request: &Request, silence: Duration) -> Result<Answer, LinkError> {
         let request = request.encode();
         self.statistics.sent(request.len());
-        let answer = self.stream.call(&request, MESSAGE_BYTES_MAX, silence).await;
+        let answer = self.stream.lock().await.call(&request, MESSAGE_BYTES_MAX, silence).await;
         let answer = answer.inspect(|answer| self.statistics.received(answer.len()));
         let answer = answer.and_then(|answer| Answer::decode(answer).ok_or_else(|| io::ErrorKind::InvalidData.into()));
         answer.map_err(LinkError::Broken)
+    }
+}
+
+/// Tells whether the connection of a [`Link`] is open, wherever the link is. It does not keep the connection open.
+#[derive(Debug, Clone)]
+pub(super) struct Witness(Weak<Mutex<PeerStream>>);
+
+impl Witness {
+    /// Whether the link still exists.
+    pub(super) fn has_link(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// Waits for the end of a call that is under way, because that call may find the connection closed. Cancel-safe.
+    pub(super) async fn is_open(&self) -> bool {
+        let Some(stream) = self.0.upgrade() else { return false };
+        stream.lock().await.is_idle()
     }
 }
 

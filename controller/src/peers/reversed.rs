@@ -26,7 +26,7 @@ use super::{
     Peers,
     answering::{Answering, answer_message, next_message},
     greeting::Welcome,
-    link::Link,
+    link::{Link, Witness},
     message::Request,
 };
 use crate::node::NodeId;
@@ -42,12 +42,19 @@ const UNUSED_PER_NODE: usize = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Reversed {
     unused: Mutex<BTreeMap<NodeId, Vec<Link>>>,
+    /// All connections by node id, also those that were taken. The newest is last.
+    witnesses: Mutex<Vec<(i32, Witness)>>,
     added: Notify,
 }
 
 impl Reversed {
     /// Keeps a connection until it is needed or closed.
     pub(super) fn add(&self, link: Link) {
+        let mut witnesses = self.witnesses.lock();
+        witnesses.retain(|(_, witness)| witness.has_link());
+        witnesses.push((link.welcome.node.id, link.witness()));
+        drop(witnesses);
+
         let mut unused = self.unused.lock();
         unused.retain(|_, links| {
             links.retain_mut(Link::is_idle);
@@ -74,13 +81,18 @@ impl Reversed {
         }
     }
 
-    /// Whether a connection of the node is open.
-    pub(crate) fn has(&self, node_id: i32) -> bool {
-        let mut unused = self.unused.lock();
-        unused.iter_mut().any(|(node, links)| node.id == node_id && links.iter_mut().any(Link::is_idle))
+    /// Whether a connection of the node is open, used or not. A node has no unused one while it opens the next. Cancel-safe.
+    pub(crate) async fn has(&self, node_id: i32) -> bool {
+        let witnesses = self.witnesses.lock().clone();
+        for (id, witness) in witnesses.into_iter().rev() {
+            if id == node_id && witness.is_open().await {
+                return true;
+            }
+        }
+        false
     }
 
-    /// Whether a connection of this start of a broker is open.
+    /// Whether an unused connection of this start of a broker is open.
     pub(super) fn has_incarnation(&self, id: Uuid) -> bool {
         let mut unused = self.unused.lock();
         unused.values_mut().flatten().any(|link| link.incarnation_id == Some(id) && link.is_idle())
@@ -154,5 +166,53 @@ async fn answer_all(
     let _ = answered.await;
     if on_use.is_none() {
         peers.departures.report(controller.node.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_metadata::MetadataImage;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::{changes::Published, config::ControllerConfig, peers::greeting::Hello};
+
+    const ENOUGH: Duration = Duration::from_secs(60);
+
+    /// A controller that has taken the only connection of broker 4, and the broker's end of it.
+    async fn taken() -> (Arc<Peers>, Link, TcpStream) {
+        let config = ControllerConfig::new(1, Uuid::from_u128(1), None, "/data");
+        let image = MetadataImage::from_records(&[], 1, 1);
+        let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = PeerStream::connect("127.0.0.1", listener.local_addr().unwrap().port(), ENOUGH).await.unwrap();
+        let broker = NodeId { id: 4, directory_id: Uuid::from_u128(4) };
+        peers.reversed.add(Link::reversed(stream, &Hello::new(broker, 1), &peers));
+        let link = peers.reversed.unused.lock().remove(&broker).unwrap().remove(0);
+        (peers, link, listener.accept().await.unwrap().0)
+    }
+
+    /// A living broker was fenced when the controller looked for it before its next connection had arrived.
+    #[tokio::test]
+    async fn a_taken_connection_counts_until_the_broker_closes_it() {
+        let (peers, _link, broker) = taken().await;
+        assert!(peers.reversed.has(4).await);
+        assert!(!peers.reversed.has(5).await);
+
+        drop(broker);
+        let closed = async {
+            while peers.reversed.has(4).await {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(ENOUGH, closed).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_call_that_is_under_way_does_not_hide_the_end_of_the_broker() {
+        let (peers, mut link, broker) = taken().await;
+        let (request, ends) = (Request::DescribeQuorum, async move { drop(broker) });
+        let (answer, is_open, ()) = tokio::join!(biased; link.call(&request, ENOUGH), peers.reversed.has(4), ends);
+        assert!(answer.is_err() && !is_open);
     }
 }
