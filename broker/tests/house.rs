@@ -95,6 +95,42 @@ fn sockets_have_one_home_and_raft_another() {
 }
 
 #[test]
+fn calls_of_linux_stay_in_a_few_modules() {
+    let words = "libc:: memmap2 os::linux \"/proc \"/sys/ sendfile( preadv2( fallocate( fstatfs( sysinfo( sockopt::";
+    let homes = [
+        "net/src/send.rs",
+        "net/src/send_buffer.rs",
+        "net/src/socket.rs",
+        "replica/src/process_memory.rs",
+        "sasl/src/kerberos/library/site.rs",
+        "sasl/src/kerberos/library.rs",
+        "src/cli/docker/setup.rs",
+        "src/cli/stop.rs",
+        "src/monitoring/collect/process.rs",
+        "storage/src/disk/os.rs",
+        "storage/src/disk/os_lock.rs",
+        "storage/src/disk/resident.rs",
+        "tools/src/signals.rs",
+        "zookeeper/src/local.rs",
+    ];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let members = include_str!("../../Cargo.toml").split(']').nth(1).expect("the list of members");
+    let is_product = |member: &&str| !["test", "sim", "xtask"].iter().any(|word| member.contains(word));
+    let folder = |member: &str| match member.strip_prefix("broker") {
+        Some(rest) => root.join(rest.trim_start_matches('/')),
+        None => root.join("..").join(member),
+    };
+    let members = members.split('"').skip(3).step_by(2).filter(is_product);
+    let mut files: Vec<_> = members.flat_map(|member| sources(&folder(member).join("src"))).collect();
+    files.retain(|path| {
+        let code = code(path);
+        !path.to_string_lossy().ends_with("tests.rs") && words.split(' ').any(|word| code.contains(word))
+    });
+    files.sort();
+    assert_eq!(files, homes.map(|home| root.join(home)), "call what only Linux has from one of these modules");
+}
+
+#[test]
 fn the_console_escapes_all_text() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("console/src");
     let is_unescaped = |path: &PathBuf| ["PreEscaped", ".0.push"].iter().any(|word| code(path).contains(word));
