@@ -11,6 +11,7 @@ mod connector;
 pub mod frames;
 pub mod https;
 pub mod identity_provider;
+pub mod kubernetes;
 pub mod listener;
 pub mod memory;
 mod names;
