@@ -7,7 +7,7 @@
 //!
 //! A key that Kafka knows is honoured, named in one warning, or refused; nothing that promises security starts open.
 //!
-//! Absent: reading the wall clock, sockets, log directories.
+//! Absent: reading the wall clock, log directories, and sockets except the requests of `kubernetes` at a start.
 
 mod authorizer;
 pub mod broker_keys;
@@ -21,6 +21,7 @@ mod initial_controllers;
 pub mod jvm;
 mod key_classes;
 mod key_names;
+mod kubernetes;
 mod legacy;
 mod listeners;
 mod literal;

@@ -102,10 +102,14 @@ const PUBLIC: [&str; 12] = [
 
 /// The value, unless it is a password or belongs to a key of which nobody knows what it holds.
 pub(super) fn public_value<'a>(key: &str, value: &'a str) -> &'a str {
+    if is_public(key) { value } else { "[hidden]" }
+}
+
+/// Whether the value of a key may be shown.
+pub(super) fn is_public(key: &str) -> bool {
     match broker_key(base_name(key)) {
-        Some(key) if key.definition.kind != ConfigType::Password => value,
-        None if PUBLIC.contains(&key) || super::key_classes::OF_MONITORING.contains(&key) => value,
-        _ => "[hidden]",
+        Some(key) => key.definition.kind != ConfigType::Password,
+        None => PUBLIC.contains(&key) || super::key_classes::OF_MONITORING.contains(&key),
     }
 }
 

@@ -1,7 +1,8 @@
-//! `config.providers` (KIP-421): values that stand in another file or in a variable, as secrets often do.
+//! `config.providers` (KIP-421): values that stand in another file, in a variable or in Kubernetes, as secrets often do.
 //!
 //! A request can use only the providers of the node's file, and only for the secrets of TLS, which no answer or error shows
-//! (CVE-2024-31141). Source: `ConfigTransformer`, and the three providers that come with Kafka.
+//! (CVE-2024-31141). It cannot use the providers for Kubernetes. Source: `ConfigTransformer`, and the three providers that
+//! come with Kafka.
 
 use std::{
     collections::BTreeMap,
@@ -14,6 +15,8 @@ use milena_metadata::ConfigType;
 use super::{
     ConfigError,
     broker_keys::{base_name, broker_key},
+    kubernetes::{Kind, Objects, Reference},
+    origins::is_public,
     properties,
     tls::is_about_tls,
     values::split_list,
@@ -37,6 +40,8 @@ struct Provider {
     allowed_paths: Vec<String>,
     /// `allowlist.pattern`
     allowed_variables: Option<String>,
+    /// `separator`
+    separator: String,
 }
 
 /// The target of a reference.
@@ -47,9 +52,11 @@ enum Place<'a> {
     Key(PathBuf, &'a str),
     /// `${name:directory:file}`
     File(PathBuf),
+    /// `${name:namespace/object:key}`
+    Kubernetes(Reference<'a>),
 }
 
-/// Replaces the references in all values, and removes the providers' own keys.
+/// Replaces the references in all values, and removes the providers' own keys. Blocks while it asks Kubernetes.
 pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     let names = split_list(set.get(KEY).map_or("", String::as_str));
     if names.is_empty() {
@@ -57,8 +64,14 @@ pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     }
     let providers = Providers(names.into_iter().map(|name| (name.clone(), Provider::named(&name, set))).collect());
     set.retain(|key, _| !key.starts_with("config.providers."));
+    let mut objects = Objects::default();
     for (key, value) in set {
-        *value = providers.replace(key, value, |_, _| Ok(()))?;
+        *value = providers.replace(key, value, &mut objects, |_, place| match place {
+            Place::Kubernetes(Reference { kind: Kind::Secret, .. }) if is_public(key) => {
+                Err("logs and DescribeConfigs show the value of this key, so it cannot come from a Secret".to_owned())
+            }
+            _ => Ok(()),
+        })?;
     }
     Ok(providers)
 }
@@ -74,7 +87,7 @@ impl Providers {
                 continue;
             }
             let is_secret = broker_key(base_name(key)).is_some_and(|key| key.definition.kind == ConfigType::Password);
-            *value = self.replace(key, value, |provider, place| {
+            *value = self.replace(key, value, &mut Objects::default(), |provider, place| {
                 if is_secret {
                     provider.check_allows(place)
                 } else {
@@ -90,13 +103,14 @@ impl Providers {
         &self,
         key: &str,
         mut rest: &str,
+        objects: &mut Objects,
         check: impl Fn(&Provider, &Place<'_>) -> Result<(), String>,
     ) -> Result<String, ConfigError> {
-        let lookup = |name: &str, place: &str| {
+        let mut lookup = |name: &str, place: &str| {
             let provider = self.0.get(name).ok_or_else(|| format!("{KEY} in the file does not list {name}"))?;
             let place = provider.place(name, place)?;
             check(provider, &place)?;
-            place.read()
+            place.read(objects)
         };
         let mut text = String::new();
         while let Some((before, opened)) = rest.split_once("${")
@@ -121,20 +135,20 @@ impl Provider {
             class: value("class").unwrap_or_default().to_owned(),
             allowed_paths: split_list(value("param.allowed.paths").unwrap_or_default()),
             allowed_variables: value("param.allowlist.pattern").map(str::to_owned),
+            separator: set.get(&format!("{KEY}.{name}.param.separator")).map_or("\n", String::as_str).to_owned(),
         }
     }
 
-    fn place<'a>(&self, name: &str, text: &'a str) -> Result<Place<'a>, String> {
+    fn place<'a>(&'a self, name: &str, text: &'a str) -> Result<Place<'a>, String> {
         let (path, key) = text.split_once(':').unwrap_or(("", text));
+        let object = |kind| Place::Kubernetes(Reference { kind, object: path, keys: key, separator: &self.separator });
         match self.class.strip_prefix("org.apache.kafka.common.config.provider.").unwrap_or(&self.class) {
             "EnvVarConfigProvider" | "io.strimzi.kafka.EnvVarConfigProvider" => Ok(Place::Variable(key)),
             "FileConfigProvider" => Ok(Place::Key(path.into(), key)),
             "DirectoryConfigProvider" => Ok(Place::File(Path::new(path).join(key))),
-            class if class.starts_with("io.strimzi.kafka.Kubernetes") => Err(format!(
-                "{class} asks the Kubernetes API, which this program does not; mount the Secret or ConfigMap as a \
-                 volume, and read it with Kafka's DirectoryConfigProvider"
-            )),
-            _ => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka")),
+            "io.strimzi.kafka.KubernetesSecretConfigProvider" => Ok(object(Kind::Secret)),
+            "io.strimzi.kafka.KubernetesConfigMapConfigProvider" => Ok(object(Kind::ConfigMap)),
+            _ => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka or Strimzi")),
         }
     }
 
@@ -147,6 +161,8 @@ impl Provider {
                 return if is_allowed { Ok(()) } else { Err("allowlist.pattern does not allow it".to_owned()) };
             }
             (Place::Key(path, _) | Place::File(path), _) => path,
+            // No key limits these providers, so a request could use every Secret that the pod may read.
+            (Place::Kubernetes(_), _) => return Err("a dynamic config may not refer to Kubernetes".to_owned()),
         };
         let is_below = |allowed: &String| matches!((fs::canonicalize(path), fs::canonicalize(allowed)), (Ok(path), Ok(allowed)) if path.starts_with(&allowed));
         if !self.allowed_paths.is_empty() && !self.allowed_paths.iter().any(is_below) {
@@ -161,7 +177,7 @@ impl Provider {
 
 impl Place<'_> {
     /// Fails if the value is missing. Kafka keeps the reference as text, which makes a password that anybody can guess.
-    fn read(&self) -> Result<String, String> {
+    fn read(&self, objects: &mut Objects) -> Result<String, String> {
         let (found, name) = match self {
             Self::Variable(name) => (std::env::var(name).ok(), name),
             Self::Key(path, key) => {
@@ -169,6 +185,7 @@ impl Place<'_> {
                 (properties::parse(&bytes).map_err(|_| "it is not a properties file")?.remove(*key), key)
             }
             Self::File(path) => return fs::read_to_string(path).map_err(|error| error.to_string()),
+            Self::Kubernetes(reference) => return objects.read(reference),
         };
         found.ok_or_else(|| format!("{name} is not set"))
     }

@@ -5,6 +5,7 @@ mod cluster;
 mod identity_providers;
 mod kdc;
 mod kerberos;
+mod kubernetes;
 mod listeners;
 mod node;
 mod options;
