@@ -10,3 +10,4 @@ mod listeners;
 mod node;
 mod options;
 mod restarts;
+mod strimzi;
