@@ -13,6 +13,7 @@ mkdir -m 1777 tmp
 
 # The programs that start scripts and health checks call, and their libraries. BusyBox has the rarer ones.
 install "$here"/milena /usr/bin/milena
+# shellcheck disable=SC2046 # lists of paths
 cp $(type -P milena bash busybox getent grep hostname nc sed) $(dpkg -L coreutils | grep /bin/) usr/bin
 ln -s bash usr/bin/sh
 libraries=$(ldd usr/bin/{milena,bash,busybox,cp,expr,grep,nc,sed} | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
@@ -38,7 +39,7 @@ ln -s /usr/bin/milena opt/kafka/bin/milena
 ln -s ../kafka opt/bitnami/kafka
 ln -s cub usr/bin/ub
 for script in usr/bin/start-kafka.sh {.,opt/bitnami/scripts/kafka}/run.sh; do
-    ln -s /etc/kafka/docker/run $script
+    ln -s /etc/kafka/docker/run "$script"
 done
 for script in __cacert_entrypoint.sh opt/bitnami/scripts/kafka/entrypoint.sh; do
     ln -s /entrypoint.sh $script

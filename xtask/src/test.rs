@@ -3,7 +3,7 @@
 //! The gate compiles the workspace twice, as programs and as tests, both times with assertions and with clippy as the compiler.
 //! The second build takes the CPU time that the tests of the programs leave.
 
-use std::{path::Path, process::Command};
+use std::{fs, path::Path, process::Command};
 
 use crate::{
     built::{Built, PROGRAMS, TESTS},
@@ -143,6 +143,7 @@ pub(crate) fn tools_and_programs(gate: &mut Gate) -> Outcome<Option<Built>> {
     install_debian_packages()?;
     gate.check(FORMAT, &mut format());
     gate.check("format of broker/fuzz", format().current_dir(workspace().join("broker/fuzz")));
+    gate.check("lints of the shell scripts (shellcheck)", &mut shellcheck()?);
     let mut lock_file = cargo(["update", "--quiet", "--workspace", "--locked"]);
     gate.check("lock file of broker/fuzz", lock_file.current_dir(workspace().join("broker/fuzz")));
     gate.count("a user's build has no planted bug", !has_planted_bugs()?);
@@ -218,6 +219,21 @@ pub(crate) fn compat_command<'a>(
 
 fn format() -> Command {
     cargo(["fmt", "--all", "--check"])
+}
+
+/// Checks each file in git that has a name with `.sh`, or a first line that names a shell.
+fn shellcheck() -> Outcome<Command> {
+    let files =
+        output_of(Command::new("git").args(["ls-files", "-z"]).current_dir(workspace())).ok_or("no git ls-files")?;
+    let names_shell =
+        |line: &str| line.starts_with("#!") && line.split([' ', '/']).any(|word| ["sh", "bash"].contains(&word));
+    let scripts = files.split('\0').filter(|file| {
+        Path::new(file).extension().is_some_and(|extension| extension == "sh")
+            || fs::read_to_string(workspace().join(file)).is_ok_and(|text| text.lines().next().is_some_and(names_shell))
+    });
+    let mut command = Command::new("shellcheck");
+    command.args(scripts).current_dir(workspace());
+    Ok(command)
 }
 
 /// Whether `cargo build` would give a crate of the broker the feature `planted-bugs`.

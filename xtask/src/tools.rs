@@ -78,6 +78,7 @@ const DEBIAN_PACKAGES: &[DebianPackage] = &[
     DebianPackage { names: &["rsyslog"], present: || is_installed("rsyslogd") },
     DebianPackage { names: &["rsyslog-kafka"], present: || has_file("/usr/lib", "rsyslog/omkafka.so") },
     DebianPackage { names: &["curl"], present: || is_installed("curl") },
+    DebianPackage { names: &["shellcheck"], present: || is_installed("shellcheck") },
     DebianPackage { names: &["strace"], present: || is_installed("strace") },
     DebianPackage { names: &["e2fsprogs"], present: || is_installed("mkfs.ext4") },
     DebianPackage { names: &["mount"], present: || is_installed("mount") && is_installed("umount") },

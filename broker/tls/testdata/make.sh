@@ -18,8 +18,9 @@ touch index
 mkdir issued
 
 # NAME ISSUER SUBJECT [EXTENSIONS]: NAME.pem has the key and the chain. Without extensions the version is 1.
+# shellcheck disable=SC2086 # some variables hold several options
 issue() {
-    printf "${4:-}" > extensions
+    printf %b "${4:-}" > extensions
     if [ "$1" = "$2" ]; then signer=-selfsign; else signer="-cert $2.crt"; fi
     openssl req -new -newkey ${key:-$ec} -nodes -utf8 -subj "$3" -keyout "$1.key" -out request
     openssl ca -batch -config ca.conf -notext -preserveDN -rand_serial -md sha256 -outdir issued $signer -keyfile "$2.key" \

@@ -1,5 +1,6 @@
 # Makes what secured.yaml mounts.
-mkdir secrets && cd secrets
+# shellcheck shell=bash
+mkdir secrets && cd secrets || exit
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
     -keyout kafka.keystore.key -out kafka.keystore.pem
 cp kafka.keystore.pem kafka.truststore.pem

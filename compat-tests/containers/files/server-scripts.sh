@@ -1,4 +1,5 @@
 # Starts two brokers as guides do, and stops one after the other.
+# shellcheck shell=bash
 exec 3>&1 1>&2
 bin/zookeeper-server-start.sh -daemon config/zookeeper.properties | grep 'find each other through'
 for id in 1 2; do

@@ -12,6 +12,7 @@ for id in 1 2 3; do
 done
 sleep 5
 java -cp "$2" ../format-1/Write.java 127.0.0.1:29191
+# shellcheck disable=SC2086 # a list
 kill $nodes
 wait
 for id in 1 2 3; do

@@ -6,8 +6,8 @@ milena=$1
 work=$(mktemp -d)
 trap 'cat "$work"/*.pid 2> /dev/null | xargs -r kill -9; rm -r "$work"' EXIT
 start() {
-    "$milena" --override node.id=$1 --override "log.dirs=$work/node-$1" --override controller.listener.names=CONTROLLER \
-        --override listeners=PLAINTEXT://127.0.0.1:2939$1,CONTROLLER://127.0.0.1:2949$1 \
+    "$milena" --override "node.id=$1" --override "log.dirs=$work/node-$1" --override controller.listener.names=CONTROLLER \
+        --override "listeners=PLAINTEXT://127.0.0.1:2939$1,CONTROLLER://127.0.0.1:2949$1" \
         --override controller.quorum.voters=1@127.0.0.1:29491,2@127.0.0.1:29492,3@127.0.0.1:29493 \
         --override log.retention.ms=-1 --override log.cleaner.backoff.ms=100 > "$work/$1.log" 2>&1 &
     echo $! > "$work/$1.pid"
@@ -21,11 +21,12 @@ put() {
     for record; do echo "$record" | tool console-producer --topic "$topic" --property parse.key=true --property key.separator=:; done
 }
 move() {
-    echo '{"version":1,"partitions":[{"topic":"'$1'","partition":0,"replicas":['$2']}]}' > "$work/move.json"
+    echo '{"version":1,"partitions":[{"topic":"'"$1"'","partition":0,"replicas":['"$2"']}]}' > "$work/move.json"
     tool reassign-partitions --execute --additional --reassignment-json-file "$work/move.json"
 }
 # Replaces a log of node 1 by one as another cluster leaves it: the same batches, in this leader epoch and at these offsets.
 rewrite() {
+    # shellcheck disable=SC2086 # a list of offsets
     python3 - "$work/node-1/$1-0" "$2" $3 <<'END'
 import os, struct, sys
 os.chdir(sys.argv[1])
@@ -52,8 +53,8 @@ for id in 2 3; do
     put gaps-$id a:1 b:old b:2 c:old c:3 d:4
     until grep -q "^gaps-$id 0 5" "$work/node-1/cleaner-offset-checkpoint"; do sleep 0.2; done
     for topic in wide-compact-$id wide-delete-$id far-compact-$id far-delete-$id; do
-        tool topics --create --topic $topic --replica-assignment 1 --config cleanup.policy=compact
-        put $topic a:1 b:2 c:3
+        tool topics --create --topic "$topic" --replica-assignment 1 --config cleanup.policy=compact
+        put "$topic" a:1 b:2 c:3
     done
 done
 
@@ -71,11 +72,11 @@ put copied c:3
 move copied 1,2
 for id in 2 3; do
     for topic in gaps-$id wide-delete-$id far-delete-$id; do
-        tool configs --alter --topic $topic --add-config cleanup.policy=delete
+        tool configs --alter --topic "$topic" --add-config cleanup.policy=delete
     done
     tool configs --alter --topic gaps-$id --delete-config segment.ms
     for topic in gaps-$id wide-compact-$id wide-delete-$id far-compact-$id far-delete-$id; do
-        move $topic $id
+        move "$topic" $id
         while [ -e "$work/node-1/$topic-0" ]; do sleep 0.2; done
     done
     put wide-compact-$id d:4

@@ -1,4 +1,5 @@
 # The cases of chains.txt. make.sh runs this file.
+# shellcheck shell=bash disable=SC2016,SC2154 # Perl expands its own variables, and make.sh sets the others
 
 ## Versions, dates and signatures
 peer plain root
@@ -51,7 +52,7 @@ peer distribution-point-critical root crlDistributionPoints=critical,URI:file:/n
 peer malformed-access root 1.3.6.1.5.5.7.1.1=DER:0500
 peer malformed-usage-critical root 2.5.29.15=critical,DER:0500
 peer malformed-name-critical root subjectAltName=critical,URI:no-scheme
-peer malformed-escape-critical root subjectAltName=critical,URI:x://a/%%zz
+peer malformed-escape-critical root subjectAltName=critical,URI:x://a/%zz
 peer no-names-critical root 2.5.29.17=critical,DER:3000
 
 ## Issuers
@@ -114,6 +115,7 @@ done
 for depth in 5 6; do row "issuers-$depth-reversed" "issuers-$depth" $(seq -f depth-%g "$depth"); done
 ca large root "nsComment=$(printf %04000d 0)"
 peer large-issuer 'large root'
+# shellcheck disable=SC2046 # a list
 row chain-too-large large-issuer $(yes large | head -9)
 
 ## Name constraints
@@ -243,7 +245,7 @@ policies() {
 for number in $(seq 100); do
     issuers=root name=root
     for ((level = 1 + RANDOM % 3; level > 0; level--)); do
-        more= length=
+        more='' length=''
         policies
         maybe 5 inhibitAnyPolicy=critical,{0,1}
         maybe 5 policyMappings={1.2.3.1:1.2.3.2,1.2.3.2:1.2.3.1}
@@ -257,7 +259,7 @@ for number in $(seq 100); do
     policies
     maybe 1 subjectAltName={DNS:{a.team,x.a.team,b.team,other}.example,email:ann@{team,other}.example,IP:1{0,1}.1.2.3}
     key=p256 issue "random-$number" "${issuers%% *}" '/CN=Alice Smith' "$leaf$more"
-    sent=(${issuers% root})
+    read -ra sent <<< "${issuers% root}"
     turn=$((RANDOM % 3 == 0 ? RANDOM % ${#sent[@]} : 0))
     row "random-$number" "random-$number" "${sent[@]:turn}" "${sent[@]:0:turn}"
 done

@@ -16,6 +16,7 @@ cd "$work"
 
 # `openssl ca` needs a database, but only it can set both dates.
 printf '[ca]\ndefault_ca=it\n[it]\ndatabase=index\nserial=serial\nunique_subject=no\npolicy=any\n[any]\n' > ca.conf
+# shellcheck disable=SC2016 # OpenSSL expands it
 printf '[req]\ndistinguished_name=none\nstring_mask=${ENV::strings}\n[none]\n' > req.conf
 mkdir issued stores
 authority="basicConstraints=critical,CA:true"
@@ -25,10 +26,11 @@ leaf="basicConstraints=CA:false"
 new_key() { openssl genpkey -quiet -algorithm "$2" ${3:+-pkeyopt "$3"} -out "$1.key"; }
 
 # NAME ISSUER SUBJECT EXTENSIONS. Without extensions the version is 1. Variables: key, from, until, sign, strings.
+# shellcheck disable=SC2086 # some variables hold several options
 issue() {
     if [ -n "${key:-}" ]; then cp "$key.key" "$1.signer"; else new_key new EC group:P-256 && mv new.key "$1.signer"; fi
     if [ "$1" = "$2" ]; then signer=-selfsign; else signer="-cert $2.crt"; fi
-    printf "$4" > extensions
+    printf %b "$4" > extensions
     : > index
     strings=${strings:-utf8only} openssl req -new -config req.conf -key "$1.signer" -utf8 -subj "$3" -out request
     openssl ca -batch -config ca.conf -notext -preserveDN -rand_serial -outdir issued $signer -keyfile "$2.signer" \
@@ -44,14 +46,15 @@ row() { echo "$1|${host:-}|${key:-p256}|${*:2}|${trust:-root}" >> chains.txt; }
 
 # NAME 'ISSUERS' [EXTENSIONS]: a case with a certificate of its own. The last issuer is the truststore and is not sent.
 peer() {
-    local issuers=($2)
+    local issuers
+    read -ra issuers <<< "$2"
     key=${key:-p256} issue "$1" "${issuers[0]}" "${subject:-/CN=alice}" "${3-$leaf}"
     trust=${issuers[-1]} row "$1" "$1" "${issuers[@]:0:${#issuers[@]}-1}"
 }
 
 # NAME 'EXTENSIONS OF AN INTERMEDIATE' [EXTENSIONS]: a case below an intermediate of its own.
 below() {
-    subject= key= ca "$1-ca" root "$2"
+    subject='' key='' ca "$1-ca" root "$2"
     peer "$1" "$1-ca root" "${3-$leaf}"
 }
 
@@ -60,6 +63,7 @@ patch() { openssl x509 -in "$1.crt" -outform DER | perl -0777 -pe "$2" | openssl
 
 # NAME 'PERL' [OPTIONS OF DGST]: changes the bytes of a certificate of rsa-root, keeps their length, and signs it again.
 # OpenSSL need not be able to read the result.
+# shellcheck disable=SC2086 # some variables hold several options
 forge() {
     openssl x509 -in "$1.crt" -outform DER | perl -0777 -pe "$2 or die" > forged
     perl -0777 -ne 'print substr($_, 4, 4 + unpack("x6 n", $_))' forged > signed
@@ -79,7 +83,9 @@ new_key ed448 ED448
 ca root root
 ca middle root
 
+# shellcheck source-path=SCRIPTDIR
 source "$here/chains.sh"
+# shellcheck source-path=SCRIPTDIR
 source "$here/stores.sh"
 
 for file in *.key *.crt; do echo "# ${file%.*}" && cat "$file"; done > "$here/parts.pem"

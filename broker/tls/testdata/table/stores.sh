@@ -1,4 +1,5 @@
 # The cases of stores.txt. make.sh runs this file.
+# shellcheck shell=bash disable=SC2086 # some variables hold several options
 
 legacy='-provider legacy -provider default'
 password=store-secret
