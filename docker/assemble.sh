@@ -1,7 +1,13 @@
 #!/bin/bash
 # Makes the root file system of the image in the folder $1, from this folder and the Debian that it runs on.
+# A release names an unpacked Debian in $2 instead, and in $3 the qemu that runs its programs.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
+debian=${2:-} qemu=${3:-}
+emulator=(${qemu:+"$qemu" -L "$debian" -U LD_PRELOAD})
+libraries_of() {
+    if [ "$qemu" ]; then "${emulator[@]}" -E LD_TRACE_LOADED_OBJECTS=1 "$1"; else ldd "$1"; fi
+}
 mkdir "$1"
 cd "$1"
 cp -r "$here"/root/. .
@@ -12,18 +18,22 @@ ln -s ../run var/run
 mkdir -m 1777 tmp
 
 # The programs that start scripts and health checks call, and their libraries. BusyBox has the rarer ones.
-install "$here"/milena /usr/bin/milena
-# shellcheck disable=SC2046 # lists of paths
-cp $(type -P milena bash busybox getent grep hostname nc sed) $(dpkg -L coreutils | grep /bin/) usr/bin
-ln -s bash usr/bin/sh
-libraries=$(ldd usr/bin/{milena,bash,busybox,cp,expr,grep,nc,sed} | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
-for file in $libraries /etc/ssl/certs/ca-certificates.crt /etc/os-release; do
-    install -D -m "$(stat -L -c %a "$file")" "$file" ".$file"
+install "$here"/milena usr/bin
+mapfile -t coreutils < <(grep '/bin/.' "$debian"/var/lib/dpkg/info/coreutils.list)
+for file in /bin/{bash,busybox,grep,hostname,sed} /usr/bin/getent "${coreutils[@]:?}"; do
+    cp "$debian$file" usr/bin
 done
-for name in $(busybox --list); do
+cp "$debian"/bin/nc.openbsd usr/bin/nc
+ln -s bash usr/bin/sh
+libraries=$(for file in usr/bin/{milena,bash,busybox,cp,expr,grep,nc,sed}; do libraries_of "$file"; done | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
+for file in $libraries /etc/ssl/certs/ca-certificates.crt /etc/os-release; do
+    install -D -m "$(stat -L -c %a "$debian$file")" "$debian$file" ".$file"
+done
+for name in $("${emulator[@]}" usr/bin/busybox --list); do
     [ -e "usr/bin/$name" ] || ln -s busybox "usr/bin/$name"
 done
-cp -rL --parents /usr/share/doc/*/copyright /usr/share/common-licenses .
+(image=$PWD && cd "$debian/" && cp -rL --parents usr/share/doc/*/copyright usr/share/common-licenses "$image")
+[ ! -d "$here"/licenses ] || install -D -m 644 -t usr/share/doc/milena/licenses "$here"/licenses/*
 
 # The folders of the five images. Testcontainers writes scripts into some, and edits those of Confluent.
 writable=(
@@ -33,8 +43,9 @@ writable=(
 mkdir -p "${writable[@]}" opt/bitnami/scripts/kafka
 chown 1000:0 "${writable[@]}" etc/confluent/docker/*
 chmod g+w "${writable[@]}" etc/confluent/docker/*
-milena install-scripts usr/bin
-milena install-scripts opt/kafka/bin
+"${emulator[@]}" usr/bin/milena install-scripts usr/bin
+mkdir -p opt/kafka/bin
+find usr/bin -lname milena -exec cp -P -t opt/kafka/bin {} +
 ln -s /usr/bin/milena opt/kafka/bin/milena
 ln -s ../kafka opt/bitnami/kafka
 ln -s cub usr/bin/ub
