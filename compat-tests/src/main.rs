@@ -23,6 +23,7 @@ mod guides;
 mod java;
 mod load;
 mod logged_errors;
+mod mixed;
 mod moving;
 mod planted;
 mod questions;
@@ -155,6 +156,8 @@ enum Task {
     },
     /// Roll a cluster under load from an earlier binary to the present one, and back.
     Upgrade(upgrade::Options),
+    /// Run a cluster of two builds under load, and let each node change between them.
+    Mixed(mixed::Options),
     /// How long clients wait when one of three nodes fails, with Milena and with Apache Kafka.
     Failover(failover::Options),
     /// How long three nodes need to create many partitions, and to lead them again after a kill.
@@ -285,6 +288,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::FullCluster { only } => Ok(full_cluster::run(&tools, only.as_deref())),
         Task::Distant(options) => Ok(distant::run(&options, &tools)),
         Task::Upgrade(options) => Ok(upgrade::run(&options, &tools)),
+        Task::Mixed(options) => Ok(mixed::run(&options, &tools)),
         Task::Failover(options) => failover::run(&options, &tools).map(|()| true),
         Task::ManyPartitions { thousands } => failover::many::run(thousands, &tools).map(|()| true),
         Task::Faults { only, seed, rounds, log } => {
