@@ -27,7 +27,7 @@ pub(crate) fn compiler() -> (&'static str, PathBuf) {
 }
 
 /// Makes cargo print messages that [`Built::read`] understands, and errors for people.
-const MESSAGES: &str = "--message-format=json-render-diagnostics";
+pub(crate) const MESSAGES: &str = "--message-format=json-render-diagnostics";
 
 /// Cargo's messages of one build.
 #[derive(Default)]
@@ -56,9 +56,13 @@ impl Built {
 
     /// Builds.
     pub(crate) fn build(arguments: &[&str]) -> Outcome<Self> {
-        let what = arguments.join(" ");
+        Self::run(&mut Self::command(arguments), &arguments.join(" "))
+    }
+
+    /// Runs a command of cargo that has [`MESSAGES`]. `what` names it.
+    pub(crate) fn run(command: &mut Command, what: &str) -> Outcome<Self> {
         say(&format!("cargo {what}"));
-        let output = Self::command(arguments).stderr(Stdio::inherit()).output()?;
+        let output = command.stderr(Stdio::inherit()).output()?;
         if !output.status.success() {
             return Err(format!("failed: cargo {what}").into());
         }

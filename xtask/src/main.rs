@@ -1,5 +1,7 @@
 //! Everything that is run around the build: the gates, the tools they need, the crash test.
 
+mod architecture;
+mod arm64;
 mod bench;
 mod built;
 mod fuzz;
@@ -9,6 +11,7 @@ mod kafka_tests;
 mod nightly;
 mod package;
 mod parts;
+mod release;
 mod schema;
 mod shell;
 mod side_by_side;
@@ -45,7 +48,7 @@ enum Task {
         /// Only what needs nothing but a Rust toolchain.
         #[arg(long)]
         fast: bool,
-        /// Also the long runs, the `dist` build with its image and package, upgrades, and Kafka's own tests. Takes hours.
+        /// Also the long runs, the release for both architectures, upgrades, and Kafka's own tests. Takes hours.
         #[arg(long, conflicts_with = "fast")]
         all: bool,
     },
@@ -56,7 +59,14 @@ enum Task {
         /// Takes this binary instead of building one.
         #[arg(long)]
         binary: Option<PathBuf>,
+        /// Makes the package of a release for this architecture. Without it, the package fits this machine.
+        #[arg(long)]
+        architecture: Option<architecture::Architecture>,
     },
+    /// Makes everything that a release publishes in `target/artifacts`; installs its compilers first.
+    Release(release::Options),
+    /// Tests the build for arm64 in an emulator: golden files, scenarios, and a cluster of both architectures.
+    Arm64(release::Binaries),
     /// Tests the image, the Debian package and their guides in containers. Needs root.
     Containers {
         /// Only the tests with this in their names.
@@ -202,7 +212,9 @@ fn main() -> ExitCode {
         Task::Test { all: true, .. } => nightly::run(),
         Task::Test { .. } => test::test(),
         Task::Tools => tools::Tools::install().map(|_| true),
-        Task::Package { binary } => parts::package(binary),
+        Task::Package { binary, architecture } => parts::package(binary, architecture),
+        Task::Release(options) => release::run_task(&options),
+        Task::Arm64(binaries) => arm64::run_task(&binaries),
         Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
         Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),

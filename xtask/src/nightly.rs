@@ -1,15 +1,18 @@
 //! `cargo xtask test --all`: the gate, and then what takes too long for every commit. It runs each night and before a release.
 
 use std::{
-    path::Path,
+    path::PathBuf,
     process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use crate::{
+    architecture::Architecture,
+    arm64,
     built::{Built, PLANTED_BUGS, compiler},
     gate::{Entry, Gate},
-    parts::{UPGRADES_FROM, container_tests, dist_broker, dist_build, earlier_broker, earlier_build},
+    parts::{UPGRADES_FROM, container_tests, earlier_broker, earlier_build},
+    release,
     shell::{Outcome, cargo},
     side_by_side::{Background, Job},
     test::{
@@ -53,9 +56,12 @@ pub(crate) fn run() -> Outcome<bool> {
         long_runs(&mut gate, &built)?;
         gate.section("the rest of the build of the release, the documentation and the other builds");
         gate.join(builds, |_, _| true);
-        release(&mut gate, &built, &dist_broker()?)?;
+        let binaries = [Architecture::Amd64.broker("dist", None)?, Architecture::Arm64.broker("dist", None)?];
+        test_release(&mut gate, &built, &binaries)?;
         gate.section("the rest of Apache Kafka's own tests");
         gate.join(kafka_tests, |_, _| true);
+        // Last, because emulated nodes are slow enough without other tests beside them.
+        arm64::run(&mut gate, &built.program("compat")?, &binaries)?;
     }
     Ok(gate.finish(nothing_may_be_skipped()))
 }
@@ -70,7 +76,15 @@ fn kafka_tests(built: &Built) -> Outcome<Job> {
 
 /// The code that the gate does not compile.
 fn other_builds() -> Outcome<Vec<Job>> {
-    let mut jobs = vec![job("build of the release", dist_build())];
+    Tools::at_default().install_for_release()?;
+    let mut jobs = Vec::new();
+    for architecture in Architecture::ALL {
+        jobs.push(job(
+            &format!("build of the release for {}", architecture.name()),
+            architecture.broker_build("dist")?,
+        ));
+    }
+    jobs.push(job("build of the tests for arm64", arm64::tests_build()?));
     jobs.extend(lints_and_documentation());
     for commit in UPGRADES_FROM {
         jobs.push(job(&format!("build of {commit}"), earlier_build(commit)?.0));
@@ -112,11 +126,13 @@ fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Ok(())
 }
 
-/// What users get: the image, the package, and the way from earlier releases.
-fn release(gate: &mut Gate, built: &Built, dist: &Path) -> Outcome {
-    gate.section("the release: image, package, upgrades and guides");
+/// What users get: the files of the release, and the way from earlier releases.
+fn test_release(gate: &mut Gate, built: &Built, binaries: &[PathBuf; 2]) -> Outcome {
+    gate.section("the release: its files, upgrades and guides");
+    release::check_workflows(gate);
+    let (artifacts, dist) = (release::make(binaries)?, &binaries[0]);
     let compat = built.program("compat")?;
-    let mut jobs = vec![job("the image and the package", container_tests(dist)?)];
+    let mut jobs = vec![job("the files of the release", container_tests(dist, Some(&artifacts))?)];
     for commit in UPGRADES_FROM {
         let mut upgrade = compat_command(&compat, dist, ["upgrade", "--from"]);
         upgrade.arg(earlier_broker(commit)?);

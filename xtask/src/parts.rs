@@ -7,10 +7,12 @@ use std::{
 };
 
 use crate::{
+    architecture::Architecture,
     built::{Built, PROGRAMS},
     gate::Gate,
     package,
-    shell::{Outcome, cargo, run, workspace},
+    release::licences,
+    shell::{Outcome, cargo, empty_dir, run, workspace},
     test::compat_command,
     tools::Tools,
 };
@@ -18,14 +20,10 @@ use crate::{
 /// The commit of the last release, and the oldest one that has clusters.
 pub(crate) const UPGRADES_FROM: [&str; 2] = ["c856783", "79ed68f"];
 
-/// Builds the binary of the package and the image, and returns its path.
+/// Builds the fastest binary for this machine, and returns its path.
 pub(crate) fn dist_broker() -> Outcome<PathBuf> {
-    run(&mut dist_build())?;
+    run(&mut cargo(["build", "--locked", "--profile=dist", "--package=milena"]))?;
     Ok(workspace().join("target/dist/milena"))
-}
-
-pub(crate) fn dist_build() -> Command {
-    cargo(["build", "--locked", "--profile=dist", "--package=milena"])
 }
 
 /// The binary in `MILENA_BIN`, or the test build with its assertions.
@@ -43,9 +41,22 @@ pub(crate) fn record(only: Option<&str>, outdated: bool) -> Outcome<bool> {
     compat_alone(&arguments)
 }
 
-/// Builds the Debian package.
-pub(crate) fn package(binary: Option<PathBuf>) -> Outcome<bool> {
-    package::build(&binary.map_or_else(dist_broker, Ok)?).map(|_| true)
+/// Builds the Debian package. With an architecture it is that of a release, which needs more tools.
+pub(crate) fn package(binary: Option<PathBuf>, architecture: Option<Architecture>) -> Outcome<bool> {
+    let Some(architecture) = architecture else {
+        return own_package(&binary.map_or_else(dist_broker, Ok)?).map(|_| true);
+    };
+    Tools::at_default().install_for_release()?;
+    let binary = architecture.broker("dist", binary.as_deref())?;
+    let dir = empty_dir(workspace().join("target/package"))?;
+    package::build(&binary, Some(&licences::collect(&dir)?), &dir).map(|_| true)
+}
+
+fn own_package(binary: &Path) -> Outcome<PathBuf> {
+    if !Architecture::of(binary)?.is_native() {
+        return Err(format!("{} is not for this machine: add --architecture", binary.display()).into());
+    }
+    package::build(binary, None, &empty_dir(workspace().join("target/package"))?)
 }
 
 /// The tests of the image and of the package, or some of them.
@@ -66,16 +77,24 @@ fn containers_alone(binary: &Path, only: Option<&str>) -> Outcome<bool> {
     Tools::install()?;
     let mut gate = Gate::default();
     gate.section("the image and the package");
-    gate.tests(container_tests(binary)?.args(option("--only", only)))?;
+    gate.tests(container_tests(binary, None)?.args(option("--only", only)))?;
     Ok(gate.finish(true))
 }
 
-/// Builds the package, and returns the command that tests it and the image.
-pub(crate) fn container_tests(binary: &Path) -> Outcome<Command> {
+/// Returns the command that tests the image and the package, and the files of a release if there are any. Without them, it
+/// builds the package first.
+pub(crate) fn container_tests(binary: &Path, artifacts: Option<&Path>) -> Outcome<Command> {
     Tools::at_default().install_for_containers()?;
     let built = Built::build(&["build", "--package=milena-container-tests", "--features=testcontainers"])?;
     let mut command = compat_command(&built.program("containers")?, binary, []);
-    command.arg("--package").arg(package::build(binary)?);
+    let package = match artifacts {
+        Some(artifacts) => {
+            command.arg("--release").arg(artifacts);
+            artifacts.join(package::file_name(Architecture::of(binary)?))
+        }
+        None => own_package(binary)?,
+    };
+    command.arg("--package").arg(package);
     Ok(command)
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     error::Error,
-    fmt,
+    fmt, fs,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -33,7 +33,12 @@ pub(crate) fn workspace() -> PathBuf {
 
 /// `cargo`, the one that runs this task, in the root of the workspace.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo_at(Path::new(&std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())), arguments)
+}
+
+/// The `cargo` at this path, in the root of the workspace.
+pub(crate) fn cargo_at<'a>(program: &Path, arguments: impl IntoIterator<Item = &'a str>) -> Command {
+    let mut command = Command::new(program);
     command.args(arguments).current_dir(workspace());
     // These describe this program. The build script of `ring` watches them, and would have all that uses it built again.
     for (name, _) in std::env::vars_os() {
@@ -42,6 +47,15 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
         }
     }
     command
+}
+
+/// Creates a folder, after removing the one of an earlier run.
+pub(crate) fn empty_dir(dir: PathBuf) -> Outcome<PathBuf> {
+    if dir.exists() {
+        fs::remove_dir_all(&dir)?;
+    }
+    fs::create_dir_all(&dir)?;
+    Ok(dir)
 }
 
 /// Runs `command` with its output on ours.

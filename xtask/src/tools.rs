@@ -8,6 +8,7 @@ mod cargo_deny;
 mod containers;
 mod kdc;
 mod prometheus;
+mod release;
 mod seaweedfs;
 
 use std::{

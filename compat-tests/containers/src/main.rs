@@ -12,6 +12,7 @@ mod image;
 mod libraries;
 #[path = "../../src/guides/page.rs"]
 mod page;
+mod release;
 mod shell;
 #[cfg(feature = "testcontainers")]
 mod testcontainers;
@@ -48,6 +49,18 @@ const TESTS: &[Test] = &[
     ("installed/binary", image::binary_needs_no_other_file),
 ];
 
+/// The tests of `--release`.
+const RELEASE_TESTS: &[Test] = &[
+    ("release/checksums", release::checksums),
+    ("release/archives", release::archives),
+    ("release/data-of-both-architectures", release::data_of_both_architectures_on_old_glibc),
+    ("release/packages", release::packages),
+    ("release/image-roots", release::image_roots),
+    ("release/image-in-docker", release::image_in_docker),
+    ("release/chart", release::chart),
+    ("release/licences", release::licences),
+];
+
 const APART: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// `MILENA_BIN` names the binary, and `MILENA_TOOLS` the folder of `cargo xtask tools`.
@@ -56,6 +69,9 @@ struct Arguments {
     /// The Debian package of that binary.
     #[arg(long)]
     package: PathBuf,
+    /// The folder that `cargo xtask release` has made with that binary.
+    #[arg(long)]
+    release: Option<PathBuf>,
     /// Only the tests with one of these in their names.
     #[arg(long, value_delimiter = ',', default_value = "/")]
     only: Vec<String>,
@@ -67,7 +83,8 @@ struct Arguments {
 fn main() -> Outcome<ExitCode> {
     let arguments = Arguments::parse();
     let is_chosen = |test: &Test| arguments.only.iter().any(|part| test.0.contains(part));
-    let tests: Vec<Test> = TESTS.iter().copied().filter(is_chosen).collect();
+    let of_release = RELEASE_TESTS.iter().filter(|_| arguments.release.is_some());
+    let tests: Vec<Test> = TESTS.iter().chain(of_release).copied().filter(is_chosen).collect();
     let passed = if arguments.apart {
         run(&tests)?
     } else if let Err(error) = shell::run(&format!("unshare {} dockerd --version", APART.join(" "))) {
@@ -75,13 +92,13 @@ fn main() -> Outcome<ExitCode> {
         println!("test result: ok. 0 passed; 0 failed; {} ignored", tests.len());
         env::var("CI").as_deref() != Ok("true")
     } else {
-        run_apart(&arguments.package)?
+        run_apart(&arguments.package, arguments.release.as_deref())?
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs this program again in an empty folder, with the variables that the tests' commands use.
-fn run_apart(package: &Path) -> Outcome<bool> {
+fn run_apart(package: &Path, release: Option<&Path>) -> Outcome<bool> {
     let dir = tempfile::Builder::new().prefix("milena-containers").tempdir()?;
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut again = Command::new("setpriv");
@@ -93,6 +110,9 @@ fn run_apart(package: &Path) -> Outcome<bool> {
         again.env(name, Path::new(&env::var_os(name).ok_or(format!("{name} is not set"))?).canonicalize()?);
     }
     again.env("PACKAGE", package.canonicalize()?).env("FILES", here.join("files")).env("WORKSPACE", here.join("../.."));
+    if let Some(release) = release {
+        again.env("RELEASE", release.canonicalize()?).env("VERSION", env!("CARGO_PKG_VERSION"));
+    }
     Ok(again.envs(engine::VARIABLES).status()?.success())
 }
 

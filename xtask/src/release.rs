@@ -1,0 +1,136 @@
+//! `cargo xtask release`: makes everything that a release publishes, in `target/artifacts`.
+//!
+//! `compat-tests/containers/src/release.rs` tests these files.
+
+pub(crate) mod dockerfile;
+mod image;
+pub(crate) mod licences;
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use clap::Args;
+
+use crate::{
+    architecture::Architecture,
+    gate::Gate,
+    package,
+    parts::container_tests,
+    shell::{Outcome, empty_dir, output_of, run, say, workspace},
+    tools::Tools,
+};
+
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Files of the workspace, and their places in an archive.
+const ARCHIVE_FILES: [(&str, &str); 3] = [
+    ("config/server.properties", "config/server.properties"),
+    ("xtask/packaging/server.properties", "systemd/server.properties"),
+    ("xtask/packaging/milena.service", "systemd/milena.service"),
+];
+
+/// What the command line says.
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    binaries: Binaries,
+    /// Also tests the files. Needs root.
+    #[arg(long)]
+    test: bool,
+}
+
+/// Where the two binaries come from.
+#[derive(Args)]
+pub(crate) struct Binaries {
+    /// The profile of the builds.
+    #[arg(long, default_value = "dist")]
+    profile: String,
+    /// Takes this binary for amd64 instead of building one.
+    #[arg(long, value_name = "BINARY")]
+    amd64: Option<PathBuf>,
+    /// Takes this binary for arm64 instead of building one.
+    #[arg(long, value_name = "BINARY")]
+    arm64: Option<PathBuf>,
+}
+
+impl Binaries {
+    /// Installs the tools of a release. Returns the binaries for amd64 and arm64.
+    pub(crate) fn build(&self) -> Outcome<[PathBuf; 2]> {
+        Tools::at_default().install_for_release()?;
+        let amd64 = Architecture::Amd64.broker(&self.profile, self.amd64.as_deref())?;
+        Ok([amd64, Architecture::Arm64.broker(&self.profile, self.arm64.as_deref())?])
+    }
+}
+
+pub(crate) fn run_task(options: &Options) -> Outcome<bool> {
+    let binaries = options.binaries.build()?;
+    let artifacts = make(&binaries)?;
+    if !options.test {
+        return Ok(true);
+    }
+
+    Tools::install()?;
+    let mut gate = Gate::default();
+    gate.section("the files of the release");
+    check_workflows(&mut gate);
+    gate.tests(container_tests(&binaries[0], Some(&artifacts))?.arg("--only=release/"))?;
+    Ok(gate.finish(true))
+}
+
+pub(crate) fn check_workflows(gate: &mut Gate) {
+    let mut actionlint = Command::new(Tools::at_default().dir().join("actionlint/bin/actionlint"));
+    gate.check("lints of the workflows (actionlint)", actionlint.current_dir(workspace()));
+}
+
+/// Makes all files from a binary for each architecture, and returns their folder.
+pub(crate) fn make(binaries: &[PathBuf; 2]) -> Outcome<PathBuf> {
+    let artifacts = empty_dir(workspace().join("target/artifacts"))?;
+    let parts = empty_dir(workspace().join("target/artifact-parts"))?;
+    chart(&artifacts)?;
+    let licences = licences::collect(&parts)?;
+    pack(&licences, &artifacts.join(format!("milena-{VERSION}-licenses.tar.gz")))?;
+
+    let mut stripped = Vec::new();
+    for binary in binaries {
+        let name = format!("milena-{VERSION}-linux-{}", Architecture::of(binary)?.name());
+        let root = parts.join(&name);
+        stripped.push(package::install_programs(binary, &root.join("bin"))?);
+        for (file, place) in ARCHIVE_FILES {
+            run(Command::new("install").args(["-D", "-m", "644"]).arg(workspace().join(file)).arg(root.join(place)))?;
+        }
+        run(Command::new("cp").arg("-r").arg(&licences).arg(&root))?;
+        pack(&root, &artifacts.join(format!("{name}.tar.gz")))?;
+        package::build(binary, Some(&licences), &artifacts)?;
+    }
+    image::build(&stripped, &licences, &parts, &artifacts.join(format!("milena-{VERSION}-image.oci.tar")))?;
+
+    let mut names = fs::read_dir(&artifacts)?.map(|entry| Ok(entry?.file_name())).collect::<Outcome<Vec<_>>>()?;
+    names.sort();
+    let sums = File::create(artifacts.join("SHA256SUMS"))?;
+    run(Command::new("sha256sum").args(names).current_dir(&artifacts).stdout(sums))?;
+    say(&format!("the release is in {}", artifacts.display()));
+    Ok(artifacts)
+}
+
+/// Packages the Helm chart.
+fn chart(artifacts: &Path) -> Outcome {
+    let (helm, chart) = (Tools::at_default().dir().join("kubernetes/bin/helm"), workspace().join("docker/chart"));
+    let fields =
+        output_of(Command::new(&helm).args(["show", "chart"]).arg(&chart)).ok_or("helm cannot read docker/chart")?;
+    for key in ["version", "appVersion"] {
+        if !fields.lines().any(|line| line == format!("{key}: {VERSION}")) {
+            return Err(format!("{key} in docker/chart/Chart.yaml must be {VERSION}, as in Cargo.toml").into());
+        }
+    }
+    run(Command::new(&helm).arg("package").arg(&chart).arg("--destination").arg(artifacts))
+}
+
+/// Writes a compressed archive that contains the folder `dir`.
+fn pack(dir: &Path, archive: &Path) -> Outcome {
+    let mut tar = Command::new("tar");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX", "-czf"]).arg(archive);
+    run(tar.arg("-C").arg(dir.join("..")).arg(dir.file_name().ok_or("a folder has a name")?))
+}
