@@ -1,12 +1,15 @@
 //! The store of tiered storage, from the keys of Kafka's `LocalTieredStorage` or of Aiven's `RemoteStorageManager`.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use milena_jvm::JvmOptions;
-use milena_store::{Location, S3Config};
+use milena_store::Location;
 
 use super::{ConfigError, values::Values};
+use keys::Keys;
 
 /// The values of `remote.log.storage.manager.class.name` whose keys are understood.
 pub(super) const MANAGERS: &[&str] = &[
@@ -17,7 +20,7 @@ const PREFIX: &str = "remote.log.storage.manager.impl.prefix";
 const CACHE_BYTES: u64 = 1 << 30;
 
 /// The keys behind the prefix that are read.
-const KEYS: [&str; 14] = [
+const KEYS: [&str; 25] = [
     "dir",
     "encryption.enabled",
     "fetch.chunk.cache.path",
@@ -26,7 +29,18 @@ const KEYS: [&str; 14] = [
     "key.prefix",
     "storage.aws.access.key.id",
     "storage.aws.secret.access.key",
+    "storage.azure.account.key",
+    "storage.azure.account.name",
+    "storage.azure.connection.string",
+    "storage.azure.container.name",
+    "storage.azure.endpoint.url",
+    "storage.azure.sas.token",
     "storage.backend.class",
+    "storage.gcs.bucket.name",
+    "storage.gcs.credentials.default",
+    "storage.gcs.credentials.json",
+    "storage.gcs.credentials.path",
+    "storage.gcs.endpoint.url",
     "storage.root",
     "storage.s3.bucket.name",
     "storage.s3.endpoint.url",
@@ -62,77 +76,41 @@ impl RemoteConfig {
         if !values.boolean("remote.log.storage.system.enable") {
             return Ok(None);
         }
-        let prefix = values.text(PREFIX);
-        let text =
-            |key: &str| set.get(&format!("{prefix}{key}")).map(|value| value.trim()).filter(|value| !value.is_empty());
-        let invalid =
-            |key: &str, reason: &str| ConfigError::Invalid(format!("Invalid configuration {prefix}{key}: {reason}"));
-        let flag = |key: &str| {
-            let parsed = text(key).map(|value| value.to_lowercase().parse::<bool>());
-            parsed.transpose().map_err(|_| invalid(key, "it must be true or false"))
-        };
-        if flag("encryption.enabled")? == Some(true) {
-            return Err(invalid("encryption.enabled", "this broker does not encrypt objects; let the bucket do that"));
+        let keys = Keys { set, prefix: values.text(PREFIX) };
+        if keys.flag("encryption.enabled")? == Some(true) {
+            return Err(
+                keys.invalid("encryption.enabled", "this broker does not encrypt objects; let the bucket do that")
+            );
         }
+        let location = keys.location(jvm)?;
 
-        let (bucket, dir) = (text("storage.s3.bucket.name"), text("dir").or(text("storage.root")));
-        let (bucket, dir) = match text("storage.backend.class").and_then(|class| class.rsplit('.').next()) {
-            None => (bucket, dir),
-            Some("S3Storage") => (bucket, None),
-            Some("FileSystemStorage") => (None, dir),
-            Some(_) => {
-                return Err(invalid("storage.backend.class", "this broker has only S3Storage and FileSystemStorage"));
-            }
-        };
-        let location = match (bucket, dir) {
-            (None, Some(dir)) => Location::Directory(dir.into()),
-            (Some(bucket), None) => {
-                let (id, secret) = (text("storage.aws.access.key.id"), text("storage.aws.secret.access.key"));
-                if id.is_some() != secret.is_some() {
-                    return Err(invalid("storage.aws.access.key.id", "it must be set together with its secret"));
-                }
-                let endpoint = text("storage.s3.endpoint.url").map(str::to_owned);
-                Location::S3(Box::new(S3Config {
-                    bucket: bucket.to_owned(),
-                    region: text("storage.s3.region").map(str::to_owned),
-                    is_path_style: flag("storage.s3.path.style.access.enabled")?.unwrap_or(endpoint.is_some()),
-                    endpoint,
-                    key: id.map(str::to_owned).zip(secret.map(str::to_owned)),
-                    may_use_role: flag("instance.credentials.enable")? == Some(true),
-                    environment: BTreeMap::new(),
-                    jvm: jvm.clone(),
-                }))
-            }
-            _ => {
-                return Err(ConfigError::Invalid(format!(
-                    "remote.log.storage.system.enable=true needs one store: set either {prefix}storage.s3.bucket.name or {prefix}dir"
-                )));
-            }
-        };
-
-        let key_prefix = text("key.prefix").unwrap_or_default().to_owned();
+        let key_prefix = keys.text("key.prefix").unwrap_or_default().to_owned();
         let is_plain = key_prefix.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./=".contains(&byte));
         if !is_plain || key_prefix.split('/').rev().skip(1).any(|part| ["", ".", ".."].contains(&part)) {
-            return Err(invalid("key.prefix", "it must be a relative path of letters, digits and -_.="));
+            return Err(keys.invalid("key.prefix", "it must be a relative path of letters, digits and -_.="));
         }
-        let cache_bytes = match text("fetch.chunk.cache.size").map(str::parse::<i64>) {
+        let cache_bytes = match keys.text("fetch.chunk.cache.size").map(str::parse::<i64>) {
             // Aiven's -1 means no limit, and this cache always has one.
             None | Some(Ok(-1)) => CACHE_BYTES,
             Some(Ok(bytes @ 1..)) => bytes as u64,
-            Some(_) => return Err(invalid("fetch.chunk.cache.size", "it must be a positive number of bytes")),
+            Some(_) => return Err(keys.invalid("fetch.chunk.cache.size", "it must be a positive number of bytes")),
         };
         Ok(Some(Self {
             location,
             key_prefix,
-            cache_dir: text("fetch.chunk.cache.path").map(PathBuf::from),
+            cache_dir: keys.text("fetch.chunk.cache.path").map(PathBuf::from),
             cache_bytes,
         }))
     }
 
     /// Takes the variables that may hold the credentials.
     pub(super) fn take_environment(&mut self, environment: &[(String, String)]) {
-        if let Location::S3(config) = &mut self.location {
-            config.environment = environment.iter().filter(|(name, _)| name.starts_with("AWS_")).cloned().collect();
+        let with = |prefix: &'static str| environment.iter().filter(move |(name, _)| name.starts_with(prefix)).cloned();
+        match &mut self.location {
+            Location::Directory(_) => {}
+            Location::S3(config) => config.environment = with("AWS_").collect(),
+            Location::Gcs(config) => config.environment = with("GOOGLE_").chain(with("GCE_")).collect(),
+            Location::Azure(config) => config.environment = with("AZURE_").collect(),
         }
     }
 
@@ -143,6 +121,8 @@ impl RemoteConfig {
                 dir.join(&self.key_prefix).display().to_string().trim_end_matches('/').to_owned()
             }
             Location::S3(config) => format!("s3://{}/{}", config.bucket, self.key_prefix),
+            Location::Gcs(config) => format!("gs://{}/{}", config.bucket, self.key_prefix),
+            Location::Azure(config) => format!("az://{}/{}", config.container, self.key_prefix),
         }
     }
 }
@@ -150,6 +130,10 @@ impl RemoteConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const GCS: &str =
+        "storage.backend.class=io.aiven.kafka.tieredstorage.storage.gcs.GcsStorage storage.gcs.bucket.name=b";
+    const AZURE: &str = "storage.backend.class=AzureBlobStorage storage.azure.container.name=c";
 
     fn read(keys: &str) -> Result<String, String> {
         let pairs = keys.split(' ').filter_map(|pair| pair.split_once('='));
@@ -170,13 +154,36 @@ mod tests {
     }
 
     #[test]
+    fn google_and_azure_take_one_kind_of_credentials() {
+        for (store, keys, expected) in [
+            (GCS, "storage.gcs.credentials.default=true key.prefix=kafka/", "gs://b/kafka/"),
+            (GCS, "storage.gcs.credentials.json=hidden dir=/d", "gs://b/"),
+            (GCS, "", "exactly one"),
+            (GCS, "storage.gcs.credentials.json=hidden storage.gcs.credentials.default=false", "exactly one"),
+            (GCS, "storage.gcs.credentials.default=true storage.proxy.host=hidden", "SOCKS"),
+            (AZURE, "storage.azure.account.name=a", "az://c/"),
+            (AZURE, "storage.azure.sas.token=hidden storage.azure.endpoint.url=https://e", "az://c/"),
+            (AZURE, "storage.azure.connection.string=AccountName=a;AccountKey=hidden", "az://c/"),
+            (AZURE, "storage.azure.sas.token=hidden", "account.name: it must be set"),
+            (AZURE, "storage.azure.connection.string=hidden", "Name=value"),
+            (AZURE, "storage.azure.connection.string=hidden storage.azure.account.key=hidden", "excludes"),
+            (AZURE, "storage.azure.account.name=a storage.proxy.password=hidden", "SOCKS"),
+        ] {
+            let outcome = read(&format!("{store} {keys}")).unwrap_or_else(|error| error);
+            assert!(outcome.contains(expected) && !outcome.contains("hidden"), "{keys}: {outcome}");
+        }
+    }
+
+    #[test]
     fn an_unclear_store_is_refused_without_its_values() {
         for (keys, words) in [
             ("", "needs one store"),
             ("dir=/hidden storage.s3.bucket.name=hidden", "needs one store"),
             ("dir=/d encryption.enabled=TRUE", "does not encrypt"),
             ("dir=/d encryption.enabled=hidden", "true or false"),
-            ("storage.backend.class=hidden.GcsStorage", "only S3Storage"),
+            ("storage.backend.class=hidden.OciStorage", "only S3Storage"),
+            ("storage.backend.class=hidden.GcsStorage", "bucket.name: it must be set"),
+            ("storage.azure.container.name=hidden", "storage.backend.class"),
             ("storage.s3.bucket.name=b storage.aws.secret.access.key=hidden", "together with"),
             ("dir=/d key.prefix=../hidden", "relative path"),
             ("dir=/d key.prefix=/hidden", "relative path"),

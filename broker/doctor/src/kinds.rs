@@ -424,20 +424,20 @@ kinds! {
     STORE_DENIED "store-denied" Error {
         title: "The store of tiered storage refuses a broker's key",
         consequence: "Tiered records cannot be read, and new segments fill the disks.",
-        cure: "Correct rsm.config.storage.aws.access.key.id and rsm.config.storage.aws.secret.access.key, and restart \
-            the broker. The key must be allowed to put, get, delete and list objects. For a directory, check its owner.",
+        cure: "Correct the credentials in the rsm.config.storage.* keys or the environment, and restart the broker. \
+            They must be allowed to put, get, delete and list objects. For a directory, check its owner.",
     }
     STORE_BUCKET_MISSING "store-bucket-missing" Error {
         title: "The bucket or directory of tiered storage is missing, or is another one",
         consequence: "Tiered records cannot be read, and new segments fill the disks.",
-        cure: "Mount the directory, or correct rsm.config.storage.s3.bucket.name or rsm.config.dir and restart the \
+        cure: "Mount the directory, or correct the bucket, container or directory in rsm.config.* and restart the \
             broker. Before the first upload, create the bucket. If the right store has lost only the object that the \
             evidence names, create that object with any content.",
     }
     STORE_UNREACHABLE "store-unreachable" Error {
         title: "The store of tiered storage does not answer",
         consequence: "Tiered records cannot be read, and new segments fill the disks.",
-        cure: "Check the store, the network from the broker to it, and rsm.config.storage.s3.endpoint.url. The \
+        cure: "Check the store, the network from the broker to it, and rsm.config.storage.*.endpoint.url. The \
             broker goes on by itself when the store answers.",
     }
     STORE_FAILING "store-failing" Error {

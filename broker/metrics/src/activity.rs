@@ -227,7 +227,7 @@ pub struct Certificate {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tiering {
-    /// `s3://bucket/prefix`, or the directory.
+    /// `s3://bucket/prefix`, the same with `gs` or `az`, or the directory.
     pub store: String,
     /// The outcome of the last request to the store.
     pub state: StoreState,

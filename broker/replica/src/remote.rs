@@ -51,8 +51,6 @@ const MANIFEST_BYTES_MAX: u64 = 4 << 20;
 const CHUNKS_MIN: usize = 16;
 /// Pages of a manifest that are read at once.
 const PAGES_AT_ONCE: usize = 8;
-/// Names in one request to remove objects. It is S3's limit.
-const NAMES_AT_ONCE: usize = 1_000;
 /// A listing takes many requests.
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// The pauses before a write that the store has refused is repeated. They outlast a short burst of 503 SlowDown.
@@ -232,8 +230,8 @@ impl Remote {
         _: Reason,
         mut on_removed: impl FnMut(Range<usize>),
     ) -> Result<(), StoreError> {
-        let mut outcome = Ok(());
-        for (names, first) in names.chunks(NAMES_AT_ONCE).zip((0..).step_by(NAMES_AT_ONCE)) {
+        let (mut outcome, at_once) = (Ok(()), self.store.deletes_max());
+        for (names, first) in names.chunks(at_once).zip((0..).step_by(at_once)) {
             match self.ask(Request::Delete, self.store.delete(names.to_vec())).await {
                 Ok(()) => on_removed(first..first + names.len()),
                 Err(error) if matches!(error.kind, Failure::NoAnswer | Failure::NoBucket) => return Err(error),

@@ -1,11 +1,18 @@
-//! The store of tiered storage: S3, a server that is compatible with it, or a directory that all brokers share.
+//! The store of tiered storage: a bucket of S3, Google or Azure, or a directory that all brokers share.
 //!
 //! Each request runs on a thread of its own. A store that hangs therefore blocks no thread of the runtime and no stop of the
 //! process, and an idle one costs no thread. A request may take effect after its caller has given up.
 
+mod azure;
+mod bucket;
 mod directory;
+mod gcs;
 mod http;
+#[cfg(test)]
+#[path = "../tests/mock/mod.rs"]
+mod mock;
 mod s3;
+mod tokens;
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -15,6 +22,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot};
 
+pub use azure::AzureConfig;
+pub use gcs::{GcsConfig, GcsCredentials};
 pub use http::REQUEST_TIMEOUT;
 pub use s3::S3Config;
 
@@ -22,6 +31,8 @@ pub use s3::S3Config;
 const THREADS_MAX: usize = 64;
 /// What is added to the nice value of a thread that uploads, so that clients go first.
 const UPLOAD_NICENESS: i32 = 10;
+/// The most names that S3 removes with one request.
+const DELETES_MAX: usize = 1_000;
 
 static REPLACEMENT: OnceLock<Arc<dyn Store>> = OnceLock::new();
 
@@ -40,6 +51,10 @@ pub trait Store: Send + Sync + Debug {
     fn list(&self, prefix: String, wanted: Filter, most: usize) -> Answer<Vec<String>>;
     /// Removes objects. A missing one is no error, and a refused one does not keep the others.
     fn delete(&self, names: Vec<String>) -> Answer<()>;
+    /// How many objects one call of [`Self::delete`] can remove within [`REQUEST_TIMEOUT`].
+    fn deletes_max(&self) -> usize {
+        DELETES_MAX
+    }
 }
 
 /// Why a request failed.
@@ -79,8 +94,12 @@ impl Failure {
 pub enum Location {
     /// A directory that all brokers share.
     Directory(PathBuf),
-    /// A bucket.
+    /// A bucket of S3, or of a server that is compatible with it.
     S3(Box<S3Config>),
+    /// A bucket of Google Cloud Storage.
+    Gcs(Box<GcsConfig>),
+    /// A container of Azure Blob Storage.
+    Azure(Box<AzureConfig>),
 }
 
 /// Makes the client of a store. It sends no request.
@@ -94,6 +113,8 @@ pub fn open(location: &Location) -> Result<Arc<dyn Store>, StoreError> {
     let backend: Arc<dyn Backend> = match location {
         Location::Directory(root) => Arc::new(directory::Directory::new(root.clone())),
         Location::S3(config) => Arc::new(s3::S3::open(config)?),
+        Location::Gcs(config) => Arc::new(gcs::Gcs::open(config)?),
+        Location::Azure(config) => Arc::new(azure::Azure::open(config)?),
     };
     Ok(Arc::new(OnThreads { backend, threads: Arc::new(Semaphore::new(THREADS_MAX)) }))
 }
@@ -110,6 +131,9 @@ trait Backend: Send + Sync + Debug {
     /// Calls `visit` for each name until it returns false.
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError>;
     fn delete(&self, names: &[String]) -> Result<(), StoreError>;
+    fn deletes_max(&self) -> usize {
+        DELETES_MAX
+    }
 }
 
 #[derive(Debug)]
@@ -165,5 +189,9 @@ impl Store for OnThreads {
 
     fn delete(&self, names: Vec<String>) -> Answer<()> {
         self.run(move |backend| backend.delete(&names))
+    }
+
+    fn deletes_max(&self) -> usize {
+        self.backend.deletes_max()
     }
 }

@@ -1,30 +1,23 @@
-//! A store in a bucket.
+//! A store in a bucket of S3.
 //!
 //! Without a key, `object_store` would ask the cloud's metadata address. So the credentials are chosen here: the configured key,
 //! then that of the environment, and a role only if the operator has allowed it.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use milena_jvm::JvmOptions;
-use milena_tls::{Configs, Role, Settings};
+use object_store::ObjectStore;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::HttpConnector;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use ureq::http::Uri;
 
-use super::http::{BytesMax, Http};
-use super::{Backend, Failure, StoreError};
+use super::bucket::{Bucket, REFUSALS_MAX, explained, is_plain, plain_url, run, variable};
+use super::http::{Http, retries};
+use super::{DELETES_MAX, Failure, StoreError};
 
-/// Callers retry, too, and a reader must hear of a failure soon.
-const RETRIES: usize = 2;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// A removal ends after so many failures: the store then refuses all objects.
-const REFUSALS_MAX: usize = 10;
 /// The variables that describe a role.
 const OF_ROLES: [&str; 6] = [
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -64,7 +57,7 @@ impl fmt::Debug for S3Config {
 
 impl S3Config {
     fn variable(&self, name: &str) -> Option<&str> {
-        self.environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        variable(&self.environment, name)
     }
 
     fn region(&self) -> &str {
@@ -76,12 +69,7 @@ impl S3Config {
     fn url(&self) -> Result<Uri, StoreError> {
         let url = self.endpoint.clone().unwrap_or_else(|| format!("https://s3.{}.amazonaws.com", self.region()));
         let url = if self.is_path_style { url } else { url.replacen("://", &format!("://{}.", self.bucket), 1) };
-        let is_plain =
-            |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
-        let parsed = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-        // The library panics at a URL that its own parser refuses.
-        let is_valid = url::Url::parse(&url).is_ok() && !url.contains(['@', '?', '#']);
-        parsed.filter(|_| is_valid && is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
+        plain_url(&url).filter(|_| is_plain(&self.bucket) && is_plain(self.region())).ok_or_else(|| {
             Failure::Other.because(
                 "rsm.config.storage.s3.endpoint.url must begin with http:// or https://, and make a valid URL with \
                  rsm.config.storage.s3.bucket.name and rsm.config.storage.s3.region",
@@ -129,12 +117,9 @@ impl fmt::Debug for S3 {
 impl S3 {
     pub(super) fn open(config: &S3Config) -> Result<Self, StoreError> {
         let url = config.url()?;
-        let tls = (url.scheme_str() == Some("https") || config.may_use_role)
-            .then(|| Configs::load(&Settings::read_under(&BTreeMap::new(), &config.jvm, Role::Https)?));
-        let proxy = url.host().and_then(|host| config.jvm.https_proxy(host));
-        let proxy = proxy.map(|(host, port)| ureq::Proxy::new(&format!("http://{host}:{port}")));
-        let tls = tls.transpose().map_err(|error| Failure::Other.because(error))?;
-        Self::with(config, Http::new(tls, proxy.transpose().map_err(|error| Failure::Other.because(error))?))
+        // The token of a role comes over HTTPS.
+        let http = if config.may_use_role { Http::with_tls(&url, &config.jvm) } else { Http::to(&url, &config.jvm) };
+        Self::with(config, http?)
     }
 
     fn with(config: &S3Config, connector: impl HttpConnector) -> Result<Self, StoreError> {
@@ -146,7 +131,7 @@ impl S3 {
             .with_virtual_hosted_style_request(!config.is_path_style)
             // TLS protects the body, and its SHA-256 would be most of an upload's work.
             .with_unsigned_payload(url.scheme_str() == Some("https"))
-            .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() })
+            .with_retry(retries())
             .with_http_connector(connector);
         let builder = config.with_credentials(builder)?;
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| explained(&error));
@@ -154,30 +139,14 @@ impl S3 {
     }
 }
 
-impl Backend for S3 {
-    fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
-        run(async { self.client.put(&Path::parse(name)?, bytes.into()).await.map(drop) })
+impl Bucket for S3 {
+    const DELETES_MAX: usize = DELETES_MAX;
+
+    fn client(&self) -> &dyn ObjectStore {
+        &self.client
     }
 
-    fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
-        let mut options = GetOptions::default();
-        options.extensions.insert(BytesMax(bytes_max));
-        run(async { self.client.get_opts(&Path::parse(name)?, options).await?.bytes().await })
-    }
-
-    fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError> {
-        run(async {
-            let mut objects = self.client.list(Some(&Path::parse(prefix)?));
-            while let Some(object) = objects.try_next().await? {
-                if object.location.as_ref().strip_prefix(prefix).is_some_and(|name| !visit(name)) {
-                    break;
-                }
-            }
-            Ok(())
-        })
-    }
-
-    fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+    fn remove(&self, names: &[String]) -> Result<(), StoreError> {
         match delete(&self.client, names, false) {
             Err(error) if matches!(error.kind, Failure::Other | Failure::NotFound) => {
                 delete(&self.one_by_one, names, true)
@@ -207,39 +176,20 @@ fn delete(client: &AmazonS3, names: &[String], may_be_missing: bool) -> Result<(
     first.map_or(Ok(()), Err)
 }
 
-/// Runs a request on this thread. Only the pauses between its attempts need a runtime.
-fn run<T>(request: impl Future<Output = object_store::Result<T>>) -> Result<T, StoreError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    runtime.map_err(|error| Failure::Other.because(error))?.block_on(request).map_err(|error| explained(&error))
-}
-
-/// Classifies an error by the text that [`Http`] puts in the place of its body. The query of a URL may contain a token.
-fn explained(error: &object_store::Error) -> StoreError {
-    let text = error.to_string();
-    let kind = match error {
-        _ if text.contains(" NoSuchBucket]") => Failure::NoBucket,
-        _ if text.contains("[403 ") || text.contains("[401 ") => Failure::Denied,
-        object_store::Error::NotFound { .. } => Failure::NotFound,
-        _ if text.contains("HTTP error") => Failure::NoAnswer,
-        _ => Failure::Other,
-    };
-    let words: Vec<&str> = text.split_whitespace().filter_map(|word| word.split('?').next()).collect();
-    kind.because(words.join(" "))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-    use std::net::TcpListener;
+    use bytes::Bytes;
 
     use super::*;
+    use crate::Backend as _;
+    use crate::mock::{Mock, environment};
 
     fn config(port: u16, variables: &[(&str, &str)]) -> S3Config {
         S3Config {
             bucket: "bucket".to_owned(),
             endpoint: Some(format!("http://127.0.0.1:{port}")),
             is_path_style: true,
-            environment: variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+            environment: environment(variables),
             ..S3Config::default()
         }
     }
@@ -248,33 +198,15 @@ mod tests {
         ask(config, answers, |store| store.get("a/b", 8))
     }
 
-    /// Sends a request to a server on loopback that gives these answers. Returns the outcome and the heads of the requests.
+    /// Sends a request to a server on loopback that gives these answers. Returns the outcome and the requests.
     fn ask<T>(
         config: impl FnOnce(u16) -> S3Config,
         answers: &[(u16, &str)],
         request: impl FnOnce(&S3) -> T,
     ) -> (T, Vec<String>) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let store = S3::with(&config(listener.local_addr().unwrap().port()), Http::new(None, None)).unwrap();
-        let answer = |(status, body): &(u16, &str)| {
-            let (mut socket, _) = listener.accept().unwrap();
-            let mut reader = BufReader::new(&socket);
-            let lines = (&mut reader).lines().map(Result::unwrap);
-            let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
-            let sent = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            reader.read_exact(&mut vec![0; sent.unwrap_or(0)]).unwrap();
-            let length = body.len();
-            write!(
-                socket,
-                "HTTP/1.1 {status} X\r\nConnection: close\r\nETag: x\r\nContent-Length: {length}\r\n\r\n{body}"
-            )
-            .unwrap();
-            head
-        };
-        std::thread::scope(|scope| {
-            let server = scope.spawn(|| answers.iter().map(answer).collect());
-            (request(&store), server.join().unwrap())
-        })
+        let server = Mock::start(answers);
+        let store = S3::with(&config(server.port), Http::new(None, None)).unwrap();
+        (request(&store), server.requests())
     }
 
     const KEY: [(&str, &str); 3] = [

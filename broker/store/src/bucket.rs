@@ -1,0 +1,100 @@
+//! What the stores of S3, Google and Azure share. They write an object with one PUT, and read it with one GET.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _};
+use ureq::http::Uri;
+
+use super::http::{BytesMax, classified};
+use super::{Backend, Failure, StoreError};
+
+/// A removal ends after so many failures: the store then refuses all objects.
+pub(super) const REFUSALS_MAX: usize = 10;
+
+/// A store that `object_store` has a client for.
+pub(super) trait Bucket: Send + Sync + Debug {
+    /// The default is for stores that need a request for each object. Each may then take more than half a second.
+    const DELETES_MAX: usize = 50;
+
+    fn client(&self) -> &dyn ObjectStore;
+    fn remove(&self, names: &[String]) -> Result<(), StoreError>;
+}
+
+impl<T: Bucket> Backend for T {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
+        run(async { self.client().put(&Path::parse(name)?, bytes.into()).await.map(drop) })
+    }
+
+    fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        let mut options = GetOptions::default();
+        options.extensions.insert(BytesMax(bytes_max));
+        run(async { self.client().get_opts(&Path::parse(name)?, options).await?.bytes().await })
+    }
+
+    fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError> {
+        run(async {
+            let mut objects = self.client().list(Some(&Path::parse(prefix)?));
+            while let Some(object) = objects.try_next().await? {
+                if object.location.as_ref().strip_prefix(prefix).is_some_and(|name| !visit(name)) {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.remove(names)
+    }
+
+    fn deletes_max(&self) -> usize {
+        T::DELETES_MAX
+    }
+}
+
+/// Removes each object with a request of its own. It goes on behind one that is missing or refused, and returns the first refusal.
+pub(super) fn remove_each(names: &[String], remove: impl Fn(&str) -> Result<(), StoreError>) -> Result<(), StoreError> {
+    let errors = names.iter().filter_map(|name| remove(name).err()).filter(|error| error.kind != Failure::NotFound);
+    errors.take(REFUSALS_MAX).reduce(|first, _| first).map_or(Ok(()), Err)
+}
+
+/// Runs a request on this thread. Only the pauses between its attempts need a runtime.
+pub(super) fn run<T>(request: impl Future<Output = object_store::Result<T>>) -> Result<T, StoreError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    runtime.map_err(|error| Failure::Other.because(error))?.block_on(request).map_err(|error| explained(&error))
+}
+
+/// Wraps an error of our providers of credentials, so that [`explained`] finds it again.
+pub(super) fn of_credentials(error: StoreError) -> object_store::Error {
+    object_store::Error::Generic { store: "credentials", source: Box::new(error) }
+}
+
+pub(super) fn explained(error: &object_store::Error) -> StoreError {
+    if let object_store::Error::Generic { source, .. } = error
+        && let Some(ours) = source.downcast_ref::<StoreError>()
+    {
+        return ours.clone();
+    }
+    classified(&error.to_string(), matches!(error, object_store::Error::NotFound { .. }))
+}
+
+/// The value of a variable, unless it is empty.
+pub(super) fn variable<'a>(environment: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+    environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}
+
+/// Whether a name can be part of a host or a path as it is.
+pub(super) fn is_plain(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+}
+
+/// A URL for HTTP or HTTPS without user, query and fragment.
+pub(super) fn plain_url(text: &str) -> Option<Uri> {
+    let parsed = text.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    // The library panics at a URL that its own parser refuses.
+    parsed.filter(|_| url::Url::parse(text).is_ok() && !text.contains(['@', '?', '#']))
+}
