@@ -140,7 +140,7 @@ enum Task {
     Copiers(copiers::Options),
     /// A Streams application in a streams group gives exact results through the kill of its coordinator and of an instance.
     StreamsFailover,
-    /// Tiered storage on three nodes with an S3 server, through kills, a store that stands still, and a new disk.
+    /// Tiered storage on three nodes with an object store, through kills, a store that stands still, and a new disk.
     Tiering(tiering::Options),
     /// The S3 server of `cargo xtask bench`. Prints the keys that name it, and serves until standard input ends.
     ObjectStore {

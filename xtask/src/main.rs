@@ -54,6 +54,8 @@ enum Task {
     },
     /// Installs what the tests need (JDK, Maven, Kafka's jars, kcat, rsyslog, kafka-python, Telegraf, cargo-deny) and does nothing else.
     Tools,
+    /// Installs the emulators of Google's and Azure's stores, for `compat tiering --store`.
+    Emulators,
     /// Builds the Debian package in `target/package`.
     Package {
         /// Takes this binary instead of building one.
@@ -215,6 +217,7 @@ fn main() -> ExitCode {
         Task::Package { binary, architecture } => parts::package(binary, architecture),
         Task::Release(options) => release::run_task(&options),
         Task::Arm64(binaries) => arm64::run_task(&binaries),
+        Task::Emulators => tools::Tools::install()?.install_emulators().map(|()| true),
         Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
         Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),

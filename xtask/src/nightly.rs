@@ -22,12 +22,14 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 13] = [
+const CLUSTERS: [&str; 15] = [
     "moving --all",
     "cluster-faults --rounds 4",
     "cluster-faults --tiered --rounds 4",
     "cluster-faults --tables --rounds 2",
     "tiering --all",
+    "tiering --all --store azure",
+    "tiering --all --store gcs",
     "run --three-nodes",
     "cluster-faults --groups --rounds 4",
     "moving --planted",
@@ -106,6 +108,7 @@ fn other_builds() -> Outcome<Vec<Job>> {
 /// They run on the test build, whose assertions notice more than a client does.
 fn long_runs(gate: &mut Gate, built: &Built) -> Outcome {
     Tools::at_default().install_older_kafkas()?;
+    Tools::at_default().install_emulators()?;
     let (compat, broker) = (built.program("compat")?, built.program("milena")?);
     let jobs = |list: &[&str]| -> Vec<Job> {
         list.iter().map(|words| job(words, compat_command(&compat, &broker, words.split(' ')))).collect()

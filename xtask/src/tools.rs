@@ -6,6 +6,7 @@
 
 mod cargo_deny;
 mod containers;
+mod emulators;
 mod kdc;
 mod prometheus;
 mod release;
@@ -267,18 +268,23 @@ impl Tools {
         if bin.join("telegraf").exists() {
             return Ok(());
         }
-        let go = self.new_enough_go()?;
+        let mut install = self.go_install(&bin)?;
         say(&format!("Go: Telegraf into {} (some minutes)", bin.display()));
-        fs::create_dir_all(&bin)?;
+        download(install.args(["-tags", TELEGRAF_TAGS, TELEGRAF]))
+    }
+
+    /// The command that builds a Go program into `bin`. Its module comes behind it.
+    fn go_install(&self, bin: &Path) -> Outcome<Command> {
+        let go = self.new_enough_go()?;
+        fs::create_dir_all(bin)?;
         let mut install = Command::new(&go);
-        install.args(["install", "-p", "2", "-tags", TELEGRAF_TAGS]);
-        // It sends a few metrics, so it needs neither optimisation nor debug information.
-        install.args(["-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", TELEGRAF]).env("GOGC", "400");
-        install.env("GOBIN", &bin).env("GOFLAGS", "").env("GOTOOLCHAIN", "local").env("CGO_ENABLED", "0");
+        // The tests give these programs little work, so they need neither optimisation nor debug information.
+        install.args(["install", "-p", "2", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]).env("GOGC", "400");
+        install.env("GOBIN", bin).env("GOFLAGS", "").env("GOTOOLCHAIN", "local").env("CGO_ENABLED", "0");
         if let Some(root) = go.parent().and_then(Path::parent).filter(|_| go.is_absolute()) {
             install.env("GOROOT", root);
         }
-        download(&mut install)
+        Ok(install)
     }
 
     /// The machine's Go if it is new enough for Telegraf, else the toolchain that the Go proxy offers as a module.

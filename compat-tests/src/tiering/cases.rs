@@ -4,7 +4,7 @@ use super::{
     Options, TOPIC,
     reading::{Batches, Step},
     site::{EARLIEST, Site, milena},
-    store::SECRET,
+    store::{Kind, SECRET},
 };
 use crate::{
     Outcome,
@@ -102,7 +102,7 @@ fn until_segments(site: &Site<'_>, topic_id: &str, count: usize) -> Outcome {
 
 /// The doctor names a broker without a store, a wrong key, a missing bucket and a store that does not answer, and nothing of a
 /// sound store.
-pub(super) fn doctor(site: &mut Site<'_>, _: &Options) -> Outcome {
+pub(super) fn doctor(site: &mut Site<'_>, options: &Options) -> Outcome {
     for (is_enabled, expected) in [(false, &["store-not-configured"][..]), (true, &[])] {
         site.nodes.stop(3)?;
         site.nodes.node(3).add_settings(&format!("remote.log.storage.system.enable={is_enabled}\n"))?;
@@ -112,11 +112,19 @@ pub(super) fn doctor(site: &mut Site<'_>, _: &Options) -> Outcome {
     site.create_filled_topic(TOPIC, 3)?;
     until_findings(site, &[])?;
 
-    let wrong = [
-        ("rsm.config.storage.aws.secret.access.key", format!("{SECRET}-wrong"), "store-denied"),
-        ("rsm.config.storage.aws.access.key.id", "unknown-key".to_owned(), "store-denied"),
-        ("rsm.config.storage.s3.bucket.name", "no-such-bucket".to_owned(), "store-bucket-missing"),
-    ];
+    let wrong = match options.store {
+        Kind::S3 => vec![
+            ("rsm.config.storage.aws.secret.access.key", format!("{SECRET}-wrong"), "store-denied"),
+            ("rsm.config.storage.aws.access.key.id", "unknown-key".to_owned(), "store-denied"),
+            ("rsm.config.storage.s3.bucket.name", "no-such-bucket".to_owned(), "store-bucket-missing"),
+        ],
+        // The emulator checks no token, and its errors are not Google's.
+        Kind::Gcs => Vec::new(),
+        Kind::Azure => vec![
+            ("rsm.config.storage.azure.account.key", format!("{SECRET}More"), "store-denied"),
+            ("rsm.config.storage.azure.container.name", "no-such-container".to_owned(), "store-bucket-missing"),
+        ],
+    };
     for (key, value, finding) in wrong {
         site.nodes.node(1).add_settings(&format!("{key}={value}\n"))?;
         site.lead_with_empty_cache(TOPIC, 1)?;
@@ -126,7 +134,7 @@ pub(super) fn doctor(site: &mut Site<'_>, _: &Options) -> Outcome {
         until_findings(site, &[finding])?;
         site.check_secrecy()?;
 
-        for (key, value) in site.store.settings() {
+        for (key, value) in site.store.settings(1) {
             site.nodes.node(1).add_settings(&format!("{key}={value}\n"))?;
         }
     }

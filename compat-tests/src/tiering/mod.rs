@@ -1,9 +1,10 @@
-//! `compat tiering`: tiered storage on three real nodes with a real S3 server.
+//! `compat tiering`: tiered storage on three real nodes with a real S3 server, or with an emulator of Google's or Azure's store.
 //!
 //! The first case is the life of a topic. Clients write ten times its local retention while nodes are killed, the store stands
 //! still and a disk is replaced. Then Java and librdkafka read everything. The other cases are in [`cases`].
 
 mod cases;
+mod gcs_uploads;
 mod load;
 mod reading;
 mod site;
@@ -31,7 +32,7 @@ use crate::{
 use load::Load;
 use reading::{Batches, ISOLATION_LEVELS, Step};
 use site::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, SEGMENT_BYTES, Site};
-use store::Store;
+use store::Kind;
 
 const TOPIC: &str = "history";
 const PARTITIONS: i32 = 2;
@@ -41,6 +42,9 @@ const PAUSE: Duration = Duration::from_millis(30);
 /// What the command line says.
 #[derive(Args)]
 pub(crate) struct Options {
+    /// The kind of store.
+    #[arg(long, value_enum, default_value_t = Kind::S3)]
+    store: Kind,
     /// Run all cases. The default is the life of a topic alone.
     #[arg(long)]
     all: bool,
@@ -69,21 +73,27 @@ const CASES: [(&str, Case); 5] = [
 /// True if all cases pass.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
     let cases = if options.all || options.only.is_some() { &CASES[..] } else { &CASES[..1] };
-    if !Store::program(tools).exists() {
-        print_line("SeaweedFS is missing; `cargo xtask tools` installs it, and says what it needs for that");
+    let program = options.store.program(tools);
+    if !program.exists() {
+        let task = if options.store == Kind::S3 { "tools" } else { "emulators" };
+        print_line(&format!(
+            "{} is missing; `cargo xtask {task}` installs it, or says what it needs",
+            program.display()
+        ));
         print_line(&format!("\ntest result: ok. 0 passed; 0 failed; {} ignored", cases.len()));
         return true;
     }
 
     side_by_side::run_with(2, "tiering", cases, options.only.as_deref(), |name, (case, declared)| {
         let network = Network::loopback(NODES)?;
-        let mut site = Site::start(&network, tools)?;
+        let mut site = Site::start(&network, tools, options.store)?;
         let mut errors = LoggedErrors::default();
         errors.declare(declared);
 
         let outcome = case(&mut site, options);
         let outcome = outcome.and_then(|()| ids().try_for_each(|id| errors.check(&site.nodes.node(id).log())));
-        keep_if_failed(outcome, &mut site.nodes, &format!("tiering-{}", name.replace(' ', "-")))
+        let folder = format!("tiering-{:?}-{}", options.store, name.replace(' ', "-")).to_lowercase();
+        keep_if_failed(outcome, &mut site.nodes, &folder)
     })
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use uuid::Uuid;
 
-use super::store::{SECRET, Store, body, curl};
+use super::store::{Kind, SECRET, SIGNATURE, Store, body, curl};
 use crate::{
     Outcome,
     cluster::{Config, Program, Tools, free_port},
@@ -56,16 +56,16 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    pub(super) fn start(network: &'a Network, tools: &'a Tools) -> Outcome<Self> {
-        let (store, metrics_port) = (Store::start(tools)?, free_port()?);
+    pub(super) fn start(network: &'a Network, tools: &'a Tools, kind: Kind) -> Outcome<Self> {
+        let (store, metrics_port) = (Store::start(tools, kind)?, free_port()?);
         let mut nodes = Nodes::prepare(network, &Program::milena(tools), SETTINGS)?;
         for id in ids() {
             let mut lines = format!("metrics.listener=http://127.0.0.{id}:{metrics_port}\n");
-            store.settings().iter().try_for_each(|(key, value)| writeln!(lines, "{key}={value}"))?;
+            store.settings(id).iter().try_for_each(|(key, value)| writeln!(lines, "{key}={value}"))?;
             nodes.node(id).add_settings(&lines)?;
         }
 
-        // No `AWS_*` variable and no proxy of the user may reach a broker.
+        // No credentials and no proxy of the user may reach a broker.
         nodes.run_with(vec!["env".to_owned(), "-i".to_owned(), tools.milena.canonicalize()?.display().to_string()]);
         nodes.start_together(&ids().collect::<Vec<_>>())?;
         Ok(Self { nodes, store, tools, metrics_port })
@@ -172,7 +172,7 @@ impl<'a> Site<'a> {
             ]);
         }
 
-        match shown.iter().find(|(_, text)| text.contains(SECRET)) {
+        match shown.iter().find(|(_, text)| text.contains(SECRET) || text.contains(SIGNATURE)) {
             Some((place, _)) => Err(format!("{place} shows the secret key").into()),
             None => Ok(()),
         }

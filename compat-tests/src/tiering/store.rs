@@ -1,68 +1,169 @@
-//! A real S3 server on the loopback device: SeaweedFS with one bucket and made-up keys.
+//! An object store on the loopback device, with one bucket and made-up keys.
+//!
+//! Every broker gets the store's address and fixed credentials, so none asks a cloud or a metadata service.
 
 use std::{
+    env,
     fs::{self, File},
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
 
+use clap::ValueEnum;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use super::gcs_uploads::{AS_SIGNED, relay_to};
 use crate::{
     Outcome,
     cluster::{Tools, free_port},
     print_line,
-    testbed::{nodes::until, proxy},
+    testbed::{network::NodeId, nodes::until, proxy},
 };
 
-pub(super) const SECRET: &str = "made-up-secret-7Qx";
+/// It is Base64, as Azure demands.
+pub(super) const SECRET: &str = "MadeUpSecret7QxA";
+/// What [`SECRET`] gives for the other parts of [`sas_token`]: the HMAC-SHA256 of an account SAS.
+pub(super) const SIGNATURE: &str = "3e9WMrwAgO4mfRVfWmKtJVY6Pseb4QmfxByteQxHNxY";
 const KEY: &str = "made-up-key";
+const ACCOUNT: &str = "milena";
 const BUCKET: &str = "tier";
-/// Each part of the server has a port for HTTP, and one for gRPC.
+/// Each part of SeaweedFS has a port for HTTP, and one for gRPC.
 const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kind {
+    /// SeaweedFS
+    S3,
+    /// fake-gcs-server
+    Gcs,
+    /// Azurite
+    Azure,
+}
+
+impl Kind {
+    pub(super) fn program(self, tools: &Tools) -> PathBuf {
+        tools.dir.join(match self {
+            Self::S3 => "seaweedfs/bin/weed",
+            Self::Gcs => "fake-gcs-server-1.56.1/fake-gcs-server",
+            Self::Azure => "azurite-3.35.0/node_modules/azurite/dist/src/blob/main.js",
+        })
+    }
+
+    /// The command that serves at `port`, and writes the files that it needs into `dir`.
+    fn command(self, tools: &Tools, port: u16, dir: &Path) -> Outcome<Command> {
+        let (mut server, program) = (Command::new("setpriv"), self.program(tools).canonicalize()?);
+        server.args(["--pdeathsig", "KILL", "--"]).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
+        match self {
+            Self::S3 => {
+                let credentials = [serde_json::json!({"accessKey": KEY, "secretKey": SECRET})];
+                let identity = serde_json::json!({"name": "milena", "credentials": credentials, "actions": ["Admin"]});
+                fs::write(dir.join("s3.json"), serde_json::json!({"identities": [identity]}).to_string())?;
+
+                server.arg(program);
+                server.args([
+                    "server",
+                    "-s3",
+                    "-dir=.",
+                    "-s3.config=s3.json",
+                    "-ip=127.0.0.1",
+                    "-master.telemetry=false",
+                ]);
+                server.args([
+                    "-master.peers=none",
+                    "-s3.port.iceberg=0",
+                    "-s3.localSocket=s3",
+                    "-filer.localSocket=filer",
+                ]);
+                server.args(["-master.volumeSizeLimitMB=1024", "-volume.max=100", "-volume.minFreeSpace=0"]);
+                for part in PARTS {
+                    let http = if part == "s3" { port } else { free_port()? };
+                    server.arg(format!("-{part}.port={http}")).arg(format!("-{part}.port.grpc={}", free_port()?));
+                }
+            }
+            Self::Gcs => {
+                // A folder becomes a bucket.
+                fs::create_dir_all(dir.join("buckets").join(BUCKET))?;
+                server.arg(program).args(["-scheme=http", "-host=127.0.0.1", "-public-host=127.0.0.1"]);
+                server.args(["-backend=memory", "-data=buckets", "-log-level=error"]).arg(format!("-port={port}"));
+            }
+            Self::Azure => {
+                server.env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{SECRET}")).arg("node").arg(program);
+                server.args(["--disableTelemetry", "--inMemoryPersistence", "--silent", "--blobHost", "127.0.0.1"]);
+                server.arg("--blobPort").arg(port.to_string());
+            }
+        }
+        Ok(server)
+    }
+}
 
 /// Dropping it kills the server and deletes its objects.
 pub(super) struct Store {
+    kind: Kind,
     process: Child,
     address: String,
+    /// The address for the brokers.
+    endpoint: String,
     dir: TempDir,
 }
 
 impl Store {
-    pub(super) fn program(tools: &Tools) -> PathBuf {
-        tools.dir.join("seaweedfs/bin/weed")
-    }
-
     /// Returns when the bucket exists. The first writes may wait some seconds longer.
-    pub(super) fn start(tools: &Tools) -> Outcome<Self> {
-        let dir = tempfile::Builder::new().prefix("milena-store-").tempdir()?;
-        let credentials = [serde_json::json!({"accessKey": KEY, "secretKey": SECRET})];
-        let identity = serde_json::json!({"name": "milena", "credentials": credentials, "actions": ["Admin"]});
-        fs::write(dir.path().join("s3.json"), serde_json::json!({"identities": [identity]}).to_string())?;
+    pub(super) fn start(tools: &Tools, kind: Kind) -> Outcome<Self> {
+        let (dir, port) = (tempfile::Builder::new().prefix("milena-store-").tempdir()?, free_port()?);
+        let address = format!("127.0.0.1:{port}");
+        let endpoint = if kind == Kind::Gcs { relay_to(address.clone())? } else { address.clone() };
 
-        let mut weed = Command::new("setpriv");
-        weed.args(["--pdeathsig", "KILL", "--", "env", "-i"]).arg(Self::program(tools).canonicalize()?);
-        weed.args(["server", "-s3", "-dir=.", "-s3.config=s3.json", "-ip=127.0.0.1", "-master.telemetry=false"]);
-        weed.args(["-master.peers=none", "-s3.port.iceberg=0", "-s3.localSocket=s3", "-filer.localSocket=filer"]);
-        weed.args(["-master.volumeSizeLimitMB=1024", "-volume.max=100", "-volume.minFreeSpace=0"]);
-        let ports = PARTS.iter().map(|_| free_port()).collect::<Outcome<Vec<_>>>()?;
-        for (part, port) in PARTS.iter().zip(&ports) {
-            weed.arg(format!("-{part}.port={port}")).arg(format!("-{part}.port.grpc={}", free_port()?));
-        }
-
-        let log = File::create(dir.path().join("weed.log"))?;
-        let process = weed.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-        let store = Self { process, address: format!("127.0.0.1:{}", ports[0]), dir };
-        until("the bucket is created", || store.ask("", &["--request", "PUT"]))?;
+        let (mut server, log) = (kind.command(tools, port, dir.path())?, File::create(dir.path().join("server.log"))?);
+        let process = server.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        let store = Self { kind, process, address, endpoint, dir };
+        until("the bucket is created", || match kind {
+            Kind::S3 => store.ask("", &["--request", "PUT"]),
+            Kind::Gcs => store.ask("", &[]),
+            Kind::Azure => store.ask("?restype=container", &["--request", "PUT"]),
+        })?;
         Ok(store)
     }
 
-    /// The keys of `server.properties` that name this store.
-    pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
-        settings(&self.address)
+    /// The keys of a node's `server.properties` that name this store. For Azure, each node has another kind of credentials.
+    pub(super) fn settings(&self, id: NodeId) -> Vec<(String, String)> {
+        let (url, sas_token) = (format!("http://{}", self.endpoint), sas_token());
+        let of_account = format!("{url}/{ACCOUNT}");
+        let token = serde_json::json!({"access_token": SECRET}).to_string();
+        let connection = format!("AccountName={ACCOUNT};AccountKey={SECRET};BlobEndpoint={of_account}");
+        let mut keys: Vec<(&str, &str)> = match self.kind {
+            Kind::S3 => vec![
+                ("s3.bucket.name", BUCKET),
+                ("s3.region", "us-east-1"),
+                ("s3.endpoint.url", url.as_str()),
+                ("s3.path.style.access.enabled", "true"),
+                ("aws.access.key.id", KEY),
+                ("aws.secret.access.key", SECRET),
+            ],
+            Kind::Gcs => vec![
+                ("backend.class", "io.aiven.kafka.tieredstorage.storage.gcs.GcsStorage"),
+                ("gcs.bucket.name", BUCKET),
+                ("gcs.endpoint.url", url.as_str()),
+                ("gcs.credentials.json", token.as_str()),
+            ],
+            Kind::Azure => vec![
+                ("backend.class", "io.aiven.kafka.tieredstorage.storage.azure.AzureBlobStorage"),
+                ("azure.container.name", BUCKET),
+            ],
+        };
+        if self.kind == Kind::Azure {
+            let endpoint = ("azure.endpoint.url", of_account.as_str());
+            match id {
+                1 => keys.extend([endpoint, ("azure.account.name", ACCOUNT), ("azure.account.key", SECRET)]),
+                2 => keys.extend([endpoint, ("azure.sas.token", sas_token.as_str())]),
+                _ => keys.push(("azure.connection.string", connection.as_str())),
+            }
+        }
+
+        let keys = keys.into_iter().map(|(key, value)| (format!("rsm.config.storage.{key}"), value.to_owned()));
+        keys.chain([("remote.log.storage.system.enable".to_owned(), "true".to_owned())]).collect()
     }
 
     /// The server accepts connections and answers nothing until it is [thawed](Self::thaw).
@@ -78,10 +179,15 @@ impl Store {
     pub(super) fn names(&self, part: &str) -> Outcome<Vec<String>> {
         let mut names: Vec<String> = Vec::new();
         loop {
-            let after = names.last().map(|name| format!("&start-after={}", name.replace('/', "%2F")));
-            let page = String::from_utf8(self.ask(&format!("?list-type=2{}", after.unwrap_or_default()), &[])?)?;
-            names.extend(page.split("<Key>").skip(1).filter_map(|rest| rest.split('<').next()).map(str::to_owned));
-            if !page.contains("<IsTruncated>true") {
+            // Azurite's marker is the last name of a page.
+            let (query, after, tag, more) = match self.kind {
+                Kind::S3 | Kind::Gcs => ("list-type=2", "start-after", "<Key>", "<IsTruncated>true"),
+                Kind::Azure => ("restype=container&comp=list", "marker", "<Name>", "</NextMarker>"),
+            };
+            let after = names.last().map(|name| format!("&{after}={}", name.replace('/', "%2F")));
+            let page = String::from_utf8(self.ask(&format!("?{query}{}", after.unwrap_or_default()), &[])?)?;
+            names.extend(page.split(tag).skip(1).filter_map(|rest| rest.split('<').next()).map(str::to_owned));
+            if !page.contains(more) {
                 names.retain(|name| name.contains(part));
                 return Ok(names);
             }
@@ -94,18 +200,29 @@ impl Store {
 
     pub(super) fn put(&self, name: &str, bytes: &[u8]) -> Outcome {
         fs::write(self.dir.path().join("upload"), bytes)?;
-        self.ask(&format!("/{name}"), &["--upload-file", "upload"]).map(|_| ())
+        let query = if self.kind == Kind::Gcs { AS_SIGNED } else { "" };
+        self.ask(&format!("/{name}{query}"), &["--upload-file", "upload"]).map(|_| ())
     }
 
     pub(super) fn delete(&self, name: &str) -> Outcome {
         self.ask(&format!("/{name}"), &["--request", "DELETE"]).map(|_| ())
     }
 
-    /// Sends a signed request about the bucket, and returns the body of the answer.
+    /// Sends an authorized request about the bucket, and returns the body of the answer.
     fn ask(&self, path: &str, options: &[&str]) -> Outcome<Vec<u8>> {
-        let mut curl = curl(&format!("http://{}/{BUCKET}{path}", self.address));
-        curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &format!("{KEY}:{SECRET}")]);
-        body(curl.args(["--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD"]).args(options).current_dir(&self.dir))
+        let mut request = if self.kind == Kind::Azure {
+            let separator = if path.contains('?') { '&' } else { '?' };
+            curl(&format!("http://{}/{ACCOUNT}/{BUCKET}{path}{separator}{}", self.address, sas_token()))
+        } else {
+            curl(&format!("http://{}/{BUCKET}{path}", self.address))
+        };
+        if self.kind == Kind::S3 {
+            request.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &format!("{KEY}:{SECRET}")]);
+            request.args(["--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD"]);
+        } else if self.kind == Kind::Azure && options.contains(&"--upload-file") {
+            request.args(["--header", "x-ms-blob-type:BlockBlob"]);
+        }
+        body(request.args(options).current_dir(&self.dir))
     }
 }
 
@@ -119,12 +236,13 @@ impl Drop for Store {
 
 /// `compat object-store`: prints the lines of `server.properties` and an empty line, and serves until standard input ends.
 pub(crate) fn serve(tools: &Tools, round_trip: Duration) -> Outcome {
-    let store = Store::start(tools)?;
+    let mut store = Store::start(tools, Kind::S3)?;
     until("the store takes objects", || store.put("first", &vec![0; 1 << 20]))?;
-    let address =
-        if round_trip.is_zero() { store.address.clone() } else { proxy::start(store.address.clone(), round_trip)? };
+    if !round_trip.is_zero() {
+        store.endpoint = proxy::start(store.address.clone(), round_trip)?;
+    }
 
-    for (key, value) in settings(&address) {
+    for (key, value) in store.settings(1) {
         print_line(&format!("{key}={value}"));
     }
     print_line("");
@@ -132,17 +250,9 @@ pub(crate) fn serve(tools: &Tools, round_trip: Duration) -> Outcome {
     Ok(())
 }
 
-fn settings(address: &str) -> Vec<(&'static str, String)> {
-    let settings = [
-        ("remote.log.storage.system.enable", "true"),
-        ("rsm.config.storage.s3.bucket.name", BUCKET),
-        ("rsm.config.storage.s3.region", "us-east-1"),
-        ("rsm.config.storage.s3.endpoint.url", &format!("http://{address}")),
-        ("rsm.config.storage.s3.path.style.access.enabled", "true"),
-        ("rsm.config.storage.aws.access.key.id", KEY),
-        ("rsm.config.storage.aws.secret.access.key", SECRET),
-    ];
-    settings.map(|(key, value)| (key, value.to_owned())).to_vec()
+/// It allows everything in Azurite's account.
+fn sas_token() -> String {
+    format!("sv=2019-12-12&ss=b&srt=sco&sp=rwdlac&se=2099-01-09T00:00:00Z&sig={SIGNATURE}%3D")
 }
 
 /// A request that uses no proxy and no file of the user.
