@@ -1,0 +1,6 @@
+apiVersion: v2
+name: milena
+description: A drop-in replacement for an Apache Kafka cluster
+type: application
+version: 0.6.0
+appVersion: 0.6.0

@@ -1,0 +1,105 @@
+# docs/kubernetes.md explains these values. Those marked "fixed" cannot change in a running release.
+
+image:
+  repository: milena
+  # Empty means the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+controllers:
+  # The voters: 1, 3 or 5. Fixed.
+  replicas: 3
+  # With true they are no brokers, and brokers.replicas must be at least 1. Fixed.
+  dedicated: false
+
+brokers:
+  # Brokers without a vote.
+  replicas: 0
+
+# The claim of each node. Fixed.
+storage:
+  size: 20Gi
+  # Empty means the default class.
+  className: ""
+
+# The page cache counts against a memory limit.
+resources:
+  requests:
+    cpu: 250m
+    memory: 1Gi
+
+# Keys of server.properties, such as `num.partitions: 6`.
+config: {}
+# Variables of the nodes, as in a pod.
+env: []
+
+tls:
+  # A Secret with tls.key, tls.crt and ca.crt. Fixed.
+  secretName: ""
+  # With "required", clients need a certificate of the same authority.
+  clientAuth: none
+
+sasl:
+  # A Secret with node-password and admin-password. Fixed.
+  secretName: ""
+
+external:
+  # nodePort, loadBalancer or tlsRoute.
+  type: none
+  # The advertised host, such as kafka-{id}.example.com. With nodePort, empty means the address of the pod's machine.
+  host: ""
+  # The port of the load balancers or of the gateway.
+  port: 9094
+  # With nodePort, a node's port is this plus its id.
+  firstNodePort: 31000
+  # The gateways of the TLSRoutes.
+  parentRefs: []
+  # For the Service of each node. {id} stands for the node id.
+  annotations: {}
+  # Confirms an external listener without SASL and without client certificates.
+  allowAnonymous: false
+
+metrics:
+  enabled: false
+
+console:
+  enabled: false
+  # The address that browsers use. Empty means that only kubectl port-forward reaches the console.
+  url: ""
+
+racks:
+  enabled: false
+  # The label of a machine that names its rack.
+  label: topology.kubernetes.io/zone
+
+networkPolicy:
+  enabled: true
+  # Who may reach port 9092 and the console, as "from" of a NetworkPolicy. Empty means everybody.
+  clientsFrom: []
+  # Who may read the metrics. The default is the pods of this namespace.
+  metricsFrom:
+    - podSelector: {}
+
+roll:
+  # A rolling restart fails when it could not replace a pod for this time.
+  timeoutSeconds: 600
+
+# Fixed.
+clusterDomain: cluster.local
+
+serviceAccount:
+  annotations: {}
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+nodeSelector: {}
+tolerations: []
+affinity: {}
