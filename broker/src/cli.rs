@@ -10,6 +10,7 @@ mod cluster;
 mod daemon;
 mod docker;
 mod health;
+mod kubernetes;
 mod provision;
 mod repair;
 mod run_class;
@@ -118,6 +119,9 @@ enum Command {
     Version,
     /// Start as the images of Apache, Confluent, bitnami and wurstmeister do
     Docker(docker::Arguments),
+    /// Start, check and restart the pods of the Helm chart
+    #[command(subcommand)]
+    Kubernetes(kubernetes::Command),
     /// zookeeper-server-start.sh
     #[command(hide = true)]
     Zookeeper(zookeeper::Arguments),
@@ -185,6 +189,7 @@ pub fn run(
             ExitCode::SUCCESS
         }
         Some(Command::Docker(arguments)) => docker::run(arguments, environment),
+        Some(Command::Kubernetes(command)) => kubernetes::run(&command, environment),
         None => {
             let ServerArguments { config, daemon, background } = cli.server;
             let missing = config.file.as_deref().filter(|file| !file.exists()).and_then(Path::to_str);

@@ -8,6 +8,8 @@ mod console;
 pub(crate) mod health;
 mod keys;
 mod ports;
+mod readiness;
+pub(crate) mod report;
 mod sampler;
 mod serving;
 
@@ -22,7 +24,7 @@ use tokio::runtime::Handle;
 
 use console::ConsolePort;
 pub(crate) use keys::Defaults;
-pub(crate) use ports::Ports;
+pub(crate) use ports::{POD_PORT, Ports};
 use sampler::Sampled;
 
 /// The open ports. Dropping this closes them.
@@ -40,6 +42,8 @@ struct Watched {
     runtime: Handle,
     node: OnceLock<Arc<Node>>,
     is_stopping: AtomicBool,
+    /// Whether the node has been in sync once since its start.
+    has_caught_up: AtomicBool,
     sampled: Sampled,
 }
 
@@ -53,6 +57,7 @@ impl Monitoring {
             runtime: Handle::current(),
             node: OnceLock::new(),
             is_stopping: false.into(),
+            has_caught_up: false.into(),
             sampled: Sampled::default(),
         });
         let opened = ports.metrics.into_iter().filter_map(|port| serving::open(port, config, &watched).transpose());
@@ -66,6 +71,9 @@ impl Monitoring {
     pub(crate) fn watch(&mut self, node: &Arc<Node>) -> Result<(), String> {
         self.watched.node.get_or_init(|| Arc::clone(node));
         tokio::spawn(sampler::run(Arc::clone(node), Arc::clone(&self.watched), !self.servers.is_empty()));
+        if !self.servers.is_empty() {
+            tokio::spawn(readiness::watch(Arc::clone(node), Arc::clone(&self.watched)));
+        }
 
         self.console = self.console_port.take().map(|port| port.open(node)).transpose()?;
         if let Some(console) = &self.console {

@@ -14,6 +14,8 @@ pub(crate) enum Defaults {
     Closed,
     /// The ports open on loopback, with free port numbers if necessary. This applies to a node without a configuration.
     Loopback,
+    /// Only the port for the probes and the hooks of the Helm chart opens. This applies to `milena kubernetes start`.
+    Pod,
 }
 
 /// Builds the TLS settings for an `https` address from the `ssl.*` keys. Returns `None` for an `http` address.

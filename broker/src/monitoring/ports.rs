@@ -14,6 +14,8 @@ use super::keys::{Defaults, choice, flag, invalid, tls, value};
 
 const METRICS_LISTENER: &str = "metrics.listener";
 const DEFAULT_METRICS_LISTENER: &str = "http://127.0.0.1:9404";
+/// The port for the probes and the hooks of the Helm chart.
+pub(crate) const POD_PORT: u16 = 9403;
 
 /// The ports to open.
 pub(crate) struct Ports {
@@ -36,6 +38,8 @@ pub(super) enum Origin {
     Default,
     /// The option of the JMX exporter, or the keys of Strimzi's reporter.
     Java,
+    /// `milena kubernetes start`. This port serves no metrics, and names no topic.
+    Pod,
 }
 
 /// Which series a port serves.
@@ -91,6 +95,10 @@ impl Ports {
         let jmx = ["JMX_PORT", "KAFKA_JMX_PORT"].into_iter().find(|name| environment::value(variables, name).is_some());
         if let Some(name) = jmx.filter(|_| metrics.is_empty()) {
             tracing::warn!(target: "milena", "{name} has no effect: this broker has no JMX; {METRICS_LISTENER} serves the metrics");
+        }
+        if defaults == Defaults::Pod {
+            let address = Address { secure: false, host: String::new(), port: POD_PORT };
+            metrics.push(port(address, Origin::Pod, Dialect::Default));
         }
         Ok(Self { metrics, console: ConsolePort::read(config, defaults)? })
     }

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::collect::Facts;
 use super::ports::{Detail, MetricsPort, Origin};
-use super::{Watched, health, keys};
+use super::{Watched, health, keys, readiness, report};
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -23,15 +23,13 @@ struct Port {
     /// The naming scheme. Its lock allows one scrape at a time.
     dialect: Arc<Mutex<Dialect>>,
     detail: Detail,
-    /// Whether the port replaces a Java exporter, which serves the metrics at every path.
-    is_java: bool,
+    origin: Origin,
 }
 
-/// Opens a port. A failure is an error only for `metrics.listener`; otherwise this logs it and returns `None`.
+/// Opens a port. A failure is an error for `metrics.listener` and in a pod; otherwise this logs it and returns `None`.
 pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watched>) -> Result<Option<Server>, String> {
     let MetricsPort { mut address, origin, dialect, detail } = port;
-    let is_java = origin == Origin::Java;
-    let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, is_java });
+    let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, origin });
     // The write timeout is short, because a stalled scraper keeps the others waiting.
     let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
     let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
@@ -44,12 +42,13 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
     });
 
     match served {
+        Ok(server) if origin == Origin::Pod => Ok(Some(server)),
         Ok(server) => {
             address.port = server.address().port();
             tracing::info!(target: "milena", "Metrics: {address}/metrics");
             Ok(Some(server))
         }
-        Err(reason) if origin == Origin::OwnKey => Err(reason),
+        Err(reason) if matches!(origin, Origin::OwnKey | Origin::Pod) => Err(reason),
         Err(reason) => {
             tracing::warn!(target: "milena", "{reason}");
             Ok(None)
@@ -64,12 +63,31 @@ impl Port {
         }
         let verdict = match request.path.trim_end_matches('/') {
             "/healthz" | "/-/healthy" => health::makes_progress(&self.watched).await,
-            "/readyz" | "/v1/ready" => health::serving(&self.watched).map(drop),
+            "/readyz" | "/v1/ready" => self.is_ready(&request).await,
+            "/report" if self.origin == Origin::Pod => return self.report().await,
+            _ if self.origin == Origin::Pod => return Response::text(404, "this port serves /healthz and /readyz\n"),
             "/safe-to-stop" => health::is_safe_to_stop(&self.watched).await,
-            path if path == "/metrics" || self.is_java => return self.scrape(&request).await,
+            // A Java exporter serves the metrics at every path.
+            path if path == "/metrics" || self.origin == Origin::Java => return self.scrape(&request).await,
             _ => return Response::text(404, "this port serves /metrics, /healthz, /readyz and /safe-to-stop\n"),
         };
         verdict.map_or_else(|reason| Response::text(503, reason + "\n"), |()| Response::text(200, "ok\n"))
+    }
+
+    async fn is_ready(&self, request: &Request) -> Result<(), String> {
+        let node = health::serving(&self.watched)?;
+        if request.parameter("caught-up").is_some() {
+            readiness::has_caught_up(node, &self.watched).await?;
+        }
+        if request.parameter("in-sync").is_some() {
+            readiness::is_in_sync(node).await?;
+        }
+        Ok(())
+    }
+
+    async fn report(&self) -> Response {
+        let report = report::gather(&self.watched).await;
+        Response::new(200, "application/json", serde_json::to_vec(&report).expect("a report is plain data"))
     }
 
     async fn scrape(&self, request: &Request) -> Response {

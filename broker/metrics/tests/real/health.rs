@@ -6,7 +6,7 @@ use std::process::Command;
 use milena_test_nodes::{Nodes, Voters, free_port, milena, run};
 
 use crate::alerts::certificate_for_five_days;
-use crate::{get, open_ports, scrape, until_says};
+use crate::{get, open_ports, produce, scrape, until_says};
 
 #[test]
 #[ignore = "needs MILENA_BIN"]
@@ -34,10 +34,47 @@ fn a_node_lives_before_it_is_ready_and_says_when_it_may_stop() {
     assert_eq!(get(&ports[&3], "/safe-to-stop").unwrap().0, 503, "at once");
     until_says(&ports[&3], "/safe-to-stop", 503, "only 1 of 3 voters");
 
+    until_says(&ports[&3], "/readyz?caught-up&in-sync", 200, "ok");
+
     nodes.kill(1);
     for (path, status) in [("/healthz", 200), ("/readyz", 200), ("/safe-to-stop", 503), ("/other", 404)] {
         assert_eq!(get(&ports[&3], path).unwrap().0, status, "{path}");
     }
+    until_says(&ports[&3], "/readyz?in-sync", 503, "the quorum has no leader");
+    until_says(&ports[&3], "/readyz?caught-up", 200, "ok");
+}
+
+#[test]
+#[ignore = "needs MILENA_BIN"]
+fn a_node_has_caught_up_once_and_is_in_sync_only_while_it_keeps_up() {
+    let mut nodes = Nodes::new(1, Voters::Fixed);
+    let follower = nodes.add_broker();
+    nodes.set_all("replica.lag.time.max.ms=2000\nreplica.fetch.max.bytes=1024");
+    let ports = open_ports(&mut nodes);
+    nodes.start_all();
+    nodes.run(
+        "topics --create --topic orders --replica-assignment 1:2 --config leader.replication.throttled.replicas=*",
+    );
+    let throttle = "configs --alter --broker 1 --add-config leader.replication.throttled.rate=1";
+
+    nodes.run(throttle);
+    nodes.stop(follower);
+    produce(&nodes, "orders", 10_000);
+    nodes.start(follower);
+    until_says(&ports[&follower], "/readyz", 200, "ok");
+    until_says(&ports[&follower], "/readyz?caught-up", 503, "1 replicas have not caught up");
+    until_says(&ports[&1], "/readyz?caught-up&in-sync", 200, "ok");
+
+    // No check asks the follower while it is in sync.
+    nodes.run("configs --alter --broker 1 --delete-config leader.replication.throttled.rate");
+    nodes.until_printed(follower, "This node has caught up");
+    nodes.run(throttle);
+    nodes.signal(follower, "STOP");
+    produce(&nodes, "orders", 10_000);
+    nodes.signal(follower, "CONT");
+    until_says(&ports[&follower], "/readyz?in-sync", 503, "1 partitions lack this node");
+    until_says(&ports[&follower], "/readyz?caught-up", 200, "ok");
+    until_says(&ports[&1], "/readyz?caught-up&in-sync", 200, "ok");
 }
 
 #[test]

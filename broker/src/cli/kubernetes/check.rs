@@ -1,0 +1,147 @@
+//! `milena kubernetes check`: runs before Helm changes anything, and refuses what a rolling restart would not survive.
+//!
+//! A template cannot do this: Argo CD renders without access to the cluster, and a rollback renders nothing.
+
+use std::{
+    collections::BTreeMap,
+    thread,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use milena_net::kubernetes::Api;
+use serde_json::Value;
+
+use super::{
+    FIRST_BROKER_ID, LOOK_EVERY,
+    release::{self, Objects, name},
+};
+use crate::{
+    cli::{property, say},
+    monitoring::report::Cluster,
+};
+
+/// The annotation of StatefulSets and pods that holds their fixed values, as a JSON object of strings.
+const FIXED: &str = "milena/fixed";
+/// How long to wait for an answer of the API server, and for a quorum.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Arguments {
+    /// The name of the Helm release
+    #[arg(long, value_name = "name")]
+    release: String,
+    /// The new brokers.replicas
+    #[arg(long, value_name = "count")]
+    brokers: u16,
+    /// The address to name in the command that removes a broker
+    #[arg(long, value_name = "host:port")]
+    bootstrap_server: String,
+    /// The new value of a setting that cannot change
+    #[arg(long, value_name = "name=value", value_parser = property)]
+    fixed: Vec<(String, String)>,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
+    let api = Api::in_pod()?;
+    let objects = patiently(|| Objects::read(&api, &arguments.release))?;
+    objects.sets.iter().chain(&objects.pods).try_for_each(|object| keeps_fixed_values(object, &arguments.fixed))?;
+
+    let ids = objects.nodes(&arguments.release).into_iter().map(|pod| pod.id);
+    let leaving: Vec<i32> = ids.filter(|id| *id >= FIRST_BROKER_ID + i32::from(arguments.brokers)).collect();
+    if !leaving.is_empty() {
+        let clusters = patiently(|| {
+            let clusters = release::ask(&mut Objects::read(&api, &arguments.release)?.nodes(&arguments.release));
+            if clusters.is_empty() {
+                return Err("Cannot lower brokers.replicas: no controller reports a working quorum.".to_owned());
+            }
+            Ok(clusters)
+        })?;
+        are_unused(arguments, &leaving, &clusters)?;
+    }
+    say("The cluster can take this change.");
+    Ok(())
+}
+
+fn patiently<T>(attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        let result = attempt();
+        if result.is_ok() || Instant::now() >= give_up {
+            return result;
+        }
+        thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// Compares the new values with those of a StatefulSet or a pod. Pods do not record `storage`, so a StatefulSet that was
+/// deleted without its pods may return with larger claims.
+fn keeps_fixed_values(object: &Value, wanted: &[(String, String)]) -> Result<(), String> {
+    let annotation = object["metadata"]["annotations"][FIXED].as_str().unwrap_or_default();
+    let present: BTreeMap<String, String> = serde_json::from_str(annotation)
+        .map_err(|error| format!("Cannot read the annotation {FIXED} of {}: {error}", name(object)))?;
+    for (key, new) in wanted {
+        if let Some(old) = present.get(key).filter(|old| *old != new) {
+            return Err(format!(
+                "Cannot change {key} from \"{old}\" to \"{new}\" in a running release. Nothing was changed. See \"Values \
+                 that cannot change\" in docs/kubernetes.md."
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn are_unused(arguments: &Arguments, leaving: &[i32], clusters: &[Cluster]) -> Result<(), String> {
+    let (release, server) = (&arguments.release, &arguments.bootstrap_server);
+    let in_use = leaving.iter().rev().filter(|id| clusters.iter().any(|cluster| cluster.in_use.contains(*id)));
+    let command = |id: &i32| {
+        format!(
+            "kubectl exec -it {release}-0 -- milena decommission {id} --bootstrap-server {server} \
+             --command-config /run/milena/client.properties"
+        )
+    };
+    let commands: Vec<String> = in_use.map(command).collect();
+    if commands.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "Cannot lower brokers.replicas while a leaving broker is registered or has replicas. Nothing was changed. First run: {}",
+        commands.join("; ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_fixed_value_must_equal_the_recorded_one() {
+        let object =
+            json!({"metadata": {"annotations": {FIXED: r#"{"controllers.replicas":"3","tls.secretName":""}"#}}});
+        let check = |object: &Value, wanted: &str| keeps_fixed_values(object, &[property(wanted).unwrap()]);
+        for wanted in ["controllers.replicas=3", "tls.secretName=", "storage.size=1Ti"] {
+            assert_eq!(check(&object, wanted), Ok(()));
+        }
+        assert!(
+            check(&object, "controllers.replicas=5").unwrap_err().contains(r#"controllers.replicas from "3" to "5""#)
+        );
+        assert!(check(&object, "tls.secretName=tls").is_err());
+        assert!(check(&json!({"metadata": {}}), "tls.secretName=").is_err());
+    }
+
+    #[test]
+    fn a_broker_may_leave_only_when_no_controller_knows_it() {
+        let cluster = |ids: &[i32]| Cluster { in_use: ids.iter().copied().collect(), ..Cluster::default() };
+        let arguments = Arguments {
+            release: "kafka".to_owned(),
+            brokers: 1,
+            bootstrap_server: "kafka:9092".to_owned(),
+            fixed: Vec::new(),
+        };
+        assert_eq!(are_unused(&arguments, &[101, 102], &[cluster(&[0, 100])]), Ok(()));
+        let reason = are_unused(&arguments, &[101, 102], &[cluster(&[0]), cluster(&[0, 102])]).unwrap_err();
+        assert!(reason.contains("milena decommission 102") && !reason.contains("101"), "{reason}");
+    }
+}
