@@ -24,7 +24,8 @@ pub(crate) fn start(target: String, round_trip: Duration) -> io::Result<String> 
     Ok(address)
 }
 
-fn connect(client: TcpStream, target: &str, round_trip: Duration) -> io::Result<()> {
+/// Connects a client to the target. Threads carry the bytes until one side closes.
+pub(crate) fn connect(client: TcpStream, target: &str, round_trip: Duration) -> io::Result<()> {
     // The handshake of TCP.
     thread::sleep(round_trip);
     let server = TcpStream::connect(target)?;

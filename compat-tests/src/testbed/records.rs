@@ -73,7 +73,16 @@ impl Records {
     }
 
     /// Stops the clients and judges what they saw and what is there. How many records were acknowledged.
-    pub(crate) fn finish(mut self, nodes: &Nodes<'_>) -> Outcome<usize> {
+    pub(crate) fn finish(self, nodes: &Nodes<'_>) -> Outcome<usize> {
+        self.finish_at(|partition| {
+            let partitions = nodes.partitions(1, TOPIC)?;
+            let leader = partitions.get(partition as usize).and_then(|row| usize::try_from(row.leader_id.0).ok());
+            Ok(nodes.node(leader.ok_or_else(|| format!("a leader is missing: {partitions:?}"))?).bootstrap())
+        })
+    }
+
+    /// The same for any cluster. `leader` returns the address of a partition's leader.
+    pub(crate) fn finish_at(mut self, leader: impl Fn(i32) -> Outcome<String>) -> Outcome<usize> {
         self.stop.store(true, Ordering::Release);
         let mut all_produced = Vec::new();
         for producer in self.producers {
@@ -82,17 +91,9 @@ impl Records {
         if let Some(java) = &mut self.java {
             all_produced.push(java.finish_producing()?);
         }
-        let leaders = until("all partitions are led", || {
-            let partitions = nodes.partitions(1, TOPIC)?;
-            let leaders: Vec<usize> =
-                partitions.iter().filter_map(|row| usize::try_from(row.leader_id.0).ok()).collect();
-            if leaders.len() == PARTITIONS as usize { Ok(leaders) } else { Err(format!("{partitions:?}").into()) }
-        })?;
         let mut reads = Vec::new();
-        for (partition, leader) in (0..).zip(leaders) {
-            reads.push(until("a partition is read", || {
-                read_to_end(&nodes.node(leader).bootstrap(), TOPIC, partition, 0)
-            })?);
+        for partition in 0..PARTITIONS {
+            reads.push(until("a partition is read", || read_to_end(&leader(partition)?, TOPIC, partition, 0))?);
         }
         for produced in all_produced {
             for (name, end) in produced.sent {
