@@ -8,6 +8,7 @@ mod cargo_deny;
 mod containers;
 mod emulators;
 mod kdc;
+mod kubernetes;
 mod prometheus;
 mod release;
 mod seaweedfs;
@@ -137,6 +138,7 @@ impl Tools {
         tools.install_cargo_deny()?;
         tools.install_prometheus()?;
         tools.install_kdc()?;
+        tools.install_kubernetes()?;
         tools.install_seaweedfs()?;
         Ok(tools)
     }
