@@ -21,6 +21,7 @@ mod faults;
 mod full_cluster;
 mod guides;
 mod java;
+mod kubernetes;
 mod load;
 mod logged_errors;
 mod mixed;
@@ -193,6 +194,8 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
+    /// The Helm chart on a real control plane, with a stand-in for the kubelet.
+    Kubernetes(kubernetes::Options),
     /// Milena adopts the directories of a real Apache Kafka, and releases them to it again.
     Moving(moving::Options),
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
@@ -297,6 +300,7 @@ fn run(task: Task) -> Outcome<bool> {
         }
         Task::Planted { only } => planted::run(&tools, only.as_deref()),
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
+        Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
         Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),

@@ -22,8 +22,9 @@ use crate::{
 };
 
 /// Longer runs of the gate's samples, with new seeds: arguments of `compat`. The longest come first.
-const CLUSTERS: [&str; 15] = [
+const CLUSTERS: [&str; 16] = [
     "moving --all",
+    "kubernetes --all",
     "cluster-faults --rounds 4",
     "cluster-faults --tiered --rounds 4",
     "cluster-faults --tables --rounds 2",

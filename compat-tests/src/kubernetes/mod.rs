@@ -1,0 +1,114 @@
+//! `compat kubernetes`: the chart in `docker/chart`, installed by the real Helm on a real control plane.
+//!
+//! No kubelet runs, because it would change the machine. A stand-in ([`kubelet`]) runs each pod's real command. The tests
+//! prove nothing about DNS, kube-proxy, network policies, volume drivers, load balancers or the limits of resources.
+//!
+//! Each case is a process with its own network, mounts and process ids, and with no inherited variable but `PATH`. All its
+//! files but the logs are in memory. So nothing remains, however it ends.
+
+mod api;
+mod cases;
+mod container;
+mod control_plane;
+mod image;
+mod kubelet;
+mod network;
+mod pod;
+mod sandbox;
+mod security;
+mod site;
+mod spec;
+mod state;
+mod volumes;
+mod watcher;
+
+use std::{env, fs, path::Path, process::Command};
+
+use clap::Args;
+
+use crate::{
+    Outcome,
+    cluster::{SOURCES, Tools},
+    logged_errors::LoggedErrors,
+    print_line, run_command, side_by_side,
+};
+use cases::CASES;
+use site::Site;
+
+const APART: [&str; 7] = ["--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"];
+
+/// What the command line says.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Run all cases. The default is one upgrade under load.
+    #[arg(long)]
+    all: bool,
+    /// Only the cases with this in their names (commas between several).
+    #[arg(long)]
+    only: Option<String>,
+    /// This process runs one case, and has its namespaces.
+    #[arg(long, hide = true)]
+    apart: Option<String>,
+}
+
+/// True if all cases pass.
+pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
+    if let Some(name) = &options.apart {
+        return run_case(name, tools).map(|()| true);
+    }
+    let cases = if options.all || options.only.is_some() { CASES } else { &CASES[..1] };
+    let may_be_apart = run_command(Command::new("unshare").args(APART).arg("true")).is_ok();
+    if !may_be_apart || !tools.dir.join("kubernetes/bin/helm").exists() {
+        print_line("these tests need root, and the programs of Kubernetes that `cargo xtask tools` installs");
+        print_line(&format!("\ntest result: ok. 0 passed; 0 failed; {} ignored", cases.len()));
+        return Ok(true);
+    }
+    Ok(side_by_side::run_with(2, "kubernetes", cases, options.only.as_deref(), |name, _| run_apart(name, tools)))
+}
+
+/// Runs this program again for one case, in the folder for its logs.
+fn run_apart(name: &str, tools: &Tools) -> Outcome {
+    let logs = Path::new(SOURCES).canonicalize()?.join("target/kubernetes").join(name);
+    if logs.exists() {
+        fs::remove_dir_all(&logs)?;
+    }
+    let home = logs.join("memory");
+    fs::create_dir_all(&home)?;
+
+    let mut again = Command::new("setpriv");
+    // The first process must collect orphans, as a shell does.
+    again.args(["--pdeathsig", "KILL", "unshare"]).args(APART).args(["bash", "-c", "\"$0\" \"$@\"; exit"]);
+    again.arg(env::current_exe()?).args(["kubernetes", "--apart", name]).current_dir(&logs);
+    let path = format!("{}:{}", tools.dir.join("kubernetes/bin").canonicalize()?.display(), env::var("PATH")?);
+    // Helm and kubectl keep their files below HOME.
+    again.env_clear().env("PATH", path).env("HOME", &home).env("KUBECONFIG", home.join("kubeconfig"));
+    let output = again.env("MILENA_BIN", tools.milena.canonicalize()?).output()?;
+    if output.status.success() {
+        return Ok(fs::remove_dir_all(&logs)?);
+    }
+    let said = [output.stdout, output.stderr].concat();
+    Err(format!("{}\n    logs: {}", String::from_utf8_lossy(&said).trim(), logs.display()).into())
+}
+
+fn run_case(name: &str, tools: &Tools) -> Outcome {
+    if std::os::unix::process::parent_id() != 1 || network::has_devices()? {
+        return Err("--apart needs new namespaces".into());
+    }
+    let (_, case) = CASES.iter().find(|case| case.0 == name).ok_or("there is no such case")?;
+    let logs = env::current_dir()?;
+    network::run("mount -t tmpfs tmpfs memory")?;
+    env::set_current_dir("memory")?;
+    network::start()?;
+    image::build(&tools.milena)?;
+    control_plane::start(&logs)?;
+
+    let site = Site { shared: kubelet::start(&logs)? };
+    let mut errors = LoggedErrors::default();
+    errors.declare(cases::errors(name));
+    let outcome = case(&site).and_then(|()| errors.check(&site.logs("")?));
+    if outcome.is_err() {
+        let objects = site.run("kubectl get all,pvc,pdb,events --output=yaml");
+        fs::write(logs.join("objects.yaml"), objects.unwrap_or_default())?;
+    }
+    outcome
+}

@@ -1,0 +1,145 @@
+//! The cases with certificates and passwords. Their clients are Milena's tools, curl and OpenSSL, outside all pods.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{
+    api::{self, string, until},
+    control_plane::certificate,
+    network::{NODES, node_address},
+    site::{BOOTSTRAP, IN_POD, Pods, Site, pod, until_ready},
+    watcher::VOTERS,
+};
+use crate::{Outcome, zookeeper::setup::require};
+
+const CONSOLE: &str = "https://kafka-console.streams.svc";
+const PODS: &str = "kafka-nodes.streams.svc.cluster.local";
+const FIRST_NODE_PORT: usize = 31000;
+const SCRAM: (&str, &str) = ("SCRAM-SHA-512", "org.apache.kafka.common.security.scram.ScramLoginModule");
+const PLAIN: (&str, &str) = ("PLAIN", "org.apache.kafka.common.security.plain.PlainLoginModule");
+
+/// Everything that the chart can add to three nodes.
+pub(super) fn values() -> Value {
+    json!({
+        "tls": {"secretName": "tls"},
+        "sasl": {"secretName": "sasl"},
+        "external": {"type": "nodePort"},
+        "metrics": {"enabled": true},
+        "console": {"enabled": true, "url": format!("{CONSOLE}/")},
+    })
+}
+
+/// TLS, SASL, node ports, metrics and the console work from outside, also after a renewal and a rolling restart.
+pub(super) fn secured(site: &Site) -> Outcome {
+    create_passwords()?;
+    api::call("POST", "secrets", &new_certificate()?)?;
+    site.install(&values())?;
+
+    let login = |password: &str| client_options(&node_port(0)?, "SASL_SSL", SCRAM, "admin", password);
+    require_failure(site.run(&format!("milena topics --list {}", login("wrong")?)), "Authentication failed")?;
+    let admin = login("admin-secret")?;
+    until("the user exists", || site.run(&format!("milena topics --list {admin}")))?;
+    site.run(&format!("milena topics --create --topic orders --partitions 3 {admin}"))?;
+    site.run(&format!(
+        "milena producer-perf-test --topic orders --num-records 30 --record-size 9 --throughput -1 {admin}"
+    ))?;
+    require(site.exec("kafka-1", &format!("milena topics --list {IN_POD}"))?.contains("orders"), "a pod's tool works")?;
+
+    let curl =
+        |arguments: &str| site.run(&format!("curl --silent --show-error --location --cacert ca.crt {arguments}"));
+    require(curl(&format!("https://kafka-0.{PODS}:9404/metrics"))?.contains("kafka_server_"), "there are metrics")?;
+    require(!curl(&format!("{CONSOLE}/topics"))?.contains("orders"), "the console shows nothing without a login")?;
+    let form = "user=admin&password=admin-secret&next=topics";
+    let page = curl(&format!("--cookie-jar cookies --header Origin:{CONSOLE} --data {form} {CONSOLE}/login"))?;
+    require(page.contains("orders"), &format!("the console shows the topic: {page}"))?;
+
+    let before = Pods::now()?;
+    api::call("PATCH", "secrets/tls", &new_certificate()?)?;
+    let renewed = fs::read_to_string("node.crt")?;
+    for id in 0..VOTERS.len() {
+        until("the node has the new certificate", || {
+            require(
+                site.run(&format!("openssl s_client -connect {}", node_port(id)?))?.contains(&renewed),
+                "it shows it",
+            )
+        })?;
+    }
+    before.require_replaced(&[])?;
+
+    let mut next = values();
+    next["image"] = json!({"tag": "next"});
+    site.upgrade(&next)?;
+    before.require_replaced(&VOTERS)?;
+    let all = "--topic orders --from-beginning --max-messages 30 --timeout-ms 120000";
+    let read = site.run(&format!("milena console-consumer {all} {}", login("admin-secret")?))?;
+    require(read.lines().filter(|line| line.len() == 9).count() == 30, &format!("30 records: {read}"))
+}
+
+/// A node reads a password from the API server, and does not start while RBAC forbids that.
+pub(super) fn secret_provider(site: &Site) -> Outcome {
+    create_passwords()?;
+    api::call("POST", "secrets", &json!({"metadata": {"name": "shop"}, "stringData": {"password": "shop-secret"}}))?;
+    let users = format!("{} required user_shop=\"${{strimzisecrets:streams/shop:password}}\";", PLAIN.1);
+    let config = json!({
+        "config.providers": "strimzisecrets",
+        "config.providers.strimzisecrets.class": "io.strimzi.kafka.KubernetesSecretConfigProvider",
+        "listener.name.client.sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN",
+        "listener.name.client.plain.sasl.jaas.config": users,
+    });
+    // Only with racks do the pods get a token.
+    site.helm("install", &json!({"sasl": {"secretName": "sasl"}, "racks": {"enabled": true}, "config": config}))?;
+    until("a node is refused", || require(site.logs("kafka-0")?.contains("is forbidden"), "its log says so"))?;
+
+    site.run("kubectl create role shop --verb=get --resource=secrets --resource-name=shop")?;
+    site.run("kubectl create rolebinding shop --role=shop --serviceaccount=streams:kafka")?;
+    until_ready(&VOTERS)?;
+    let list = |password: &str| {
+        site.run(&format!(
+            "milena topics --list {}",
+            client_options(BOOTSTRAP, "SASL_PLAINTEXT", PLAIN, "shop", password)?
+        ))
+    };
+    list("shop-secret")?;
+    require_failure(list("wrong"), "Authentication failed")?;
+    require(!site.logs("")?.contains("shop-secret"), "no log has the password")
+}
+
+pub(super) fn require_failure(outcome: Outcome<String>, words: &str) -> Outcome {
+    match outcome {
+        Ok(output) => Err(format!("expected a failure with \"{words}\", and got: {output}").into()),
+        Err(error) => require(error.to_string().contains(words), &format!("\"{words}\" in: {error}")),
+    }
+}
+
+fn create_passwords() -> Outcome {
+    let passwords = json!({"node-password": "node-secret", "admin-password": "admin-secret"});
+    api::call("POST", "secrets", &json!({"metadata": {"name": "sasl"}, "stringData": passwords})).map(drop)
+}
+
+/// Writes `node.crt`, and returns the Secret with it.
+fn new_certificate() -> Outcome<Value> {
+    let mut names =
+        vec![format!("DNS:*.{PODS},DNS:kafka.streams.svc.cluster.local"), CONSOLE.replace("https://", "DNS:")];
+    names.extend(NODES.map(|number| format!("IP:{}", node_address(&format!("node-{number}")))));
+    certificate("node", &names.join(","))?;
+    let (key, chain, authority) =
+        (fs::read_to_string("node.key")?, fs::read_to_string("node.crt")?, fs::read_to_string("ca.crt")?);
+    Ok(json!({"metadata": {"name": "tls"}, "stringData": {"tls.key": key, "tls.crt": chain, "ca.crt": authority}}))
+}
+
+/// The external address of a voter.
+fn node_port(id: usize) -> Outcome<String> {
+    Ok(format!("{}:{}", string(&pod(VOTERS[id])?["status"]["hostIP"]), FIRST_NODE_PORT + id))
+}
+
+/// Writes a client's properties, and returns the options of a tool that uses them.
+fn client_options(server: &str, protocol: &str, login: (&str, &str), user: &str, password: &str) -> Outcome<String> {
+    let (mechanism, module) = login;
+    let properties = format!(
+        "security.protocol={protocol}\nssl.truststore.type=PEM\nssl.truststore.location=ca.crt\nsasl.mechanism={mechanism}\n\
+         sasl.jaas.config={module} required username=\"{user}\" password=\"{password}\";\n"
+    );
+    fs::write("client.properties", properties)?;
+    Ok(format!("--bootstrap-server {server} --command-config client.properties"))
+}
