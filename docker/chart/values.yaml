@@ -89,9 +89,18 @@ roll:
 # Fixed.
 clusterDomain: cluster.local
 
+# The account of the nodes. It has the name of the release.
 serviceAccount:
   annotations: {}
+  # Gives the nodes a token for the Kubernetes API. With racks.enabled, the brokers always have one.
+  mountToken: false
+
+# For the pods of the nodes.
+podLabels: {}
 podAnnotations: {}
+affinity: {}
+
+# For the pods of the nodes and of the hooks.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -102,4 +111,3 @@ podSecurityContext:
     type: RuntimeDefault
 nodeSelector: {}
 tolerations: []
-affinity: {}

@@ -33,13 +33,16 @@ spec:
         {{- include "milena.nodeLabels" . | nindent 8 }}
         milena/controller: {{ quote $isController }}
         milena/broker: {{ quote $isBroker }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         {{- $own := dict "milena/fixed" (omit $fixed "storage.size" "storage.className" | toJson) }}
         {{- merge $own (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
       serviceAccountName: {{ quote .Release.Name }}
-      automountServiceAccountToken: {{ $hasRack }}
+      automountServiceAccountToken: {{ or $hasRack .Values.serviceAccount.mountToken }}
       terminationGracePeriodSeconds: 120
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}

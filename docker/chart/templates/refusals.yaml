@@ -52,6 +52,11 @@
 {{- fail (printf "%s in config would protect nothing without tls.secretName." $key) }}
 {{- end }}
 {{- end }}
+{{- range $key, $_ := .Values.podLabels }}
+{{- if regexMatch "^(milena/|app\\.kubernetes\\.io/(name|instance|component)$)" $key }}
+{{- fail (printf "podLabels must not have %s: the chart finds its pods by that label." $key) }}
+{{- end }}
+{{- end }}
 {{- range .Values.env }}
 {{- if and (regexMatch "^(KAFKA_|(MILENA_CONFIG|POD_NAME|NODE_NAME|HOST_IP)$)" .name) (not (regexMatch "^KAFKA_(OPTS|LOG4J_ROOT_LOGLEVEL|LOG4J_LOGGERS)$" .name)) }}
 {{- fail (printf "env must not have %s: it would replace a setting of the chart. Set keys in config." .name) }}
