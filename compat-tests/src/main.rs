@@ -200,7 +200,7 @@ enum Task {
     Moving(moving::Options),
     /// Run the commands of the pages in `docs/guides`, and compare what they print with the pages.
     Guides {
-        /// Only the pages with this in their names.
+        /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
         #[arg(long)]
         only: Option<String>,
     },
@@ -302,6 +302,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::Zookeeper { only } => zookeeper::run(&tools, only.as_deref()),
         Task::Kubernetes(options) => kubernetes::run(&options, &tools),
         Task::Moving(options) => moving::run(&options, &tools),
+        Task::Guides { only } if only.as_deref() == Some("kubernetes") => kubernetes::run_guide(&tools),
         Task::Guides { only } => Ok(guides::run(&tools, only.as_deref())),
         Task::Transactions(plan) => bench::transactions::run(&plan).map(|()| true),
         Task::Rebalances(plan) => bench::rebalances::run(&plan).map(|()| true),

@@ -1,9 +1,9 @@
 //! `compat guides`: runs the commands of the pages in `docs/guides`, of `docs/security.md` and of `docs/recovery.md`, exactly as they stand there.
 //!
 //! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
-//! it. The guides that need a container engine are not run here.
+//! it. The guides that need a container engine are not run here, and neither is the one for Kubernetes.
 
-mod page;
+pub(crate) mod page;
 
 use std::{
     fs,

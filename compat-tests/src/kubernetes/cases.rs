@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     api::{self, TICK, is_ready, string, until},
-    security,
+    dedicated, guide, security,
     site::{IN_POD, Pods, Site, pod, until_ready},
     state::Trouble,
     watcher::{VOTERS, Watcher, view},
@@ -26,6 +26,8 @@ pub(super) const CASES: &[(&str, Case)] = &[
     ("long-recovery", long_recovery),
     ("pod-down", pod_down),
     ("scaling", scaling),
+    ("guide", guide::follow),
+    ("dedicated", dedicated::upgrade),
     ("refusals", refusals),
     ("secured", security::secured),
     ("secret-provider", security::secret_provider),
@@ -39,7 +41,11 @@ const ROLL_TIMEOUT_SECONDS: u32 = 40;
 
 /// Parts of the ERROR lines that a case causes.
 pub(super) fn errors(case: &str) -> &'static [&'static str] {
-    if case == "scaling" { &["The controller has no broker 100"] } else { &[] }
+    match case {
+        "scaling" => &["The controller has no broker 100"],
+        "guide" => &["The controller has no broker 101"],
+        _ => &[],
+    }
 }
 
 fn upgrade(site: &Site) -> Outcome {
@@ -238,7 +244,7 @@ fn watcher_notices(site: &Site) -> Outcome {
         require(view("kafka-2")?.topics.iter().any(|it| !it.partitions.is_empty()), "a partition")
     })?;
 
-    let watcher = Watcher::start(&site.shared);
+    let watcher = Watcher::start(&site.shared, VOTERS);
     for name in ["kafka-0", "kafka-1"] {
         site.cause(name, Trouble::Down);
         until("the pod is down", || require(!is_running(&pod(name)?), "it does not run"))?;

@@ -10,7 +10,10 @@ mod api;
 mod cases;
 mod container;
 mod control_plane;
+mod dedicated;
+mod guide;
 mod image;
+mod kcat;
 mod kubelet;
 mod network;
 mod pod;
@@ -64,6 +67,11 @@ pub(crate) fn run(options: &Options, tools: &Tools) -> Outcome<bool> {
         return Ok(true);
     }
     Ok(side_by_side::run_with(2, "kubernetes", cases, options.only.as_deref(), |name, _| run_apart(name, tools)))
+}
+
+/// Runs only the case that follows the guide.
+pub(crate) fn run_guide(tools: &Tools) -> Outcome<bool> {
+    run(&Options { all: false, only: Some("guide".to_owned()), apart: None }, tools)
 }
 
 /// Runs this program again for one case, in the folder for its logs.

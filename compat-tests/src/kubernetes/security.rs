@@ -1,4 +1,4 @@
-//! The cases with certificates and passwords. Their clients are Milena's tools, curl and OpenSSL, outside all pods.
+//! The cases with certificates and passwords. Their clients are Milena's tools, kcat, curl and OpenSSL, outside all pods.
 
 use std::fs;
 
@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::{
     api::{self, string, until},
     control_plane::certificate,
+    kcat,
     network::{NODES, node_address},
     site::{BOOTSTRAP, IN_POD, Pods, Site, pod, until_ready},
     watcher::VOTERS,
@@ -69,7 +70,8 @@ pub(super) fn secured(site: &Site) -> Outcome {
 
     let mut next = values();
     next["image"] = json!({"tag": "next"});
-    site.upgrade(&next)?;
+    site.run(&format!("milena topics --create --topic {} --partitions 3 {admin}", kcat::TOPIC))?;
+    kcat::under_load(site, kcat_options, || site.upgrade(&next))?;
     before.require_replaced(&VOTERS)?;
     let all = "--topic orders --from-beginning --max-messages 30 --timeout-ms 120000";
     let read = site.run(&format!("milena console-consumer {all} {}", login("admin-secret")?))?;
@@ -87,8 +89,8 @@ pub(super) fn secret_provider(site: &Site) -> Outcome {
         "listener.name.client.sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN",
         "listener.name.client.plain.sasl.jaas.config": users,
     });
-    // Only with racks do the pods get a token.
-    site.helm("install", &json!({"sasl": {"secretName": "sasl"}, "racks": {"enabled": true}, "config": config}))?;
+    let account = json!({"mountToken": true});
+    site.helm("install", &json!({"sasl": {"secretName": "sasl"}, "serviceAccount": account, "config": config}))?;
     until("a node is refused", || require(site.logs("kafka-0")?.contains("is forbidden"), "its log says so"))?;
 
     site.run("kubectl create role shop --verb=get --resource=secrets --resource-name=shop")?;
@@ -131,6 +133,15 @@ fn new_certificate() -> Outcome<Value> {
 /// The external address of a voter.
 fn node_port(id: usize) -> Outcome<String> {
     Ok(format!("{}:{}", string(&pod(VOTERS[id])?["status"]["hostIP"]), FIRST_NODE_PORT + id))
+}
+
+/// The options of kcat as `admin`, with the present external addresses.
+fn kcat_options() -> Outcome<String> {
+    let servers = (0..VOTERS.len()).map(node_port).collect::<Outcome<Vec<_>>>()?.join(",");
+    Ok(format!(
+        "-b {servers} -Xsecurity.protocol=SASL_SSL -Xssl.ca.location=ca.crt -Xsasl.mechanism=SCRAM-SHA-512 \
+         -Xsasl.username=admin -Xsasl.password=admin-secret"
+    ))
 }
 
 /// Writes a client's properties, and returns the options of a tool that uses them.

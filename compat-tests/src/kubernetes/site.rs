@@ -119,16 +119,21 @@ impl Site {
 
     /// Takes these steps while clients write with `acks=all` and the watcher looks. Then reads every record back.
     pub(super) fn under_load(&self, steps: impl FnOnce() -> Outcome) -> Outcome {
-        self.exec("kafka-0", &format!("milena topics --create --topic {TOPIC} --partitions {PARTITIONS} {IN_POD}"))?;
-        until_whole()?;
-        let records = Records::start(BOOTSTRAP, None, &mut SmallRng::from_os_rng())?;
-        let watcher = Watcher::start(&self.shared);
+        self.under_load_on(VOTERS, steps)
+    }
 
-        let outcome = steps().and_then(|()| until_ready(&VOTERS)).and_then(|()| until_whole());
+    /// The same with these pods as the brokers.
+    pub(super) fn under_load_on(&self, brokers: [&'static str; 3], steps: impl FnOnce() -> Outcome) -> Outcome {
+        self.exec("kafka-0", &format!("milena topics --create --topic {TOPIC} --partitions {PARTITIONS} {IN_POD}"))?;
+        until_whole(brokers)?;
+        let records = Records::start(BOOTSTRAP, None, &mut SmallRng::from_os_rng())?;
+        let watcher = Watcher::start(&self.shared, brokers);
+
+        let outcome = steps().and_then(|()| until_ready(&VOTERS)).and_then(|()| until_whole(brokers));
         // A broken promise says more than the step that failed after it.
         watcher.finish().and(outcome)?;
         let acknowledged = records.finish_at(|partition| {
-            let view = view("kafka-0")?;
+            let view = view(brokers[0])?;
             let row =
                 view.topics.iter().flat_map(|topic| &topic.partitions).find(|row| row.partition_index == partition);
             let leader = view.brokers.iter().find(|broker| row.is_some_and(|row| row.leader_id == broker.node_id));
@@ -153,10 +158,10 @@ pub(super) fn until_ready(names: &[&str]) -> Outcome {
     })
 }
 
-/// Waits until each voter sees three replicas in sync in every partition.
-fn until_whole() -> Outcome {
+/// Waits until each broker sees three replicas in sync in every partition.
+fn until_whole(brokers: [&str; 3]) -> Outcome {
     until("all replicas are in sync", || {
-        for name in VOTERS {
+        for name in brokers {
             let rows: Vec<_> = view(name)?.topics.into_iter().flat_map(|topic| topic.partitions).collect();
             let whole = rows.iter().filter(|row| row.isr_nodes.len() == 3).count();
             require(whole == PARTITIONS as usize, &format!("{name} sees them in sync: {rows:?}"))?;

@@ -1,7 +1,7 @@
 //! Checks the chart's promise while a test runs: no partition falls below `min.insync.replicas`, and the quorum lasts.
 //!
 //! The stand-in records every start and stop of a voter, so the check of the quorum misses none. The in-sync replicas are
-//! polled from each voter, many times during the shortest restart of a pod.
+//! polled from three brokers, many times during the shortest restart of a pod.
 
 use std::{
     collections::BTreeMap,
@@ -37,10 +37,10 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// All replicas of the topic must be in sync.
-    pub(super) fn start(shared: &Arc<Shared>) -> Self {
+    pub(super) fn start(shared: &Arc<Shared>, brokers: [&'static str; 3]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         // A thread for each pod: a connection to a pod that has gone can block for long.
-        let threads = VOTERS.map(|pod| {
+        let threads = brokers.map(|pod| {
             let stop = Arc::clone(&stop);
             thread::spawn(move || watch(pod, &stop))
         });
