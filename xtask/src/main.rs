@@ -217,7 +217,7 @@ fn main() -> ExitCode {
         Task::Package { binary, architecture } => parts::package(binary, architecture),
         Task::Release(options) => release::run_task(&options),
         Task::Arm64(binaries) => arm64::run_task(&binaries),
-        Task::Emulators => tools::Tools::install()?.install_emulators().map(|()| true),
+        Task::Emulators => tools::Tools::install().and_then(|tools| tools.install_emulators()).map(|()| true),
         Task::Containers { only, from_git: false } => parts::containers(only.as_deref()),
         Task::Containers { only, from_git: true } => parts::containers_from_git(only.as_deref()),
         Task::Schema => schema::run(&shell::workspace(), &tools::Tools::at_default()).map(|()| true),
