@@ -18,7 +18,7 @@ use object_store::{ObjectStore, StaticCredentialProvider};
 use ureq::http::{Request, Uri};
 use url::{Url, form_urlencoded};
 
-use super::bucket::{Bucket, explained, is_plain, plain_url, remove_each, run, variable};
+use super::bucket::{Bucket, checked, explained, is_plain, plain_url, remove_each, run, variable};
 use super::http::{Http, retries};
 use super::tokens::{Form, Tokens, read_secret};
 use super::{Failure, StoreError};
@@ -199,11 +199,13 @@ impl Azure {
         AzureAuthorizer::new(&credential, &self.account)
             .try_authorize(&mut request)
             .map_err(|error| explained(&error))?;
-        self.http.send(&request.map(drop), &[]).map(drop)
+        self.http.send(&request.map(drop), &[]).map(drop).map_err(checked::<Self>)
     }
 }
 
 impl Bucket for Azure {
+    const MISSING_CODE: &'static str = " BlobNotFound]";
+
     fn client(&self) -> &dyn ObjectStore {
         &self.client
     }
@@ -289,6 +291,8 @@ mod tests {
             (403, "AuthenticationFailed", Failure::Denied),
             (404, "ContainerNotFound", Failure::NoBucket),
             (404, "BlobNotFound", Failure::NotFound),
+            (404, "ResourceNotFound", Failure::Other),
+            (404, "", Failure::Other),
             (409, "BlobArchived", Failure::Other),
         ] {
             let body = format!("<Error><Code>{code}</Code><Message>hidden</Message></Error>");

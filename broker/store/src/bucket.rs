@@ -19,6 +19,8 @@ pub(super) const REFUSALS_MAX: usize = 10;
 pub(super) trait Bucket: Send + Sync + Debug {
     /// The default is for stores that need a request for each object. Each may then take more than half a second.
     const DELETES_MAX: usize = 50;
+    /// The code that a 404 must have to mean a missing object. The default accepts any, because some servers send none.
+    const MISSING_CODE: &'static str = "";
 
     fn client(&self) -> &dyn ObjectStore;
     fn remove(&self, names: &[String]) -> Result<(), StoreError>;
@@ -26,13 +28,13 @@ pub(super) trait Bucket: Send + Sync + Debug {
 
 impl<T: Bucket> Backend for T {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
-        run(async { self.client().put(&Path::parse(name)?, bytes.into()).await.map(drop) })
+        run(async { self.client().put(&Path::parse(name)?, bytes.into()).await.map(drop) }).map_err(checked::<T>)
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
         let mut options = GetOptions::default();
         options.extensions.insert(BytesMax(bytes_max));
-        run(async { self.client().get_opts(&Path::parse(name)?, options).await?.bytes().await })
+        run(async { self.client().get_opts(&Path::parse(name)?, options).await?.bytes().await }).map_err(checked::<T>)
     }
 
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str) -> bool) -> Result<(), StoreError> {
@@ -56,7 +58,13 @@ impl<T: Bucket> Backend for T {
     }
 }
 
-/// Removes each object with a request of its own. It goes on behind one that is missing or refused, and returns the first refusal.
+/// Turns a 404 without [`Bucket::MISSING_CODE`] into another failure, so that callers do not count the object as lost or removed.
+pub(super) fn checked<T: Bucket>(error: StoreError) -> StoreError {
+    let is_unproven = error.kind == Failure::NotFound && !error.message.contains(T::MISSING_CODE);
+    if is_unproven { Failure::Other.because(error) } else { error }
+}
+
+/// Removes each object with its own request. Continues after a missing or refused one, and returns the first refusal.
 pub(super) fn remove_each(names: &[String], remove: impl Fn(&str) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let errors = names.iter().filter_map(|name| remove(name).err()).filter(|error| error.kind != Failure::NotFound);
     errors.take(REFUSALS_MAX).reduce(|first, _| first).map_or(Ok(()), Err)
