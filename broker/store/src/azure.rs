@@ -130,6 +130,9 @@ impl AzureConfig {
         let form = encoded(&[("grant_type", "client_credentials"), ("client_id", client), ("scope", &scope)]);
 
         let authority = self.base_url("AZURE_AUTHORITY_HOST", authority_hosts::AZURE_PUBLIC_CLOUD)?;
+        if !plain_url(authority).is_some_and(|url| is_confidential(&url)) {
+            return Err(Failure::Denied.because("AZURE_AUTHORITY_HOST must begin with https://"));
+        }
         let request = Request::post(format!("{authority}/{tenant}/oauth2/v2.0/token"));
         let request = request.header("content-type", "application/x-www-form-urlencoded");
         self.tokens(request, Box::new(move || Ok(format!("{form}&{}", proof()?))))
@@ -150,6 +153,10 @@ impl AzureConfig {
     }
 
     fn tokens(&self, request: ureq::http::request::Builder, form: Form) -> Result<AzureCredentialProvider, StoreError> {
+        // A token opens every storage account that the identity may use.
+        if !is_confidential(&self.url()?) {
+            return Err(Failure::Denied.because("an identity for Azure needs an endpoint that begins with https://"));
+        }
         let request = request.body(()).map_err(|error| Failure::Other.because(error))?;
         let http = Http::to(request.uri(), &self.jvm)?;
         Ok(Arc::new(Tokens::new(http, request, form, AzureCredential::BearerToken)))
@@ -213,6 +220,11 @@ impl Bucket for Azure {
     fn remove(&self, names: &[String]) -> Result<(), StoreError> {
         remove_each(names, |name| self.remove_one(name))
     }
+}
+
+/// Whether requests to `url` are encrypted or stay on this machine.
+fn is_confidential(url: &Uri) -> bool {
+    url.scheme_str() == Some("https") || matches!(url.host(), Some("127.0.0.1" | "[::1]" | "localhost"))
 }
 
 fn encoded(pairs: &[(&str, &str)]) -> String {
@@ -359,6 +371,8 @@ mod tests {
             (AzureConfig { may_use_identity: false, ..identity(&[of_pod]) }, "there are no credentials"),
             (identity(&[of_pod, ("AZURE_TENANT_ID", "")]), "needs AZURE_TENANT_ID"),
             (identity(&[of_pod, ("AZURE_AUTHORITY_HOST", "hidden")]), "plain URL"),
+            (identity(&[of_pod, ("AZURE_AUTHORITY_HOST", "http://hidden.test")]), "must begin with https://"),
+            (AzureConfig { endpoint: some("http://hidden.test"), ..identity(&[]) }, "needs an endpoint"),
             (identity(&[("AZURE_CLIENT_CERTIFICATE_PATH", "/hidden")]), "cannot use"),
             (AzureConfig { key: some("hidden!"), ..config(&server) }, "Base64"),
             (AzureConfig { key: some("a2V5"), account: None, ..config(&server) }, "account's name"),
