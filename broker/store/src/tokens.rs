@@ -20,8 +20,10 @@ use super::bucket::of_credentials;
 use super::http::Http;
 use super::{Failure, StoreError};
 
-/// A token is used for half of its lifetime, and at most for this long.
-const USE_MAX: Duration = Duration::from_mins(30);
+/// A longer lifetime of a token counts as this one. A token is renewed after half of its lifetime.
+const LIFETIME_MAX: Duration = Duration::from_hours(1);
+/// Pause after a failed renewal. It is longer than a request that hangs.
+const RENEWAL_PAUSE: Duration = Duration::from_mins(1);
 /// Maximum size of a file with a key or a token.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -33,8 +35,13 @@ pub(super) struct Tokens<T> {
     request: Request<()>,
     form: Form,
     credential_of: fn(String) -> T,
-    /// The last token, and when to renew it.
-    last: Mutex<Option<(Arc<T>, Instant)>>,
+    last: Mutex<Option<Token<T>>>,
+}
+
+struct Token<T> {
+    credential: Arc<T>,
+    renew_at: Instant,
+    expires_at: Instant,
 }
 
 impl<T> Tokens<T> {
@@ -42,7 +49,19 @@ impl<T> Tokens<T> {
         Self { http, request, form, credential_of, last: Mutex::new(None) }
     }
 
-    fn fetch(&self) -> Result<(Arc<T>, Instant), StoreError> {
+    /// Renews `last` when it is due. A token that is still valid outlasts an outage of the service, but not a refusal.
+    fn current(&self, last: &mut Option<Token<T>>, now: Instant) -> Result<Arc<T>, StoreError> {
+        let token = match last.take() {
+            Some(token) if now < token.renew_at => token,
+            old => self.fetch(now).or_else(|error| {
+                let old = old.filter(|old| error.kind != Failure::Denied && now + 2 * RENEWAL_PAUSE < old.expires_at);
+                old.map(|old| Token { renew_at: now + RENEWAL_PAUSE, ..old }).ok_or(error)
+            })?,
+        };
+        Ok(Arc::clone(&last.insert(token).credential))
+    }
+
+    fn fetch(&self, now: Instant) -> Result<Token<T>, StoreError> {
         let answer = self.http.send(&self.request, (self.form)()?.as_bytes()).map_err(|error| {
             // A 404 means an unknown identity here, and must not pass for a missing object.
             let is_refusal = error.kind == Failure::NotFound || error.message.contains("[400 ");
@@ -52,7 +71,8 @@ impl<T> Tokens<T> {
         let (token, lifetime) = parse(&answer).ok_or_else(|| {
             Failure::Other.because("cannot get a token: the answer has no valid access_token and expires_in")
         })?;
-        Ok((Arc::new((self.credential_of)(token)), Instant::now() + USE_MAX.min(lifetime / 2)))
+        let (credential, lifetime) = (Arc::new((self.credential_of)(token)), lifetime.min(LIFETIME_MAX));
+        Ok(Token { credential, renew_at: now + lifetime / 2, expires_at: now + lifetime })
     }
 }
 
@@ -68,11 +88,7 @@ impl<T: Send + Sync + 'static> CredentialProvider for Tokens<T> {
     fn get_credential<'this: 'call, 'call>(&'this self) -> BoxFuture<'call, object_store::Result<Arc<T>>> {
         Box::pin(async move {
             let mut last = self.last.lock().await;
-            let current = match last.take().filter(|(_, renew_at)| Instant::now() < *renew_at) {
-                Some(current) => current,
-                None => self.fetch().map_err(of_credentials)?,
-            };
-            Ok(Arc::clone(&last.insert(current).0))
+            self.current(&mut last, Instant::now()).map_err(of_credentials)
         })
     }
 }
@@ -82,7 +98,7 @@ pub(super) fn access_token(json: &Value) -> Option<&str> {
     json["access_token"].as_str().filter(|token| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic()))
 }
 
-/// Reads a file with a key or a token. The error has no path, because a misplaced secret may stand there.
+/// Reads a file with a key or a token. The error has no path, because the path may be a misplaced secret.
 pub(super) fn read_secret(path: &Path) -> Result<String, StoreError> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
@@ -95,4 +111,37 @@ fn parse(answer: &[u8]) -> Option<(String, Duration)> {
     // Azure's metadata service writes the number as a string.
     let seconds = json["expires_in"].as_u64().or_else(|| json["expires_in"].as_str()?.parse().ok())?;
     Some((access_token(&json)?.to_owned(), Duration::from_secs(seconds)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mock::Mock;
+
+    const TOKEN: (u16, &str) = (200, r#"{"access_token": "a", "expires_in": 3600}"#);
+
+    /// Asks for a token at each of these minutes, and checks that the service has given all of its answers.
+    fn failures(answers: &[(u16, &str)], minutes: &[u64]) -> Vec<Option<Failure>> {
+        let service = Mock::start(answers);
+        let request = Request::get(service.url()).body(()).unwrap();
+        let tokens = Tokens::new(Http::new(None, None), request, Box::new(|| Ok(String::new())), |token| token);
+        let (start, mut last) = (Instant::now(), None);
+
+        let outcomes = minutes.iter().map(|minute| tokens.current(&mut last, start + Duration::from_mins(*minute)));
+        let failures = outcomes.map(|outcome| outcome.err().map(|error| error.kind)).collect();
+        assert_eq!(service.requests().len(), answers.len());
+        failures
+    }
+
+    /// One failed renewal stopped all reads and uploads, although the token was valid for another half hour.
+    #[test]
+    fn a_valid_token_outlasts_an_outage_of_the_service() {
+        let answers = [TOKEN, (410, ""), (410, ""), TOKEN];
+        assert_eq!(failures(&answers, &[0, 31, 31, 59, 59]), [None, None, None, Some(Failure::Other), None]);
+    }
+
+    #[test]
+    fn a_refusal_ends_the_use_of_a_token() {
+        assert_eq!(failures(&[TOKEN, (401, "")], &[0, 29, 31]), [None, None, Some(Failure::Denied)]);
+    }
 }
