@@ -325,14 +325,15 @@ mod tests {
     fn a_token_of_the_metadata_service_is_kept_until_it_gets_old() {
         let old = r#"{"access_token": "old", "expires_in": 0}"#;
         let new = r#"{"access_token": "new", "expires_in": 18446744073709551615}"#;
-        let (server, metadata) = (Mock::start(&[(200, ""); 3]), Mock::start(&[(503, ""), (200, old), (200, new)]));
+        let (server, metadata) =
+            (Mock::start(&[(200, ""); 3]), Mock::start(&[(503, ""), (200, old), (408, ""), (200, new)]));
         let store = with_metadata(&server, &metadata);
         for _ in 0..3 {
             store.get("a", 8).unwrap();
         }
 
         let request: &[&str] = &["GET /computeMetadata/v1/instance/service-accounts/default/token ", "flavor: Google"];
-        metadata.check(&[request; 3]);
+        metadata.check(&[request; 4]);
         server.check(&[&["Bearer old"], &["Bearer new"], &["Bearer new"]]);
     }
 

@@ -128,7 +128,7 @@ pub(super) fn retries() -> RetryConfig {
 }
 
 fn is_busy(status: StatusCode) -> bool {
-    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+    status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
 }
 
 /// The code in an error of a store, or of Microsoft's token service. The rest may repeat a key or a token, so it is dropped.
