@@ -31,11 +31,14 @@ jobs:
           persist-credentials: false
           # The upgrade tests build earlier commits.
           fetch-depth: 0
-      # It installs SeaweedFS, the S3 server of the tests.
+      # It installs SeaweedFS, the programs of Kubernetes, and the compilers of a release.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Otherwise the nightly run would build arm64 in another way than release.yml does.
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: rustup target add aarch64-unknown-linux-gnu
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}

@@ -1,4 +1,4 @@
-# Publishes a release for a tag such as v1.2.3. It publishes the very files that the tests have passed.
+# Publishes a release for a tag such as v1.2.3. The published files are those that were tested.
 name: release
 
 on:
