@@ -32,7 +32,7 @@ pub(crate) struct Options {
     other: PathBuf,
 }
 
-/// True if both kinds of clients get through it.
+/// True if the cases with both kinds of clients pass.
 pub(crate) fn run(options: &Options, tools: &Tools) -> bool {
     let cases = [("records", false), ("groups and transactions", true)];
     side_by_side::run_with(1, "mixed", &cases, None, |_, has_groups| {

@@ -275,7 +275,7 @@ impl Tools {
         download(install.args(["-tags", TELEGRAF_TAGS, TELEGRAF]))
     }
 
-    /// The command that builds a Go program into `bin`. Its module comes behind it.
+    /// The command that builds a Go program into `bin`. The caller adds the module.
     fn go_install(&self, bin: &Path) -> Outcome<Command> {
         let go = self.new_enough_go()?;
         fs::create_dir_all(bin)?;

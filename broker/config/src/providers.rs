@@ -1,4 +1,4 @@
-//! `config.providers` (KIP-421): values that stand in another file, in a variable or in Kubernetes, as secrets often do.
+//! `config.providers` (KIP-421): values from another file, a variable or Kubernetes, such as secrets.
 //!
 //! A request can use only the providers of the node's file, and only for the secrets of TLS, which no answer or error shows
 //! (CVE-2024-31141). It cannot use the providers for Kubernetes. Source: `ConfigTransformer`, and the three providers that

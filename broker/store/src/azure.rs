@@ -24,7 +24,7 @@ use super::tokens::{Form, Tokens, read_secret};
 use super::{Failure, StoreError};
 
 const METADATA_SERVICE: &str = "http://169.254.169.254";
-/// What a token is for. It is a name, and is never asked.
+/// The audience of a token. No request goes to this URL.
 const RESOURCE: &str = "https://storage.azure.com";
 /// The library panics at a URL of 64 KiB.
 const SAS_BYTES_MAX: usize = 8 << 10;
@@ -40,13 +40,13 @@ pub struct AzureConfig {
     pub endpoint: Option<String>,
     /// The account's key, in Base64.
     pub key: Option<String>,
-    /// A shared access signature. The key goes before it.
+    /// A shared access signature. The key takes precedence.
     pub sas_token: Option<String>,
     /// Whether the identity of the pod or the machine may be used.
     pub may_use_identity: bool,
     /// The `AZURE_*` variables of the process.
     pub environment: BTreeMap<String, String>,
-    /// They name the truststore and the proxy.
+    /// The options that name the truststore and the proxy.
     pub jvm: JvmOptions,
 }
 
@@ -92,7 +92,7 @@ impl AzureConfig {
         Ok(Arc::new(StaticCredentialProvider::new(credential.map_err(|reason| Failure::Denied.because(reason))?)))
     }
 
-    /// The order is that of Azure's own libraries. They go on to the next identity after a failure, and this does not.
+    /// The order is that of Azure's own libraries. Unlike them, it tries no other identity after a failure.
     fn identity(&self) -> Result<AzureCredentialProvider, StoreError> {
         if let Some(secret) = self.variable("AZURE_CLIENT_SECRET") {
             let proof = encoded(&[("client_secret", secret)]);

@@ -12,7 +12,7 @@ use ureq::http::Uri;
 use super::http::{BytesMax, classified};
 use super::{Backend, Failure, StoreError};
 
-/// A removal ends after so many failures: the store then refuses all objects.
+/// Maximum failures in one removal. A store that fails this often probably refuses all objects.
 pub(super) const REFUSALS_MAX: usize = 10;
 
 /// A store that `object_store` has a client for.

@@ -32,11 +32,11 @@ pub struct GcsConfig {
     pub bucket: String,
     /// The URL of a server other than Google's public one.
     pub endpoint: Option<String>,
-    /// Who the broker is.
+    /// The source of the broker's credentials.
     pub credentials: GcsCredentials,
     /// The `GOOGLE_*` and `GCE_*` variables of the process.
     pub environment: BTreeMap<String, String>,
-    /// They name the truststore and the proxy.
+    /// The options that name the truststore and the proxy.
     pub jvm: JvmOptions,
 }
 
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_goes_on_behind_missing_and_refused_objects() {
+    fn a_removal_continues_after_missing_and_refused_objects() {
         let server = Mock::start(&[(404, "<Code>NoSuchKey</Code>"), (403, ""), (204, "")]);
         let outcome = with_token(&server).delete(&["a", "b", "c"].map(str::to_owned));
         assert_eq!(outcome.unwrap_err().kind, Failure::Denied);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_the_environment_goes_before_the_metadata_service() {
+    fn the_file_of_the_environment_takes_precedence_over_the_metadata_service() {
         let (server, file) = (Mock::start(&[(200, "")]), tempfile::NamedTempFile::new().unwrap());
         fs::write(&file, token("of-file")).unwrap();
         let host = format!("127.0.0.1:{}", server.port);

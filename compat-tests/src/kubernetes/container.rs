@@ -18,13 +18,13 @@ use super::{
 };
 use crate::Outcome;
 
-/// A probe may take so long, whatever the pod says: the machine may be busy.
+/// Timeout of a probe. It replaces the pod's, because the machine may be busy.
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 /// Dropping it kills its processes.
 pub(super) struct Container {
     process: Child,
-    /// When SIGKILL follows the SIGTERM that it has got.
+    /// When to send SIGKILL, once SIGTERM is sent.
     kill_at: Option<Instant>,
     startup: Probe,
     liveness: Probe,
@@ -94,7 +94,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        // Processes that are gone need no end.
+        // The processes may have ended.
         let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/guides/kubernetes.md` as they stand there, outside all pods.
+//! Runs the commands of `docs/guides/kubernetes.md` as they are written, outside all pods.
 
 use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 

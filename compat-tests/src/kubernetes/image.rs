@@ -1,6 +1,6 @@
 //! The root file systems of the images: `docker/root`, the binary under test, and a few programs with their libraries.
 //!
-//! That is a part of what `docker/assemble.sh` makes. The script itself would install the binary on the machine.
+//! That is a part of what `docker/assemble.sh` makes. The script itself needs Debian's BusyBox and netcat.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 

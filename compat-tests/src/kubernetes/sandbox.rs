@@ -146,7 +146,7 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // A process that is gone needs no end.
+        // The process may have ended.
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }

@@ -85,7 +85,7 @@ impl Site {
         require(said.matches(words).count() > before, &format!("the hook says \"{words}\": {said}"))
     }
 
-    /// The output of all pods whose names begin so, over all their starts.
+    /// The output of all pods whose names have this prefix, over all their starts.
     pub(super) fn logs(&self, prefix: &str) -> Outcome<String> {
         let mut logs = String::new();
         for entry in fs::read_dir(&self.shared.logs)? {
@@ -97,7 +97,7 @@ impl Site {
         Ok(logs)
     }
 
-    /// Replaces the trouble that a pod has.
+    /// Replaces a pod's fault.
     pub(super) fn cause(&self, pod: &str, trouble: Trouble) {
         self.shared.lock().troubles.insert(pod.to_owned(), trouble);
     }

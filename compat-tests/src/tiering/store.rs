@@ -25,7 +25,7 @@ use crate::{
 
 /// It is Base64, as Azure demands.
 pub(super) const SECRET: &str = "MadeUpSecret7QxA";
-/// What [`SECRET`] gives for the other parts of [`sas_token`]: the HMAC-SHA256 of an account SAS.
+/// The signature of an account SAS: the HMAC-SHA256 of the other parts of [`sas_token`], with [`SECRET`].
 pub(super) const SIGNATURE: &str = "3e9WMrwAgO4mfRVfWmKtJVY6Pseb4QmfxByteQxHNxY";
 const KEY: &str = "made-up-key";
 const ACCOUNT: &str = "milena";

@@ -203,7 +203,7 @@ impl Link {
 
     /// Whether it may carry another request.
     pub(crate) fn is_idle(&mut self) -> bool {
-        // A witness gets the lock when a call ends, and holds it for a moment.
+        // Only a witness can hold the lock now. If the connection is closed, the next call fails.
         self.stream.try_lock().map_or(true, |mut stream| stream.is_idle())
     }
 

@@ -15,7 +15,7 @@ use crate::{
     tools::Tools,
 };
 
-const INTRODUCTION: &str = "Milena contains the following software of others. The source code of each crate is on crates.io, under \
+const INTRODUCTION: &str = "Milena contains the following third-party software. The source code of each crate is on crates.io, under \
                             its name and version.\nThe licence texts follow this list. RUST.html has more notices of Rust's standard \
                             library.\n\n";
 
@@ -24,7 +24,7 @@ const NAMES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"
 /// Nothing in these folders is compiled into a library.
 const NOT_COMPILED: [&str; 7] = [".github", "benches", "contrib", "examples", "programs", "tests", "tools"];
 
-/// Software of others.
+/// A piece of third-party software.
 struct Component {
     /// Such as `ring-0.17.14`.
     name: String,

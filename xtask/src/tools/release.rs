@@ -99,7 +99,7 @@ fn install_from_conda_forge(dir: &Path, packages: &str) -> Outcome {
     install_once(dir, packages, || download(conda_forge(dir).args(packages.split(' '))))
 }
 
-/// Calls `install` on a missing folder, unless the folder has exactly these packages.
+/// Removes the folder and calls `install`, unless the folder has exactly these packages.
 fn install_once(dir: &Path, packages: &str, install: impl FnOnce() -> Outcome) -> Outcome {
     let complete = dir.join("complete");
     if fs::read_to_string(&complete).is_ok_and(|installed| installed == packages) {

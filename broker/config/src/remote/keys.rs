@@ -120,7 +120,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// The records would take another way than the operator has chosen.
+    /// Ignoring these keys would send the records past the proxy that the operator has chosen.
     fn refuse_proxy(&self) -> Result<(), ConfigError> {
         let keys = ["storage.proxy.host", "storage.proxy.port", "storage.proxy.username", "storage.proxy.password"];
         match keys.into_iter().find(|key| self.text(key).is_some()) {
