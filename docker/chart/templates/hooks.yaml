@@ -27,7 +27,7 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   {{- if eq $job "roll" }}
-  - {apiGroups: [""], resources: [pods], verbs: [delete], resourceNames: {{ toJson $pods }}}
+  - {apiGroups: [""], resources: [pods], verbs: [get, delete], resourceNames: {{ toJson $pods }}}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: {{ toJson $pods }}}
   {{- end }}
 ---

@@ -106,7 +106,6 @@ mod tests {
                 name: format!("k-{id}"),
                 id,
                 uid: String::new(),
-                resource_version: String::new(),
                 address: None,
                 is_outdated: kind == word,
                 is_ready: kind == "ok",

@@ -32,7 +32,6 @@ pub(super) struct Pod {
     pub(super) name: String,
     pub(super) id: i32,
     pub(super) uid: String,
-    pub(super) resource_version: String,
     pub(super) address: Option<IpAddr>,
     pub(super) is_outdated: bool,
     /// The readiness that the disruption budget counts. It is some seconds old.
@@ -104,7 +103,7 @@ impl Objects {
 /// `object` is null for a missing pod. `revision` is the one that the pod should have, if it should exist.
 fn pod(name: &str, id: i32, object: &Value, revision: Option<&Value>) -> Pod {
     let (metadata, status) = (&object["metadata"], &object["status"]);
-    let is_ready = entry(&status["conditions"], "type", "Ready")["status"] == "True";
+    let is_ready = is_ready(object);
     let container = &entry(&status["containerStatuses"], "name", "milena")["state"];
     let is_down = if container.is_null() { status["phase"] == "Pending" } else { container["running"].is_null() };
 
@@ -122,7 +121,6 @@ fn pod(name: &str, id: i32, object: &Value, revision: Option<&Value>) -> Pod {
         name: name.to_owned(),
         id,
         uid: text(&metadata["uid"]).to_owned(),
-        resource_version: text(&metadata["resourceVersion"]).to_owned(),
         address: text(&status["podIP"]).parse().ok(),
         is_outdated: revision != Some(&metadata["labels"]["controller-revision-hash"]),
         is_ready,
@@ -157,6 +155,10 @@ fn ask_one(agent: &Agent, pod: &mut Pod) -> Option<Cluster> {
     };
     pod.state = state;
     cluster
+}
+
+pub(super) fn is_ready(pod: &Value) -> bool {
+    entry(&pod["status"]["conditions"], "type", "Ready")["status"] == "True"
 }
 
 pub(super) fn name(object: &Value) -> &str {

@@ -76,7 +76,7 @@ fn step(api: &Api, release: &str) -> Result<Progress, String> {
 }
 
 /// Evicts a ready pod, so that the budget stops a second hook or a drain from taking another one. Deletes an unready
-/// pod, which the budget may hold for ever. The preconditions spare a successor, and a pod that has changed meanwhile.
+/// pod, which the budget may hold for ever. The preconditions spare a successor, and a pod that becomes ready meanwhile.
 fn remove(api: &Api, pod: &Pod) -> Result<(), String> {
     let path = format!("/api/v1/namespaces/{}/pods/{}", api.namespace(), pod.name);
     let answer = if pod.is_ready {
@@ -89,7 +89,12 @@ fn remove(api: &Api, pod: &Pod) -> Result<(), String> {
         });
         api.post(&format!("{path}/eviction"), &eviction)
     } else {
-        let preconditions = json!({"uid": pod.uid, "resourceVersion": pod.resource_version});
+        // The reports take seconds, and a pod that keeps crashing changes more often. So this reads the pod again.
+        let current = api.get(&path).map_err(|error| format!("cannot read {}: {error}", pod.name))?;
+        if release::is_ready(&current) {
+            return Err(format!("{} has become ready", pod.name));
+        }
+        let preconditions = json!({"uid": pod.uid, "resourceVersion": current["metadata"]["resourceVersion"]});
         api.delete(&path, &json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions}))
     };
     answer.map(drop).map_err(|error| format!("cannot remove {}: {error}", pod.name))
