@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use milena_net::{Connector, PeerStream};
+use milena_protocol::messages::api_versions::ApiVersionsRequest;
 use milena_protocol::{Offset, api, frame, guard};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -20,12 +22,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The API key of HighWatermarks, a request of our own (`handlers/support/own.rs`).
 pub const HIGH_WATERMARKS: i16 = 0x4D42;
+/// The version of ApiVersions that names the expected cluster and node (KIP-1242).
+const IDENTITY_VERSION: i16 = 5;
 
 /// Connections of this broker to others. Each carries one request at a time.
 #[derive(Debug)]
 pub struct Brokers {
     /// `node.id` of this broker.
     pub id: i32,
+    cluster_id: String,
     listener: String,
     connector: Connector,
     replicas: Arc<Replicas>,
@@ -37,9 +42,10 @@ pub struct Brokers {
 
 impl Brokers {
     /// No connections yet. `listener` is the name that all brokers give the listener for each other.
-    pub fn new(id: i32, listener: &str, connector: Connector, replicas: &Arc<Replicas>) -> Arc<Self> {
+    pub fn new(id: i32, cluster_id: &str, listener: &str, connector: Connector, replicas: &Arc<Replicas>) -> Arc<Self> {
         Arc::new(Self {
             id,
+            cluster_id: cluster_id.to_owned(),
             listener: listener.to_owned(),
             connector,
             replicas: Arc::clone(replicas),
@@ -51,7 +57,7 @@ impl Brokers {
     /// The same brokers, with connections of its own. It is for requests that a quota throttles: the other broker then reads
     /// nothing from their connection for a while.
     pub fn with_own_connections(&self) -> Arc<Self> {
-        Self::new(self.id, &self.listener, self.connector.clone(), &self.replicas)
+        Self::new(self.id, &self.cluster_id, &self.listener, self.connector.clone(), &self.replicas)
     }
 
     /// Sends a request and returns the body of its answer, which holds a message of this API and version.
@@ -91,7 +97,7 @@ impl Brokers {
     /// A connection of its own to another broker. Without `receive_buffer_bytes` the system chooses.
     ///
     /// # Errors
-    /// The broker is not alive, or does not accept it in time.
+    /// The broker is not alive, does not accept it in time, or its address leads to another broker.
     pub async fn connect(&self, broker: i32, receive_buffer_bytes: Option<u32>) -> io::Result<PeerStream> {
         let mut connector = self.connector.clone();
         connector.setup.receive_buffer_bytes = receive_buffer_bytes;
@@ -99,11 +105,37 @@ impl Brokers {
         let (epoch, host, port) = self.address(broker)?;
         // A lost machine refuses nothing. Its broker may be back at another address long before the attempt ends.
         let has_gone = |_: &i64| !self.address(broker).is_ok_and(|(now, ..)| now == epoch);
+        let open = async {
+            let mut stream = connector.open(&host, port).await?;
+            let checked = tokio::time::timeout(ANSWER_TIMEOUT, self.check_identity(&mut stream, broker)).await;
+            checked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(|()| stream)
+        };
         tokio::select! {
             biased;
-            opened = connector.open(&host, port) => opened,
+            opened = Box::pin(open) => opened,
             _ = changes.wait_for(has_gone) => Err(io::ErrorKind::NotFound.into()),
         }
+    }
+
+    /// Fails if another broker answers. A cache of DNS may name an address that has passed to another broker, and the
+    /// connection would outlive that mistake. An earlier release answers UNSUPPORTED_VERSION, and passes.
+    async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<()> {
+        let expected = ApiVersionsRequest {
+            client_software_name: StrBytes::from_static_str("milena"),
+            client_software_version: StrBytes::from_static_str(env!("CARGO_PKG_VERSION")),
+            cluster_id: Some(StrBytes::from_string(self.cluster_id.clone())),
+            node_id: broker,
+        };
+        let body = expected.to_body(IDENTITY_VERSION).map_err(io::Error::other)?;
+        stream.send(&request(self.id, api::API_VERSIONS, IDENTITY_VERSION, &body)?).await?;
+
+        // In every version, the error code follows a header of version 0.
+        let mut answer = stream.receive(ANSWER_BYTES_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        frame::parse_response_header(&mut answer, 0).map_err(invalid)?;
+        if answer.try_get_i16() == Ok(ResponseError::RebootstrapRequired.code()) {
+            return Err(io::Error::other("another broker answers at its address"));
+        }
+        Ok(())
     }
 
     /// Returns the address of another broker for an error message, or the reason why it has none.

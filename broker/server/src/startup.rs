@@ -285,7 +285,8 @@ impl Opened {
         let quotas = ClientQuotas::new(Windows::of(&config.settings), &replicas.image().client_quotas);
         let client_metrics = Arc::new(ClientMetrics::new(&replicas.image().configs)).into();
         let producer_ids = ProducerIds::new(controller.clone(), &replicas, broker_epoch);
-        let brokers = Brokers::new(config.node_id, &config.inter_broker_listener_name, to_brokers, &replicas);
+        let brokers =
+            Brokers::new(config.node_id, &joined.cluster_id, &config.inter_broker_listener_name, to_brokers, &replicas);
         let coordinators = Coordinators::new(
             &replicas,
             &live,

@@ -29,6 +29,14 @@ impl ApiVersionsRequest {
         flexible::decode(body, version, flexible::encoding(API_VERSIONS, version)).map(|(request, _)| request)
     }
 
+    /// Writes a request's body.
+    ///
+    /// # Errors
+    /// None in practice: only records in a file cannot be encoded.
+    pub fn to_body(&self, version: i16) -> anyhow::Result<Vec<u8>> {
+        Ok(flexible::encode(self, version, flexible::encoding(API_VERSIONS, version))?.concat())
+    }
+
     /// Whether the software has a well-formed name and version, and cluster and node are both given or both absent.
     pub fn is_valid(&self, version: i16) -> bool {
         let names_software =
@@ -71,9 +79,10 @@ mod tests {
     }
 
     #[test]
-    fn reads_the_version_5_that_kafka_writes() {
+    fn reads_and_writes_the_version_5_that_kafka_writes() {
         let body = Bytes::from(golden_message("api-versions-5"));
         assert_eq!(ApiVersionsRequest::from_body(&body, 5), Ok(expecting(Some("c"), 7)));
+        assert_eq!(expecting(Some("c"), 7).to_body(5).unwrap(), body.to_vec());
     }
 
     #[test]
