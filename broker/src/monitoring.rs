@@ -41,6 +41,8 @@ struct Watched {
     /// The broker's runtime.
     runtime: Handle,
     node: OnceLock<Arc<Node>>,
+    /// Whether the node has created the SCRAM users of its start, or has given that up.
+    has_users: AtomicBool,
     is_stopping: AtomicBool,
     /// Whether the node has been in sync once since its start.
     has_caught_up: AtomicBool,
@@ -53,13 +55,7 @@ impl Monitoring {
     /// # Errors
     /// Fails if the port in `metrics.listener` cannot be opened.
     pub(crate) fn open(ports: Ports, config: &ServerConfig) -> Result<Self, String> {
-        let watched = Arc::new(Watched {
-            runtime: Handle::current(),
-            node: OnceLock::new(),
-            is_stopping: false.into(),
-            has_caught_up: false.into(),
-            sampled: Sampled::default(),
-        });
+        let watched = Arc::new(Watched::new());
         let opened = ports.metrics.into_iter().filter_map(|port| serving::open(port, config, &watched).transpose());
         Ok(Self { servers: opened.collect::<Result<_, _>>()?, watched, console_port: ports.console, console: None })
     }
@@ -82,6 +78,11 @@ impl Monitoring {
         Ok(())
     }
 
+    /// Lets the node become ready. Call it when the SCRAM users of the start exist.
+    pub(crate) fn users_exist(&self) {
+        self.watched.has_users.store(true, Ordering::Release);
+    }
+
     /// Closes the console, and marks the node as stopping.
     pub(crate) fn stopping(&mut self) {
         self.console = None;
@@ -90,6 +91,18 @@ impl Monitoring {
 }
 
 impl Watched {
+    /// Call it on the broker's runtime.
+    fn new() -> Self {
+        Self {
+            runtime: Handle::current(),
+            node: OnceLock::new(),
+            has_users: false.into(),
+            is_stopping: false.into(),
+            has_caught_up: false.into(),
+            sampled: Sampled::default(),
+        }
+    }
+
     fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
     }

@@ -106,7 +106,7 @@ async fn serve(
     };
     let (code, failure) = tokio::select! {
         biased;
-        never = Box::pin(announce(&broker, place, variables, extras)) => match never {},
+        never = Box::pin(announce(&broker, &monitoring, place, variables, extras)) => match never {},
         ended = ended => {
             lifecycle::terminating(node_id, roles, ended.name);
             (ExitCode::from(ended.exit_code), None)
@@ -123,12 +123,19 @@ async fn serve(
 }
 
 /// Creates what the variables ask for, says that the node has started, and answers health checks from then on.
-async fn announce(broker: &Broker, place: Place, variables: &[(String, String)], extras: &Extras) -> Infallible {
+async fn announce(
+    broker: &Broker,
+    monitoring: &Monitoring,
+    place: Place,
+    variables: &[(String, String)],
+    extras: &Extras,
+) -> Infallible {
     let node = broker.node();
     let roles = node.config.process_roles;
     for (mechanism, user) in &extras.scram_users {
         provision::create_scram_user(node, *mechanism, user).await;
     }
+    monitoring.users_exist();
     let topics = provision::topics(variables).unwrap_or_else(|error| {
         tracing::error!(target: "milena", "none of the listed topics is created: {error}");
         Vec::new()

@@ -1,5 +1,6 @@
 //! Checks whether the node is alive, is ready, and can be stopped safely. An `Err` holds the reason why not.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_controller::{QuorumReplica, QuorumStatus};
@@ -30,7 +31,8 @@ pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
 
 /// Returns the node if it is ready for clients. Ignores other nodes, so that one failure cannot make all nodes unready.
 pub(super) fn serving(watched: &Watched) -> Result<&Node, String> {
-    let node = watched.node.get().ok_or("the node is starting")?;
+    let node =
+        watched.node.get().filter(|_| watched.has_users.load(Ordering::Acquire)).ok_or("the node is starting")?;
     if watched.is_stopping() {
         return Err("the node is stopping".to_owned());
     }

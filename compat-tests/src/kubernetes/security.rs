@@ -40,7 +40,6 @@ pub(super) fn secured(site: &Site) -> Outcome {
     let login = |password: &str| client_options(&node_port(0)?, "SASL_SSL", SCRAM, "admin", password);
     require_failure(site.run(&format!("milena topics --list {}", login("wrong")?)), "Authentication failed")?;
     let admin = login("admin-secret")?;
-    until("the user exists", || site.run(&format!("milena topics --list {admin}")))?;
     site.run(&format!("milena topics --create --topic orders --partitions 3 {admin}"))?;
     site.run(&format!(
         "milena producer-perf-test --topic orders --num-records 30 --record-size 9 --throughput -1 {admin}"
