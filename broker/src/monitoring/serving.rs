@@ -9,7 +9,7 @@ use flate2::write::GzEncoder;
 use milena_config::ServerConfig;
 use milena_http::{Bound, Chunks, Limits, Request, Response, Server};
 use milena_metrics::{Dialect, Scrape};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use super::collect::Facts;
 use super::ports::{Detail, MetricsPort, Origin};
@@ -17,6 +17,8 @@ use super::{Watched, health, keys, readiness, report};
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Maximum reports in progress. Each waits for the voters, and the probes need a free connection meanwhile.
+const REPORTS_MAX: usize = 4;
 
 struct Port {
     watched: Arc<Watched>,
@@ -24,12 +26,13 @@ struct Port {
     dialect: Arc<Mutex<Dialect>>,
     detail: Detail,
     origin: Origin,
+    reports: Semaphore,
 }
 
 /// Opens a port. A failure is an error for `metrics.listener` and in a pod; otherwise this logs it and returns `None`.
 pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watched>) -> Result<Option<Server>, String> {
     let MetricsPort { mut address, origin, dialect, detail } = port;
-    let port = Arc::new(Port { watched: Arc::clone(watched), dialect: Arc::new(Mutex::new(dialect)), detail, origin });
+    let port = Arc::new(Port::new(Arc::clone(watched), dialect, detail, origin));
     // The write timeout is short, because a stalled scraper keeps the others waiting.
     let limits = Limits { write_time: Duration::from_secs(5), ..Limits::default() };
     let served = keys::tls(config, &address, "metrics.listener").and_then(|tls| {
@@ -57,6 +60,10 @@ pub(super) fn open(port: MetricsPort, config: &ServerConfig, watched: &Arc<Watch
 }
 
 impl Port {
+    fn new(watched: Arc<Watched>, dialect: Dialect, detail: Detail, origin: Origin) -> Self {
+        Self { watched, dialect: Arc::new(Mutex::new(dialect)), detail, origin, reports: Semaphore::new(REPORTS_MAX) }
+    }
+
     async fn answer(self: Arc<Self>, request: Request) -> Response {
         if !["GET", "HEAD"].contains(&request.method.as_str()) {
             return Response::text(405, "only GET is served\n").with_header("allow", "GET, HEAD");
@@ -86,6 +93,7 @@ impl Port {
     }
 
     async fn report(&self) -> Response {
+        let Ok(_turn) = self.reports.try_acquire() else { return Response::text(503, "too many reports at once\n") };
         let report = report::gather(&self.watched).await;
         Response::new(200, "application/json", serde_json::to_vec(&report).expect("a report is plain data"))
     }
@@ -132,5 +140,21 @@ impl Write for Body {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::monitoring::ports::Partitions;
+
+    #[tokio::test]
+    async fn a_report_beyond_the_limit_is_refused_at_once() {
+        let detail = Detail { partitions: Partitions::None, has_exporter: false };
+        let port = Port::new(Arc::new(Watched::new()), Dialect::Default, detail, Origin::Pod);
+        let in_progress = port.reports.try_acquire_many(u32::try_from(REPORTS_MAX).unwrap()).unwrap();
+        assert_eq!(port.report().await.status, 503);
+        drop(in_progress);
+        assert_eq!(port.report().await.status, 200);
     }
 }
