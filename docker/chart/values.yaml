@@ -86,6 +86,9 @@ roll:
   # A rolling restart fails when it could not replace a pod for this time.
   timeoutSeconds: 600
 
+# How long the cluster's DNS may give an old answer. A new pod waits for this time before its node starts.
+dnsCacheSeconds: 30
+
 # Fixed.
 clusterDomain: cluster.local
 

@@ -14,7 +14,7 @@ use crate::{Outcome, cluster::SOURCES, run_command};
 pub(super) const USER: u64 = 1000;
 /// What containers see of the test's own root.
 pub(super) const SHARED: [&str; 4] = ["/etc/hosts", "/proc", "/dev/null", "/dev/urandom"];
-const PROGRAMS: [&str; 3] = ["/usr/bin/bash", "/usr/bin/df", "/usr/bin/env"];
+const PROGRAMS: [&str; 4] = ["/usr/bin/bash", "/usr/bin/df", "/usr/bin/env", "/usr/bin/sleep"];
 
 /// The `milena` of the tag `bad`: its tools and hooks work, and its broker exits.
 const BAD_MILENA: &str = "#!/bin/bash\n[ \"$1 $2\" != 'kubernetes start' ] && exec /usr/lib/milena \"$@\"\nexit 1\n";

@@ -58,11 +58,12 @@ impl Site {
         Err(failure.into())
     }
 
-    /// Runs `helm VERB` on the release and the chart, with exactly these values.
+    /// Runs `helm VERB` on the release and the chart, with these values. The hosts file has no cache, so pods wait only briefly.
     pub(super) fn helm(&self, verb: &str, values: &Value) -> Outcome<String> {
         fs::write("values.json", values.to_string())?;
         let mut helm = Command::new("helm");
         helm.args(verb.split(' ')).arg("kafka").arg(format!("{SOURCES}/docker/chart")).arg("--values=values.json");
+        helm.arg("--set=dnsCacheSeconds=1");
         self.output(&format!("helm {verb} {values}"), &mut helm)
     }
 

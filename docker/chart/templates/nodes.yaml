@@ -37,7 +37,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        {{- $own := dict "milena/fixed" (omit $fixed "storage.size" "storage.className" | toJson) }}
+        {{- $own := dict "kubectl.kubernetes.io/default-container" "milena" "milena/fixed" (omit $fixed "storage.size" "storage.className" | toJson) }}
         {{- merge $own (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
@@ -57,6 +57,16 @@ spec:
               {{- include "milena.nodeLabels" $ | nindent 14 }}
               milena/{{ ternary "controller" "broker" $isController }}: "true"
         {{- end }}
+      {{- if .Values.dnsCacheSeconds }}
+      # A new pod has a new address. Its node must not lead while followers and clients still get the old one.
+      initContainers:
+        - name: wait-for-dns
+          {{- include "milena.container" . | nindent 10 }}
+          command: [sleep, {{ quote .Values.dnsCacheSeconds }}]
+          {{- with .Values.resources }}
+          resources: {{ toJson . }}
+          {{- end }}
+      {{- end }}
       containers:
         - name: milena
           {{- include "milena.container" . | nindent 10 }}
