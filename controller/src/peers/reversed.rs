@@ -177,7 +177,7 @@ mod tests {
     use super::*;
     use crate::{changes::Published, config::ControllerConfig, peers::greeting::Hello};
 
-    const ENOUGH: Duration = Duration::from_secs(60);
+    const ENOUGH: Duration = Duration::from_mins(1);
 
     /// A controller that has taken the only connection of broker 4, and the broker's end of it.
     async fn taken() -> (Arc<Peers>, Link, TcpStream) {
