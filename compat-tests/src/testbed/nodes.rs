@@ -391,8 +391,13 @@ pub(crate) fn ids() -> std::ops::RangeInclusive<NodeId> {
 }
 
 /// Tries again until it succeeds.
-pub(crate) fn until<T>(what: &str, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let give_up = Instant::now() + PATIENCE;
+pub(crate) fn until<T>(what: &str, attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    until_within(PATIENCE, what, attempt)
+}
+
+/// The same with another deadline.
+pub(crate) fn until_within<T>(patience: Duration, what: &str, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    let give_up = Instant::now() + patience;
     loop {
         match attempt() {
             Err(error) if Instant::now() > give_up => return Err(format!("waited in vain: {what}: {error}").into()),

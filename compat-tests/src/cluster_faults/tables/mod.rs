@@ -26,7 +26,7 @@ use crate::{
     cluster::{Config, Tools},
     testbed::{
         INTERNAL_TOPICS,
-        nodes::{Nodes, ids, until},
+        nodes::{Nodes, PATIENCE, ids, until, until_within},
         transactions::{Client, Transaction},
     },
 };
@@ -150,7 +150,8 @@ impl Tables {
 fn until_aged(nodes: &Nodes<'_>) -> Outcome {
     let end = until("the table has an end", || reading::stable_offset(nodes, TABLE, 0))? / 2;
     ids().try_for_each(|id| {
-        until("tombstones and segments expire", || {
+        // On a busy machine the cleaner's low priority gives it a tenth of a thread's time, and it has other logs to compact.
+        until_within(10 * PATIENCE, "tombstones and segments expire", || {
             thread::sleep(Duration::from_millis(200));
             let table = reading::up_to(nodes, id, TABLE, 0, end)?;
             if let Some(tombstone) = table.iter().find(|read| read.value.is_none() && read.offset < end) {
