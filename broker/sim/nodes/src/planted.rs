@@ -21,10 +21,10 @@ struct Planted {
 
 const BUGS: [Planted; 26] = [
     Planted { bug: "ServeBeforeLoad", kinds: &[Kind::Kill, Kind::Stop], seed: 6, words: "" },
-    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 5, words: "says that it could be" },
-    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 16, words: "is refused" },
+    Planted { bug: "AnswerWithoutQuorum", kinds: &[Kind::Cut], seed: 11, words: "says that it could be" },
+    Planted { bug: "JudgeLateVote", kinds: &[Kind::UnevenNetwork, Kind::Stop], seed: 29, words: "is refused" },
     Planted { bug: "ImpatientQuorum", kinds: &[Kind::SlowNetwork, Kind::Kill], seed: 6, words: "no progress" },
-    Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 11, words: "still acknowledges" },
+    Planted { bug: "LeadWithoutMetadata", kinds: &[Kind::RefusingPort], seed: 12, words: "still acknowledges" },
     Planted {
         bug: "LeadWithEmptyDisk",
         kinds: &[Kind::Outage, Kind::EmptyDisk, Kind::UnsyncedPowerCuts],
@@ -42,7 +42,7 @@ const BUGS: [Planted; 26] = [
     Planted {
         bug: "ForgetHighWatermark",
         kinds: &[Kind::SlowNetwork, Kind::SlowSyncs, Kind::Cut, Kind::Kill, Kind::Reassignments],
-        seed: 35,
+        seed: 46,
         words: "fall on broker",
     },
     Planted { bug: "RetainInSilence", kinds: &[Kind::Compaction], seed: 0, words: "keeps expired records" },
@@ -61,10 +61,10 @@ const BUGS: [Planted; 26] = [
     },
     Planted { bug: "ReleaseOthersRecords", kinds: &[Kind::ShareGroups], seed: 19, words: "two holders" },
     Planted { bug: "ConfirmAcceptBeforeWrite", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 22, words: "comes again" },
-    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 24, words: "comes again" },
+    Planted { bug: "AnswerAsFormerLeader", kinds: &[Kind::ShareGroups, Kind::Cut], seed: 26, words: "comes again" },
     Planted { bug: "RetainBeforeCommit", kinds: &[Kind::Tiering], seed: 50, words: "the last copy" },
-    Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 0, words: "a consumer at" },
-    Planted { bug: "TrustReturnedDisk", kinds: &[Kind::WrongMounts, Kind::LogDirs], seed: 3, words: "" },
+    Planted { bug: "SkipUnreadableTier", kinds: &[Kind::Tiering, Kind::Kill], seed: 2, words: "a consumer at" },
+    Planted { bug: "TrustReturnedDisk", kinds: &[Kind::WrongMounts, Kind::LogDirs], seed: 133, words: "" },
     Planted { bug: "DropTierAtGap", kinds: &[Kind::Tiering, Kind::RemovedFiles], seed: 1, words: "loses its records" },
     Planted { bug: "CutTierToMetadata", kinds: &[Kind::Tiering, Kind::Restores], seed: 1, words: "the last copy" },
     Planted { bug: "TakeNewestManifest", kinds: &[Kind::Tiering, Kind::Restores], seed: 2, words: "the last copy" },
