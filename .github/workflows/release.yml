@@ -45,7 +45,6 @@ jobs:
     timeout-minutes: 30
     permissions:
       contents: write
-      packages: write
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
@@ -54,10 +53,15 @@ jobs:
           name: release
       - run: sha256sum --check --strict SHA256SUMS
       - name: Push the image
+        if: vars.IMAGE != ''
+        env:
+          IMAGE: ${{ vars.IMAGE }}
+          REGISTRY_USER: ${{ vars.REGISTRY_USER }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          skopeo login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
           version=${GITHUB_REF_NAME#v}
-          skopeo copy --all "oci-archive:milena-$version-image.oci.tar" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$version"
+          skopeo copy --all "oci-archive:milena-$version-image.oci.tar" "docker://$IMAGE:$version"
       - name: Publish the files
         run: >-
           gh release create "$GITHUB_REF_NAME" ./* --repo "$GITHUB_REPOSITORY" --verify-tag
