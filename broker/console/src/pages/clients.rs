@@ -65,9 +65,11 @@ fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity
         clients.entry(texts(&connection.peer)).or_default().push(connection);
     }
     let mut clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
-    // A broker gives its id as its client id, and names no software.
-    let is_broker =
-        |id: &str, software: &str| software.is_empty() && id.parse().is_ok_and(|id| layout.brokers.contains_key(&id));
+    // A broker gives its id as its client id. An earlier release names no software.
+    let is_broker = |id: &str, software: &str| {
+        (software.is_empty() || software.starts_with("milena"))
+            && id.parse().is_ok_and(|id| layout.brokers.contains_key(&id))
+    };
     clients.sort_by_key(|([id, software, ..], _)| id.is_empty() || is_broker(id, software));
     let unlisted =
         |(_, activity): &(i32, &Activity)| activity.connection_count.saturating_sub(activity.connections.len());
