@@ -330,7 +330,7 @@ fn metadata_error(bench: &mut Bench<'_>) -> Outcome {
     two.works()
 }
 
-/// All forms of these calls. arm64 has only those with `at`.
+/// The system calls that rename or remove a file. On arm64, only those with `at` in their names exist.
 const RENAME: &str = "rename,renameat,renameat2";
 const UNLINK: &str = "unlink,unlinkat";
 

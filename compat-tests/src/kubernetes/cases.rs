@@ -36,7 +36,7 @@ pub(super) const CASES: &[(&str, Case)] = &[
 
 /// How long a wrong restart gets to happen. A longer time makes no test fail.
 const TEMPTATION: Duration = Duration::from_secs(20);
-/// `roll.timeoutSeconds` of the upgrades that must fail.
+/// An upgrade that a case expects to fail gets this `roll.timeoutSeconds`, so that it fails soon.
 const ROLL_TIMEOUT_SECONDS: u32 = 40;
 
 /// Parts of the ERROR lines that a case causes.

@@ -55,7 +55,8 @@ pub(super) fn start(logs: &Path) -> Outcome {
     Ok(())
 }
 
-/// Writes `NAME.crt` and `NAME.key`. Without alternative names it is an authority; otherwise `ca` signs it.
+/// Writes a certificate to `NAME.crt`, and its key to `NAME.key`. The authority `ca` signs the certificate.
+/// If `alternative_names` is empty, this creates an authority instead.
 pub(super) fn certificate(name: &str, alternative_names: &str) -> Outcome {
     let mut openssl = Command::new("openssl");
     openssl.args("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 2".split(' '));

@@ -57,7 +57,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
     }
 }
 
-/// Looks at the release and takes one step. An `Err` holds the reason to wait.
+/// Reads the state of the pods, and replaces one if it may stop. An `Err` says why the restart must wait.
 fn step(api: &Api, release: &str) -> Result<Progress, String> {
     let objects = Objects::read(api, release)?;
     objects.check_observed()?;
