@@ -57,9 +57,10 @@ fn follow(name: &str, page: &Page, tools: &Tools) -> Outcome {
     shell.current_dir(&folder).env_clear().env("HOME", folder.path()).env("TMPDIR", installed.path());
     shell.env("PATH", format!("{}:{}", installed.path().display(), std::env::var("PATH")?));
     shell.env("KAFKA_HOME", installed.path());
-    page.check(&String::from_utf8_lossy(&shell.output()?.stdout))?;
+    let checked = page.check(&String::from_utf8_lossy(&shell.output()?.stdout));
 
     let logs = broker_logs(folder.path())?;
+    checked.map_err(|failure| format!("{failure}\nThe brokers logged:\n{logs}"))?;
     if logs.is_empty() {
         return Err("no broker's log is in the guide's folder".into());
     }
