@@ -13,6 +13,7 @@ pub mod group_config;
 pub mod image;
 pub mod later_keys;
 pub mod log_report;
+pub mod mirror;
 mod network;
 pub mod partition_change;
 pub mod placement;

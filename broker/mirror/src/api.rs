@@ -1,0 +1,209 @@
+//! ClusterMirrors, a request that Kafka does not have.
+//!
+//! It has only version 0, with header version 1. Its body is a [`Request`] as JSON. The answer has header version 0 and an error
+//! code. A message in UTF-8 follows an error, and an [`Answer`] as JSON follows the code 0.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The API key.
+pub const KEY: i16 = 0x4D43;
+/// How long the end of a source's partition must stand still before a cut-over.
+pub const QUIET_MS: i64 = 10_000;
+
+/// What an operator asks for. It may hold passwords, so there is no `Debug`.
+///
+/// Any broker takes it. `Describe` needs DESCRIBE on the cluster, and all others need ALTER. Each may be repeated.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "operation", rename_all = "camelCase")]
+#[expect(missing_docs, reason = "the fields of all variants have the same few names")]
+pub enum Request {
+    /// Connects to the source, and stores the mirror if the source answers.
+    CreateClusterMirror { mirror: String, config: BTreeMap<String, String> },
+    /// The same for a mirror that exists. It replaces all keys, and the source must be the same cluster.
+    AlterClusterMirror { mirror: String, config: BTreeMap<String, String> },
+    /// Forgets a mirror whose topics are all stopped.
+    DeleteClusterMirror { mirror: String },
+    /// Mirrors the topics that match a pattern of `include` and none of `exclude`, also those that appear later.
+    StartMirrorTopics { mirror: String, include: Vec<String>, exclude: Vec<String> },
+    /// Changes the mirrored topics that match one of the patterns.
+    ChangeMirrorTopics { mirror: String, topics: Vec<String>, change: Change },
+    /// This broker copies its share of topics, configs, ACLs and group offsets now. It answers with an error if it could not.
+    RefreshClusterMirror { mirror: String },
+    /// What this broker knows of one mirror, or of all.
+    DescribeClusterMirrors { mirror: Option<String> },
+}
+
+/// A change of mirrored topics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Holds the copy, and the log start with it.
+    Pause,
+    /// Goes on after a pause, a failure, or a cut-over that has not reached `End`.
+    Resume,
+    /// Begins the cut-over. The copy goes on, and producers are told to try again.
+    Stop,
+    /// Ends the cut-over of stopping topics. Each partition becomes writable when it has all records and no open transaction.
+    End,
+    /// Ends the cut-over without the source, and aborts open transactions.
+    Force,
+    /// Deletes the copy of failed topics, so that they are copied again.
+    Recover,
+}
+
+/// What a broker answers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Answer {
+    /// The topics that `ChangeMirrorTopics` has changed, or found in the wanted state.
+    pub topics: Vec<String>,
+    /// The answer to `DescribeClusterMirrors`.
+    pub mirrors: Vec<Mirror>,
+}
+
+/// A mirror. Each broker reports the metadata, and what it has seen itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Mirror {
+    /// Its name.
+    pub name: String,
+    /// Its keys. A secret has no value.
+    pub config: BTreeMap<String, Option<String>>,
+    /// `cluster.id` of the source.
+    pub source_cluster_id: String,
+    /// The mirrored topics that the client may describe.
+    pub topics: Vec<Topic>,
+    /// What this broker cannot copy, and why.
+    pub troubles: Vec<Trouble>,
+    /// The source's groups whose coordinator here is this broker.
+    pub groups: Vec<Group>,
+    /// The users of copied ACLs, and the source's SCRAM users, that have no SCRAM credential here.
+    pub missing_users: Vec<String>,
+}
+
+/// Something that keeps a mirror from its work, other than a failed topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Trouble {
+    /// The topic that it concerns.
+    pub topic: Option<String>,
+    /// The group that it concerns.
+    pub group: Option<String>,
+    /// The cause, and what cures it.
+    pub message: String,
+}
+
+/// The states of KIP-1279.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum State {
+    /// It follows the source, and refuses producers.
+    #[default]
+    Mirroring,
+    /// It does not follow the source, and refuses producers.
+    Paused,
+    /// The cut-over has begun.
+    Stopping,
+    /// It is an ordinary topic.
+    Stopped,
+    /// The source does not continue the copy.
+    Failed,
+}
+
+impl State {
+    /// The name that operators see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Mirroring => "MIRRORING",
+            Self::Paused => "PAUSED",
+            Self::Stopping => "STOPPING",
+            Self::Stopped => "STOPPED",
+            Self::Failed => "FAILED",
+        }
+    }
+}
+
+/// A mirrored topic. It has the same name in both clusters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Topic {
+    /// Its name.
+    pub name: String,
+    /// The id of the source's topic, as Kafka prints it. A source may have none.
+    pub source_topic_id: Option<String>,
+    /// Its state.
+    pub state: State,
+    /// Whether it is stopping, and `Resume` can no longer undo that.
+    pub is_ending: bool,
+    /// Why it has failed.
+    pub reason: Option<String>,
+    /// All its partitions.
+    pub partitions: Vec<Partition>,
+}
+
+/// A partition of a mirrored topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Partition {
+    /// Its index.
+    pub index: i32,
+    /// Its leader here, or -1.
+    pub leader: i32,
+    /// Where the source's records end, after the cut-over.
+    pub stop_offset: Option<i64>,
+    /// Only the leader reports it.
+    pub progress: Option<Progress>,
+}
+
+/// How far a partition is. `None` means unknown.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// The high watermark here.
+    pub end: i64,
+    /// The last high watermark that the source has named, however long ago.
+    pub source_end: Option<i64>,
+    /// How many offsets the source is ahead. It is unknown unless the source has answered recently.
+    pub lag_records: Option<i64>,
+    /// How long ago the source had the end that the copy has reached.
+    pub lag_ms: Option<i64>,
+    /// For how long the source's answers have named the same end.
+    pub quiet_ms: Option<i64>,
+    /// The transactions that are open in the copy.
+    pub open_transactions: Vec<Transaction>,
+    /// The transactions that a forced cut-over has aborted, until this broker stops leading.
+    pub aborted_transactions: Vec<Transaction>,
+    /// How many offsets the source has beyond the stop offset.
+    pub late_records: Option<i64>,
+    /// Why the copy does not go on, or what threatens it.
+    pub trouble: Option<String>,
+}
+
+/// A transaction in one partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Transaction {
+    /// The producer's id at the source.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub producer_epoch: i16,
+    /// The offset of its first record.
+    pub first_offset: i64,
+}
+
+/// A group of the source that has offsets in mirrored topics.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Group {
+    /// Its id.
+    pub name: String,
+    /// Whether it is a share group.
+    pub is_share_group: bool,
+    /// Whether it has members here, so that nothing is copied.
+    pub has_members: bool,
+    /// In how many partitions its offset here is below the one at the source.
+    pub partitions_behind: usize,
+    /// How long ago the source named its offsets.
+    pub age_ms: i64,
+}

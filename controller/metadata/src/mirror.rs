@@ -1,0 +1,173 @@
+//! What the metadata says about mirrors, and the changes that brokers ask for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+/// The keys of a mirror. They may hold passwords, so `Debug` shows only their names.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct MirrorConfig(pub BTreeMap<String, String>);
+
+impl std::fmt::Debug for MirrorConfig {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// Another cluster, and which of its topics this one follows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mirror {
+    /// Its name.
+    pub name: Arc<str>,
+    /// `bootstrap.servers`, a client's security keys, and the keys `mirror.*`.
+    pub config: MirrorConfig,
+    /// `cluster.id` of the source.
+    pub source_cluster_id: Arc<str>,
+    /// What starts and cut-overs have added to `mirror.topics.include` and `.exclude`. The last rule that matches counts.
+    pub rules: Vec<Rule>,
+}
+
+/// Includes or excludes the topics whose names match a regular expression.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rule {
+    /// In Java's syntax.
+    pub pattern: Arc<str>,
+    /// Whether these topics are mirrored.
+    pub includes: bool,
+}
+
+/// The state of a mirrored topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MirrorState {
+    /// Leaders copy, and refuse producers.
+    Mirroring,
+    /// Leaders do not copy.
+    Paused,
+    /// Leaders copy, and tell producers to try again.
+    Stopping,
+    /// Each leader reports its stop offset when it has all records and no open transaction. There is no way back.
+    Ending,
+    /// Each leader aborts its open transactions, and reports its stop offset without the source.
+    Forced,
+    /// Every partition has a stop offset.
+    Stopped,
+    /// The source does not continue the copy. Leaders do not copy.
+    Failed,
+}
+
+/// A topic that is mirrored, or once was.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MirroredTopic {
+    /// `None` after the mirror of a stopped topic was deleted.
+    pub mirror: Option<Arc<str>>,
+    /// Nil if the source has no topic ids.
+    pub source_topic_id: Uuid,
+    /// Its state.
+    pub state: MirrorState,
+    /// Why it has failed.
+    pub reason: Option<Arc<str>>,
+}
+
+/// A partition of such a topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MirroredPartition {
+    /// Where the source's records end. The partition takes writes, and its replicas forget the source's producers there.
+    pub stop_offset: Option<i64>,
+    /// For a topic that had records before it was mirrored: the log must end here before anything is copied.
+    pub joins_at: Option<i64>,
+    /// The newest end of the source that the copy is known to have reached, or the beginning of the copy.
+    pub reached: Option<Reached>,
+}
+
+/// The source ended at `offset` at the time `at_ms`, and everything below is committed here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reached {
+    /// Exclusive.
+    pub offset: i64,
+    /// By this cluster's clocks.
+    pub at_ms: i64,
+}
+
+/// A change of one mirror. Each may be repeated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeMirror {
+    /// The mirror's name.
+    pub mirror: Arc<str>,
+    /// What changes.
+    pub change: MirrorChange,
+}
+
+/// The kinds of change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields have the names of what they set")]
+pub enum MirrorChange {
+    /// Creates the mirror.
+    Create { config: MirrorConfig, source_cluster_id: Arc<str> },
+    /// Replaces its keys. The source must be the same cluster.
+    Alter { config: MirrorConfig, source_cluster_id: Arc<str> },
+    /// Removes it, if all its topics are stopped.
+    Delete,
+    /// Appends rules, and drops earlier ones with the same pattern.
+    AddRules(Vec<Rule>),
+    /// Creates each topic as a mirrored one, or adds the partitions that it lacks.
+    Follow(Vec<SourceTopic>),
+    /// Changes the state of all these topics or of none, and appends rules, in one entry of the metadata log.
+    SetState { topics: Vec<Uuid>, state: MirrorState, rules: Vec<Rule> },
+    /// Fails each topic with its reason, unless it is forced or stopped.
+    Fail(Vec<(Uuid, Arc<str>)>),
+    /// Deletes these failed topics.
+    Recover(Vec<Uuid>),
+    /// What a leader has found. A report from another leadership is ignored.
+    Report { broker_id: i32, broker_epoch: i64, reports: Vec<PartitionReport> },
+    /// The source's ACLs. Adds those that are missing, and removes those that this mirror has added and the source lacks.
+    Acls(Vec<crate::acl::Acl>),
+}
+
+/// A topic of the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceTopic {
+    /// Its name in both clusters.
+    pub name: Arc<str>,
+    /// Nil if the source has no topic ids.
+    pub source_topic_id: Uuid,
+    /// How many partitions it has.
+    pub partitions: i32,
+    /// The configs of a topic that is created.
+    pub configs: BTreeMap<String, String>,
+    /// Takes over this cluster's own topic with this id, whose partitions must end at these offsets.
+    pub joins: Option<(Uuid, Vec<i64>)>,
+}
+
+/// What the leader of one partition has found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionReport {
+    /// The topic's id in this cluster.
+    pub topic_id: Uuid,
+    /// The partition.
+    pub partition_id: i32,
+    /// The epoch in which the broker leads it.
+    pub leader_epoch: i32,
+    /// What it has found.
+    pub finding: Finding,
+}
+
+/// The kinds of report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Finding {
+    /// The log ends at `joins_at`, with the source's batch.
+    Joined,
+    /// The copy has come this far.
+    Reached(Reached),
+    /// The log ends here, everything is committed, and this leadership appends no more. Raises the leader epoch.
+    Ended(i64),
+}
+
+/// The answer to a [`ChangeMirror`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MirrorOutcome {
+    /// Kafka's error code and a message, if the whole change is refused.
+    pub error: Option<(i16, String)>,
+    /// The topics of `Follow` and the ACLs of `Acls` that are left out: a name, and the reason.
+    pub refused: Vec<(String, String)>,
+}
