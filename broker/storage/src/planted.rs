@@ -107,6 +107,20 @@ pub enum Bug {
     KeepTieredOnFullDisk,
     /// A replica that restarts from the tier takes the transactions at its end for open.
     ReopenTieredTransactions,
+    /// A mirror's batches keep the leader epochs of the source.
+    KeepSourceEpochs,
+    /// A log remembers the source's producers after the stop offset of its mirror.
+    KeepSourceProducers,
+    /// A mirror copies across a gap although the source may have removed markers and tombstones there.
+    CopyAcrossLateGap,
+    /// A mirror continues although the source has other records than the copy.
+    IgnoreSourceDivergence,
+    /// Mirrored group offsets keep the leader epochs of the source.
+    CopyOffsetEpochs,
+    /// A mirror copies only the configs that are set on a topic, and not the source's defaults.
+    CopyOnlySetConfigs,
+    /// A mirror copies the ACL that stops the source's producers.
+    MirrorTheFence,
 }
 
 /// Whether this process has this bug.
@@ -147,7 +161,7 @@ fn chosen() -> Option<Bug> {
 }
 
 #[cfg(feature = "planted-bugs")]
-const BUGS: [Bug; 47] = [
+const BUGS: [Bug; 54] = [
     Bug::AcknowledgeBeforeWrite,
     Bug::AcknowledgeBeforeSync,
     Bug::AcknowledgeMetadataBeforeSync,
@@ -195,4 +209,11 @@ const BUGS: [Bug; 47] = [
     Bug::AcceptAnyStore,
     Bug::KeepTieredOnFullDisk,
     Bug::ReopenTieredTransactions,
+    Bug::KeepSourceEpochs,
+    Bug::KeepSourceProducers,
+    Bug::CopyAcrossLateGap,
+    Bug::IgnoreSourceDivergence,
+    Bug::CopyOffsetEpochs,
+    Bug::CopyOnlySetConfigs,
+    Bug::MirrorTheFence,
 ];
