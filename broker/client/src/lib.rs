@@ -12,6 +12,7 @@ pub mod consumer;
 mod group_kind;
 pub mod groups;
 pub mod lag;
+pub mod mirrors;
 pub mod pattern;
 pub mod producer;
 pub mod properties;

@@ -24,6 +24,8 @@ pub(super) struct Connection {
     client_id: StrBytes,
     correlation_id: i32,
     versions: BTreeMap<i16, RangeInclusive<i16>>,
+    /// The highest `milena.version` that the server supports; 0 for a Kafka.
+    pub(super) milena_version: i16,
 }
 
 impl Connection {
@@ -33,10 +35,13 @@ impl Connection {
         let stream = stream
             .map_err(|error| connection_error(&format!("Connection to {address} could not be established"), &error))?;
         let client_id = StrBytes::from_string(settings.client_id.clone());
-        let mut connection = Self { stream, client_id, correlation_id: 0, versions: BTreeMap::new() };
+        let mut connection =
+            Self { stream, client_id, correlation_id: 0, versions: BTreeMap::new(), milena_version: 0 };
         let answer = connection.api_versions(settings.request_timeout).await?;
         let versions = answer.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
         connection.versions = versions.collect();
+        let feature = answer.supported_features.iter().find(|feature| &*feature.name == "milena.version");
+        connection.milena_version = feature.map_or(0, |feature| feature.max_version);
         Ok(connection)
     }
 
@@ -104,9 +109,10 @@ impl Connection {
     }
 
     /// Sends version 0 of a request of Milena's own, and returns the body of its answer.
-    pub(super) async fn ask_without_body(&mut self, key: i16, time: Duration) -> Result<Bytes, Error> {
+    pub(super) async fn ask_own(&mut self, key: i16, body: &[u8], time: Duration) -> Result<Bytes, Error> {
         let mut frame = BytesMut::new();
         self.next_header(key, 0).encode(&mut frame, 1).map_err(|error| Error::disconnected(error.to_string()))?;
+        frame.extend_from_slice(body);
         within(time, self.stream.send(&frame)).await?;
         self.receive_body(self.correlation_id, 0, time).await
     }

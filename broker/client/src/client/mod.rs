@@ -8,6 +8,7 @@ mod address;
 mod connection;
 pub mod error;
 mod link;
+mod own;
 mod partitions;
 mod security;
 mod settings;
@@ -31,6 +32,7 @@ pub use settings::Settings;
 pub use topics::{Leader, Topic, Topics};
 
 pub(crate) use link::Link;
+pub(crate) use own::OwnRequest;
 
 use connection::Connection;
 
@@ -196,14 +198,6 @@ impl Client {
             self.connections.insert(address, connection);
         }
         answer
-    }
-
-    /// Sends a request of Milena's own, and returns the body of its answer.
-    pub(crate) async fn ask_without_body(&mut self, to: To, key: i16) -> Result<bytes::Bytes, Error> {
-        let (address, mut connection) = self.connection(to).await?;
-        let answer = connection.ask_without_body(key, self.settings.request_timeout).await?;
-        self.connections.insert(address, connection);
-        Ok(answer)
     }
 
     /// The versions and features that a node serves.

@@ -1,0 +1,88 @@
+//! Requests that only Milena has. A server closes the connection on a key that it does not know, so its features are checked first.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::{Address, Client, Error, Settings, To, connection::Connection};
+
+/// Version 0 of such a request. The body may hold passwords, so there is no `Debug`.
+pub(crate) struct OwnRequest {
+    pub(crate) key: i16,
+    pub(crate) body: Vec<u8>,
+    /// A server has the request if it supports this `milena.version`.
+    pub(crate) milena_version: i16,
+    /// How long the answer may take.
+    pub(crate) time: Duration,
+}
+
+/// The body of an answer; `None` if the server lacks the request.
+type Reply = Result<Option<Bytes>, Error>;
+
+impl Client {
+    /// Sends a request without a body to a server that is known to have it.
+    pub(crate) async fn ask_without_body(&mut self, to: To, key: i16) -> Result<Bytes, Error> {
+        let (address, mut connection) = self.connection(to).await?;
+        let answer = connection.ask_own(key, &[], self.settings.request_timeout).await?;
+        self.connections.insert(address, connection);
+        Ok(answer)
+    }
+
+    /// Asks any broker.
+    pub(crate) async fn ask_own(&mut self, request: &OwnRequest) -> Reply {
+        let (address, mut connection) = self.connection(To::Any).await?;
+        let answer = request.send(&mut connection).await?;
+        self.connections.insert(address, connection);
+        Ok(answer)
+    }
+
+    /// Asks all running brokers at once.
+    pub(crate) async fn ask_own_of_all(&mut self, request: &OwnRequest) -> Result<BTreeMap<i32, Reply>, Error> {
+        // This renews the list of brokers.
+        self.topics(Some(&[]), false).await?;
+        let nodes = self.cluster().await?.nodes.clone();
+
+        let mut asked = Vec::new();
+        for node in nodes.values() {
+            let open = self.connections.remove(&node.address).filter(Connection::is_usable);
+            asked.push(timeout(request.time, Box::pin(request.send_to(&node.address, open, &self.settings))));
+        }
+        let outcomes = join_all(asked).await;
+
+        let mut replies = BTreeMap::new();
+        for (node, outcome) in nodes.into_values().zip(outcomes) {
+            let outcome = outcome.unwrap_or_else(|_| Err(Error::disconnected("The request has timed out")));
+            let reply = outcome.map(|(connection, answer)| {
+                self.connections.insert(node.address.clone(), connection);
+                answer
+            });
+            replies.insert(node.id, reply);
+        }
+        Ok(replies)
+    }
+}
+
+impl OwnRequest {
+    async fn send(&self, connection: &mut Connection) -> Reply {
+        if connection.milena_version < self.milena_version {
+            return Ok(None);
+        }
+        connection.ask_own(self.key, &self.body, self.time).await.map(Some)
+    }
+
+    async fn send_to(
+        &self,
+        address: &Address,
+        open: Option<Connection>,
+        settings: &Settings,
+    ) -> Result<(Connection, Option<Bytes>), Error> {
+        let mut connection = match open {
+            Some(connection) => connection,
+            None => Connection::open(address, settings).await?,
+        };
+        let answer = self.send(&mut connection).await?;
+        Ok((connection, answer))
+    }
+}

@@ -1,0 +1,172 @@
+//! Asks brokers about their mirrors, and changes them. No function here repeats its request; [`Client::operation`] does that.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+pub use milena_mirror::api::*;
+
+use crate::client::{Client, Error, OwnRequest};
+
+/// The first `milena.version` with mirrors.
+const MILENA_VERSION: i16 = 4;
+/// How long a description waits for one broker.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Client {
+    /// One mirror or all, merged from the answers of all brokers. A Kafka or an older Milena has none.
+    ///
+    /// A broker that does not answer becomes a trouble, and its partitions have no progress.
+    ///
+    /// # Errors
+    /// No broker answers, or the client lacks DESCRIBE on the cluster.
+    pub async fn mirrors(&mut self, mirror: Option<&str>) -> Result<Vec<Mirror>, Error> {
+        let request = Request::DescribeClusterMirrors { mirror: mirror.map(str::to_owned) };
+        let (mut answers, mut silent) = (Vec::new(), Vec::new());
+        for (broker, reply) in self.ask_own_of_all(&encode(&request, DESCRIBE_TIMEOUT)?).await? {
+            match reply.and_then(|body| body.map(decode).transpose()) {
+                Ok(answer) => answers.push(answer.unwrap_or_default()),
+                Err(error) => silent.push((broker, error)),
+            }
+        }
+        if answers.is_empty() {
+            return silent.pop().map_or(Ok(Vec::new()), |(_, error)| Err(error));
+        }
+
+        let mut mirrors = merge(answers);
+        for (broker, error) in silent {
+            let message = format!("Broker {broker} does not report its partitions and groups: {error}");
+            for mirror in &mut mirrors {
+                mirror.troubles.push(Trouble { topic: None, group: None, message: message.clone() });
+            }
+        }
+        Ok(mirrors)
+    }
+
+    /// Sends a request to any broker.
+    ///
+    /// # Errors
+    /// The broker refuses. `UnsupportedVersionException` if it is a Kafka or an older Milena.
+    pub async fn ask_about_mirrors(&mut self, request: &Request) -> Result<Answer, Error> {
+        let request = encode(request, self.settings().operation_timeout)?;
+        decode(self.ask_own(&request).await?.ok_or_else(unsupported)?)
+    }
+
+    /// Makes all brokers copy topics, configs, ACLs and group offsets now. Returns the brokers that could not.
+    ///
+    /// # Errors
+    /// No server names the brokers.
+    pub async fn refresh_mirror(&mut self, mirror: &str) -> Result<BTreeMap<i32, Error>, Error> {
+        let request = Request::RefreshClusterMirror { mirror: mirror.to_owned() };
+        let request = encode(&request, self.settings().operation_timeout)?;
+        let mut failures = BTreeMap::new();
+        for (broker, reply) in self.ask_own_of_all(&request).await? {
+            if let Err(error) = reply.and_then(|body| decode(body.ok_or_else(unsupported)?)) {
+                failures.insert(broker, error);
+            }
+        }
+        Ok(failures)
+    }
+}
+
+fn unsupported() -> Error {
+    let message = "The broker has no mirrors: it is an Apache Kafka or an older Milena. \
+                   Name the Milena that copies, and not the source.";
+    Error::local("UnsupportedVersionException", message)
+}
+
+fn encode(request: &Request, time: Duration) -> Result<OwnRequest, Error> {
+    let body =
+        serde_json::to_vec(request).map_err(|error| Error::local("InvalidRequestException", error.to_string()))?;
+    Ok(OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time })
+}
+
+fn decode(body: Bytes) -> Result<Answer, Error> {
+    let unreadable = |why: String| Error::local("InvalidRequestException", format!("The answer cannot be read: {why}"));
+    let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
+    match i16::from_be_bytes(*code) {
+        0 => serde_json::from_slice(rest).map_err(|error| unreadable(error.to_string())),
+        code => Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
+    }
+}
+
+/// The values with equal keys, in the order of the keys. No list is empty.
+fn grouped<K: Ord, T>(values: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<Vec<T>> {
+    let mut groups: BTreeMap<K, Vec<T>> = BTreeMap::new();
+    for value in values {
+        groups.entry(key(&value)).or_default().push(value);
+    }
+    groups.into_values().collect()
+}
+
+fn merge(answers: Vec<Answer>) -> Vec<Mirror> {
+    let views = answers.into_iter().flat_map(|answer| answer.mirrors);
+    grouped(views, |mirror| mirror.name.clone()).into_iter().filter_map(merge_mirror).collect()
+}
+
+fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
+    let mut mirror = views.pop()?;
+    for view in views {
+        mirror.topics.extend(view.topics);
+        mirror.troubles.extend(view.troubles);
+        mirror.groups.extend(view.groups);
+        mirror.missing_users.extend(view.missing_users);
+    }
+
+    mirror.topics = grouped(mirror.topics, |topic| topic.name.clone()).into_iter().filter_map(merge_topic).collect();
+    mirror.troubles.sort();
+    mirror.troubles.dedup();
+    mirror.groups.sort_by_key(|group| (group.name.clone(), group.age_ms));
+    mirror.groups.dedup_by(|older, newer| older.name == newer.name);
+    mirror.missing_users.sort();
+    mirror.missing_users.dedup();
+    Some(mirror)
+}
+
+/// A broker's metadata may be old, so the state is the one that most brokers report.
+fn merge_topic(mut views: Vec<Topic>) -> Option<Topic> {
+    let partitions: Vec<Partition> = views.iter_mut().flat_map(|view| std::mem::take(&mut view.partitions)).collect();
+    let partitions = grouped(partitions, |partition| partition.index).into_iter().filter_map(merge_partition).collect();
+    let topic = grouped(views, |view| (view.state, view.is_ending)).into_iter().max_by_key(Vec::len)?.pop()?;
+    Some(Topic { partitions, ..topic })
+}
+
+/// If a former leader also reports its progress, the higher end counts.
+fn merge_partition(views: Vec<Partition>) -> Option<Partition> {
+    let stop_offset = views.iter().find_map(|view| view.stop_offset);
+    let best = views.into_iter().max_by_key(|view| view.progress.as_ref().map(|it| (it.end, it.source_end)))?;
+    Some(Partition { stop_offset, ..best })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A broker's view of one topic, with the end of each partition that it leads.
+    fn view(state: State, ends: &[Option<i64>]) -> Answer {
+        let partition = |(index, end): (i32, &Option<i64>)| {
+            let progress = end.map(|end| Progress { end, ..Progress::default() });
+            Partition { index, progress, ..Partition::default() }
+        };
+        let topic = Topic { state, partitions: (0..).zip(ends).map(partition).collect(), ..Topic::default() };
+        let mirror = Mirror { topics: vec![topic], troubles: vec![Trouble::default()], ..Mirror::default() };
+        Answer { topics: Vec::new(), mirrors: vec![mirror] }
+    }
+
+    #[test]
+    fn leaders_give_the_progress_and_most_brokers_the_state() {
+        let mirrors = merge(vec![
+            view(State::Mirroring, &[Some(7), None, None]),
+            view(State::Mirroring, &[None, Some(9), None]),
+            view(State::Paused, &[Some(5), None]),
+        ]);
+        assert_eq!(mirrors, view(State::Mirroring, &[Some(7), Some(9), None]).mirrors);
+    }
+
+    #[test]
+    fn an_error_has_the_message_of_the_broker() {
+        assert_eq!(decode(Bytes::from_static(b"\0\x2ano such mirror")), Err(Error::new(42, Some("no such mirror"))));
+        assert_eq!(decode(Bytes::from_static(b"\0\x1f")), Err(Error::new(31, None)));
+        assert_eq!(decode(Bytes::from_static(b"\0\0{}")), Ok(Answer::default()));
+        assert!(decode(Bytes::from_static(b"\0")).is_err());
+    }
+}
