@@ -8,6 +8,7 @@ mod snapshot;
 use milena_metadata::acl::AclOperation;
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
+use milena_metadata::mirror::MirrorState;
 use milena_metadata::{ConfigResourceType, MetadataImage, later_keys, topic_config};
 
 use crate::names::Names;
@@ -88,6 +89,16 @@ pub fn check(image: &MetadataImage) -> Findings {
                 .to_owned(),
         );
     }
+
+    let mirrored = image
+        .topics
+        .iter()
+        .filter(|topic| image.mirrors.topic(topic.id).is_some_and(|mirrored| mirrored.state != MirrorState::Stopped));
+    mirrored.map(|topic| &topic.name).collect::<Names>().refuse(
+        &mut findings,
+        "These topics follow a mirror, and Kafka would let producers write to them",
+        "Start Milena, and run \"milena cluster-mirrors --stop\" for each mirror",
+    );
 
     // Kafka 3 took values at which the brokers of Kafka 4 end.
     let oldest = oldest_level(image, false);

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+/// The reason in [`MirrorOutcome::refused`] for what did not fit into one operation. The same change goes on with it.
+pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
+
 /// The keys of a mirror. They may hold passwords, so `Debug` shows only their names.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct MirrorConfig(pub BTreeMap<String, String>);
@@ -168,6 +171,7 @@ pub enum Finding {
 pub struct MirrorOutcome {
     /// Kafka's error code and a message, if the whole change is refused.
     pub error: Option<(i16, String)>,
-    /// The topics of `Follow` and the ACLs of `Acls` that are left out: a name, and the reason.
+    /// The topics of `Follow` and the ACLs of `Acls` that are left out: a name, and the reason. A topic that was created is listed
+    /// once for each config that it did not get.
     pub refused: Vec<(String, String)>,
 }

@@ -16,6 +16,7 @@ use milena_metadata::{
     MetadataImage, Operation, Record,
     decide::{ControllerVersions, LogReports, MutationQuotas, common_levels, formatted_records, raises_kraft_version},
     image::BrokerRegistration,
+    mirror::{ChangeMirror, MirrorChange},
     record::{ClusterRecord, encode_all},
 };
 use milena_protocol::kafka_uuid;
@@ -439,5 +440,9 @@ fn makes_metadata_larger(operation: &Operation) -> bool {
             | Operation::AllocateProducerIds { .. }
             | Operation::UpdateFeatures { .. }
             | Operation::CreateDelegationToken { .. }
+            | Operation::ChangeMirror(ChangeMirror {
+                change: MirrorChange::Create { .. } | MirrorChange::Follow(_),
+                ..
+            })
     )
 }

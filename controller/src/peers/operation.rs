@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
 use milena_metadata::Record;
 use milena_metadata::decide::{AutoCreateTopics, AutoCreatedTopic, ChangeTier, Operation, Response, TierChange};
+use milena_metadata::mirror::{ChangeMirror, MirrorOutcome};
 use milena_metadata::quota::QuotaClient;
 use milena_protocol::{guard, messages::unregister_controller::UnregisterControllerRequest, principal::Principal};
 
@@ -29,6 +30,7 @@ const FENCE_BROKER: i16 = -3;
 const REMOVE_EXPIRED_TOKENS: i16 = -4;
 const CHARGED: i16 = -5;
 const CHANGE_TIER: i16 = -6;
+const CHANGE_MIRROR: i16 = -7;
 
 /// Why an operation cannot travel or be read.
 #[derive(Debug, thiserror::Error)]
@@ -194,6 +196,10 @@ fn put_own(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecErro
             // Release 0.6.0 neither writes nor reads it.
             request.store_id.into_iter().for_each(|id| put_uuid(buffer, id));
         }
+        Operation::ChangeMirror(request) => {
+            buffer.put_i16(CHANGE_MIRROR);
+            request.encode(buffer);
+        }
         Operation::Charged { client, operation } => {
             buffer.put_i16(CHARGED);
             put_text(buffer, &client.user);
@@ -233,6 +239,7 @@ fn get_own(key: i16, body: &mut Bytes) -> Option<Operation> {
             },
             store_id: get_uuid(body),
         })),
+        CHANGE_MIRROR => ChangeMirror::decode(body).ok().map(Operation::ChangeMirror),
         CHARGED => {
             let client = QuotaClient { user: get_text(body)?.into(), client_id: get_text(body)?.into() };
             // Nesting would let a message exhaust the stack.
@@ -263,6 +270,17 @@ fn put_own_response(response: &Response, buffer: &mut BytesMut) -> Result<(), Co
         }
         Response::CordonLogDirs => buffer.put_i16(CORDON_LOG_DIRS),
         Response::ChangeTier => buffer.put_i16(CHANGE_TIER),
+        Response::ChangeMirror(outcome) => {
+            buffer.put_i16(CHANGE_MIRROR);
+            put_option(buffer, outcome.error.as_ref(), |buffer, (code, message)| {
+                buffer.put_i16(*code);
+                put_text(buffer, message);
+            });
+            put_vec(buffer, &outcome.refused, |buffer, (name, reason)| {
+                put_text(buffer, name);
+                put_text(buffer, reason);
+            });
+        }
         Response::FenceBroker => buffer.put_i16(FENCE_BROKER),
         Response::RemoveExpiredTokens => buffer.put_i16(REMOVE_EXPIRED_TOKENS),
         other => return Err(CodecError(format!("{other:?} has no encoding"))),
@@ -285,6 +303,10 @@ fn get_own_response(key: i16, body: &mut Bytes) -> Option<Response> {
         }
         CORDON_LOG_DIRS => Some(Response::CordonLogDirs),
         CHANGE_TIER => Some(Response::ChangeTier),
+        CHANGE_MIRROR => Some(Response::ChangeMirror(MirrorOutcome {
+            error: get_option(body, |body| Some((body.try_get_i16().ok()?, get_text(body)?)))?,
+            refused: get_vec(body, |body| Some((get_text(body)?, get_text(body)?)))?,
+        })),
         FENCE_BROKER => Some(Response::FenceBroker),
         REMOVE_EXPIRED_TOKENS => Some(Response::RemoveExpiredTokens),
         _ => None,
@@ -298,6 +320,7 @@ mod tests {
         create_topics_request::CreatableTopic, update_features_response::UpdatableFeatureResult,
     };
     use kafka_protocol::protocol::StrBytes;
+    use milena_metadata::mirror::MirrorChange;
     use milena_metadata::record::{Tier, TierRecord};
     use uuid::Uuid;
 
@@ -346,6 +369,10 @@ mod tests {
                 wanted: TierRecord { topic_id: Uuid::from_u128(5), partition_id: 1, tier: Tier::NONE },
                 store_id: Some(Uuid::from_u128(6)),
             }),
+            Operation::ChangeMirror(ChangeMirror {
+                mirror: "old".into(),
+                change: MirrorChange::Recover(vec![Uuid::from_u128(5)]),
+            }),
             Operation::RenewDelegationToken {
                 version: 2,
                 request: RenewDelegationTokenRequest::default().with_renew_period_ms(5),
@@ -386,6 +413,8 @@ mod tests {
             Response::AutoCreateTopics(vec![topic(None), topic(Some("no"))]),
             Response::CordonLogDirs,
             Response::ChangeTier,
+            Response::ChangeMirror(MirrorOutcome { error: Some((42, "no".to_owned())), refused: Vec::new() }),
+            Response::ChangeMirror(MirrorOutcome { error: None, refused: vec![("a".to_owned(), "no".to_owned())] }),
             Response::FenceBroker,
         ] {
             assert_eq!(back(&response), response);

@@ -79,7 +79,11 @@ async fn release_0_6_0_is_refused_at_the_levels_of_kafka_4_4() {
     ] {
         let nodes = Nodes::new(1);
         let mut config = nodes.config(1);
-        config.bootstrap_records = vec![level(METADATA_VERSION, metadata_version), level(SHARE_VERSION, share_version)];
+        config.bootstrap_records = vec![
+            level(MILENA_VERSION, 3),
+            level(METADATA_VERSION, metadata_version),
+            level(SHARE_VERSION, share_version),
+        ];
         let controller = nodes.start_with(1, config).await;
         broker(&controller, ELSEWHERE).await;
 

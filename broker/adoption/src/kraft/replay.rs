@@ -146,7 +146,12 @@ impl State {
     fn replay(&mut self, record: Record) -> Result<bool, ReadError> {
         let image = &mut self.image;
         match &record {
-            Record::Cluster(_) | Record::Adopted(_) | Record::Guard | Record::Tier(_) | Record::DeletedTier { .. } => {
+            Record::Cluster(_)
+            | Record::Adopted(_)
+            | Record::Guard
+            | Record::Tier(_)
+            | Record::DeletedTier { .. }
+            | Record::Mirror(_) => {
                 return Err(unknown(&RecordError::UnknownRecord(record.api_key()).to_string()));
             }
             Record::AccessControlEntry(entry) => _ = self.acls.insert(entry.id, entry.acl.clone()),

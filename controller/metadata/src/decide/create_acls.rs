@@ -1,4 +1,4 @@
-//! CreateAcls (key 30): new ACLs, each for itself. Creating an ACL that exists succeeds and writes nothing.
+//! CreateAcls (key 30): new ACLs, each for itself. Creating an ACL that exists succeeds.
 //!
 //! Order of checks, as in `AclApis` and `AclControlManager`. A value that only filters may have fails the whole request.
 
@@ -16,7 +16,7 @@ use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, Resou
 use crate::image::FeaturesImage;
 use crate::network::{Network, Zones};
 use crate::placement;
-use crate::record::{AccessControlEntryRecord, Record};
+use crate::record::{AccessControlEntryRecord, MirrorRecord, Record};
 
 pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Decision {
     let acls: Vec<_> = request.creations.iter().map(acl_of).collect();
@@ -27,7 +27,7 @@ pub(super) fn decide(context: &Context<'_>, request: &CreateAclsRequest) -> Deci
     Decision { records, response: Response::CreateAcls(CreateAclsResponse::default().with_results(results)) }
 }
 
-/// The records of the valid ACLs that are new.
+/// The records of the valid ACLs that are new. One that a mirror has copied becomes the operator's, so that no mirror removes it.
 fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiError> {
     if !acls.iter().all(is_specific) {
         return Err(ApiError::without_message(ResponseError::UnknownServerError));
@@ -42,7 +42,10 @@ fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiErr
         let id = placement::new_id(&mut rng, |id| existing.has_id(id));
         Record::AccessControlEntry(AccessControlEntryRecord { id, acl: acl.clone() })
     };
-    Ok(new.into_iter().map(record).collect())
+    let ids: BTreeSet<_> = acls.iter().filter_map(|acl| existing.id_of(acl)).collect();
+    let copied = ids.into_iter().filter(|id| !context.image.mirrors.copiers(*id).is_empty());
+    let taken = copied.map(|id| Record::Mirror(MirrorRecord::Acl { id, mirrors: Vec::new() }));
+    Ok(new.into_iter().map(record).chain(taken).collect())
 }
 
 fn acl_of(creation: &AclCreation) -> Acl {
@@ -57,14 +60,14 @@ fn acl_of(creation: &AclCreation) -> Acl {
     }
 }
 
-fn is_specific(acl: &Acl) -> bool {
+pub(super) fn is_specific(acl: &Acl) -> bool {
     acl.resource_type != ResourceType::Any
         && !matches!(acl.pattern_type, PatternType::Any | PatternType::Match)
         && acl.operation != AclOperation::Any
         && acl.permission != Permission::Any
 }
 
-fn validate(acl: &Acl, features: &FeaturesImage) -> Result<(), ApiError> {
+pub(super) fn validate(acl: &Acl, features: &FeaturesImage) -> Result<(), ApiError> {
     Err(match acl {
         Acl { resource_type: ResourceType::Cluster, .. } if &*acl.resource_name != CLUSTER_NAME => {
             ApiError::invalid_request(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"))

@@ -1,8 +1,8 @@
 //! CreatePartitions (key 37): topics get more partitions, each for itself.
 //!
 //! Versions 0-3. Order of checks, as in `ControllerApis.createPartitions` and `ReplicationControlManager`: twice in the
-//! request, timeout, the new partitions of all topics; then for each topic its existence, the count, the number of
-//! assignments, the assignments.
+//! request, timeout, the new partitions of all topics; then for each topic its existence, its mirror, the count, the
+//! number of assignments, the assignments.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +17,7 @@ use crate::placement;
 use crate::record::Record;
 
 use super::answer::ApiError;
+use super::change_mirror::check_not_mirrored;
 use super::new_partitions::{assigned_partition, check_assignment, placed_partitions};
 use super::{Allowance, Context, Decision, MAX_RECORDS_PER_USER_OP, Response};
 
@@ -98,6 +99,7 @@ fn create_one(
     let Some(topic) = context.image.topics.by_name(wanted.name.as_str()) else {
         return Err(ApiError::without_message(ResponseError::UnknownTopicOrPartition));
     };
+    check_not_mirrored(context.image, topic, "add partitions here, or add them at the source")?;
     let (present, count) = (topic.partition_count(), wanted.count);
     let refuse = |error, message: String| Err(ApiError::new(error, message));
     if count == present {

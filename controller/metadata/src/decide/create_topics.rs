@@ -27,7 +27,7 @@ use super::new_partitions::{assigned_partition, check_assignment, placed_partiti
 use super::topic_name::{colliding_topic, validate_topic_name};
 use super::{Allowance, Context, Decision, Response};
 
-const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
+pub(super) const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 /// `ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`.
 const MAX_PARTITIONS_PER_BATCH: i64 = 10_000;
 
@@ -120,7 +120,7 @@ fn check_partitions_in_all(context: &Context<'_>, topics: &[&CreatableTopic]) ->
     Ok(())
 }
 
-fn create_one(
+pub(super) fn create_one(
     context: &Context<'_>,
     topic: &CreatableTopic,
     rng: &mut impl Rng,

@@ -3,7 +3,7 @@
 //! Versions 0-6: v5 answers a text, v6 takes ids (KIP-516).
 //!
 //! Order of checks, as in `ControllerApis.deleteTopics`: whether topics can be deleted at all, timeout, neither or both
-//! of name and id, a name or id given twice, existence, a name and an id of the same topic.
+//! of name and id, a name or id given twice, existence, a name and an id of the same topic, a mirror.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::record::{Record, RemoveTopicRecord};
 
 use super::answer::ApiError;
+use super::change_mirror::check_not_mirrored;
 use super::{Allowance, Context, Decision, Response};
 
 /// What a row of the request names.
@@ -32,7 +33,7 @@ pub(super) fn decide(
     } else {
         request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil())).collect()
     };
-    let disabled = context.static_config.get("delete.topic.enable").is_some_and(|value| value.trim() == "false");
+    let disabled = is_disabled(context);
     let whole = if disabled && version < 3 {
         Some(ResponseError::InvalidRequest)
     } else if disabled {
@@ -52,6 +53,10 @@ pub(super) fn decide(
     let response =
         DeleteTopicsResponse::default().with_responses(responses).with_throttle_time_ms(allowance.throttle_time_ms);
     Decision { records, response: Response::DeleteTopics(response) }
+}
+
+pub(super) fn is_disabled(context: &Context<'_>) -> bool {
+    context.static_config.get("delete.topic.enable").is_some_and(|value| value.trim() == "false")
 }
 
 fn delete_all(
@@ -115,7 +120,9 @@ fn delete_all(
     let mut records = Vec::new();
     for response in responses.iter_mut().filter(|response| response.error_code == 0) {
         let topic_id = response.topic_id;
-        match allowance.spend(topics.by_id(topic_id).map_or(0, |topic| topic.partitions.len())) {
+        let Some(topic) = topics.by_id(topic_id) else { continue };
+        let checked = check_not_mirrored(context.image, topic, "delete it");
+        match checked.and_then(|()| allowance.spend(topic.partitions.len())) {
             Ok(()) => records.push(Record::RemoveTopic(RemoveTopicRecord { topic_id })),
             Err(error) => *response = row(response.name.take(), topic_id, Some(&error)),
         }

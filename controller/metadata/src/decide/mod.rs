@@ -20,6 +20,7 @@ mod auto_create_topics;
 mod best_log;
 mod bootstrap;
 mod broker_heartbeat;
+mod change_mirror;
 mod change_tier;
 mod config_change;
 mod create_acls;
@@ -62,6 +63,7 @@ use milena_protocol::principal::Principal;
 use uuid::Uuid;
 
 use crate::image::MetadataImage;
+use crate::mirror::{ChangeMirror, MirrorOutcome};
 use crate::quota::QuotaClient;
 use crate::record::Record;
 use crate::topic_config::Layers;
@@ -153,6 +155,8 @@ macro_rules! operations {
             RemoveExpiredTokens,
             /// A broker changes what the metadata says about remote storage.
             ChangeTier(ChangeTier),
+            /// An operator or a broker changes a mirror.
+            ChangeMirror(ChangeMirror),
             /// An operation that counts against a client's `controller_mutation_rate`; see [`MutationQuotas`]. It has the answer of the inner operation.
             Charged { client: QuotaClient, operation: Box<Operation> },
         }
@@ -168,6 +172,7 @@ macro_rules! operations {
             FenceBroker,
             RemoveExpiredTokens,
             ChangeTier,
+            ChangeMirror(MirrorOutcome),
         }
 
         $(impl From<(i16, $request $(, $field_type)?)> for Call<$response> {
@@ -226,6 +231,7 @@ impl Operation {
 /// |---|---|
 /// | `(version, request)`, or `(version, request, requester)` for a delegation token | Kafka's response to that request |
 /// | [`AutoCreateTopics`] | `Vec<AutoCreatedTopic>` |
+/// | [`ChangeMirror`] | [`MirrorOutcome`] |
 /// | any [`Operation`] | [`Response`], unchecked |
 #[derive(Debug, Clone)]
 pub struct Call<R> {
@@ -247,6 +253,13 @@ impl From<AutoCreateTopics> for Call<Vec<AutoCreatedTopic>> {
     fn from(wanted: AutoCreateTopics) -> Self {
         let reply = |response| if let Response::AutoCreateTopics(topics) = response { Some(topics) } else { None };
         Self { operation: Operation::AutoCreateTopics(wanted), reply }
+    }
+}
+
+impl From<ChangeMirror> for Call<MirrorOutcome> {
+    fn from(change: ChangeMirror) -> Self {
+        let reply = |response| if let Response::ChangeMirror(outcome) = response { Some(outcome) } else { None };
+        Self { operation: Operation::ChangeMirror(change), reply }
     }
 }
 
@@ -304,6 +317,7 @@ fn decide_within(context: &Context<'_>, operation: Operation, allowance: &mut Al
         }
         Operation::RemoveExpiredTokens => delegation_tokens::remove_expired(context),
         Operation::ChangeTier(request) => change_tier::decide(context, &request),
+        Operation::ChangeMirror(request) => change_mirror::decide(context, request),
         Operation::Charged { operation, .. } => decide_within(context, *operation, allowance),
     }
 }

@@ -52,6 +52,10 @@ impl AclsImage {
         self.patterns.get(&(acl.resource_type, acl.pattern_type))?.get(&acl.resource_name)?.get(acl).copied()
     }
 
+    pub(crate) fn by_id(&self, id: Uuid) -> Option<&Acl> {
+        self.by_id.get(&id).map(|acl| &**acl)
+    }
+
     pub(crate) fn has_id(&self, id: Uuid) -> bool {
         self.by_id.contains_key(&id)
     }

@@ -49,6 +49,7 @@ impl MetadataImage {
                 let topic = self.topics.remove(record.topic_id)?;
                 self.configs.remove(&ConfigResource::topic(Arc::clone(&topic.name)));
                 self.tiers.on_topic_removed(record.topic_id);
+                self.mirrors.on_topic_removed(record.topic_id);
             }
             Record::Partition(record) => self.replay_partition(record)?,
             Record::PartitionChange(record) => self.replay_partition_change(record)?,
@@ -112,8 +113,12 @@ impl MetadataImage {
             }
             Record::DeletedTier { topic_id, has_objects: true } => _ = self.tiers.deleted.insert(*topic_id),
             Record::DeletedTier { topic_id, has_objects: false } => _ = self.tiers.deleted.remove(topic_id)?,
+            Record::Mirror(record) => self.replay_mirror(record)?,
             Record::AccessControlEntry(record) => self.acls.insert(record.id, &record.acl)?,
-            Record::RemoveAccessControlEntry { id } => self.acls.remove(*id)?,
+            Record::RemoveAccessControlEntry { id } => {
+                self.acls.remove(*id)?;
+                self.mirrors.on_acl_removed(*id);
+            }
             Record::UserScramCredential(record) => {
                 self.scram.by_user.insert((Arc::clone(&record.name), record.mechanism), record.credential.clone());
             }

@@ -26,6 +26,10 @@ pub struct MetadataDelta {
     pub producer_ids: bool,
     /// Whether a client quota changed.
     pub client_quotas: bool,
+    /// Whether a mirror came, went, or has other keys or rules.
+    pub mirrors: bool,
+    /// Mirrored topics that came or went, or whose state or stop offsets changed.
+    pub mirrored_topics: BTreeSet<Uuid>,
 }
 
 /// Resources whose dynamic configuration changed.
@@ -86,6 +90,8 @@ impl MetadataDelta {
             before.features.finalized.diff(&after.features.finalized).map(|item| Arc::clone(key(&item))).collect();
         delta.producer_ids = before.producer_ids != after.producer_ids;
         delta.client_quotas = before.client_quotas.by_entity.diff(&after.client_quotas.by_entity).next().is_some();
+        delta.mirrors = before.mirrors.by_name.diff(&after.mirrors.by_name).next().is_some();
+        delta.mirrored_topics = before.mirrors.changed_topics(&after.mirrors);
         delta
     }
 
@@ -95,7 +101,7 @@ impl MetadataDelta {
     }
 }
 
-fn key<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> &'a K {
+pub(super) fn key<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> &'a K {
     match item {
         DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => key,
     }

@@ -30,9 +30,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted; markers of several producers share a request |
 /// | 2 | the records `Adopted` and `Guard`, and the guard in `meta.properties` |
 /// | 3 | tiered storage: the records `Tier` and `DeletedTier`, and the operation that writes them |
+/// | 4 | mirrors: the record `Mirror`, and the operation that writes it |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
-pub const MILENA_VERSION_MAX: i16 = 3;
+pub const MILENA_VERSION_MAX: i16 = 4;
 /// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
@@ -113,6 +114,11 @@ impl FeaturesImage {
     /// Whether every node reads the records of tiered storage.
     pub fn allows_tiering(&self) -> bool {
         self.milena_version() >= 3
+    }
+
+    /// Whether every node reads the records of mirrors.
+    pub fn allows_mirrors(&self) -> bool {
+        self.milena_version() >= 4
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

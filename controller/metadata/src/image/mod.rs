@@ -16,6 +16,7 @@ mod configs;
 mod credentials;
 mod delta;
 mod features;
+mod mirrors;
 mod tiers;
 mod topics;
 
@@ -33,6 +34,7 @@ pub use features::{
     KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SECURITY_RECORDS, SHARE_VERSION,
     STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
+pub use mirrors::MirrorsImage;
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};
 pub(crate) use tiers::{is_true, name_store, pause_removal};
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
@@ -70,6 +72,8 @@ pub struct MetadataImage {
     pub client_quotas: ClientQuotasImage,
     /// What is in remote storage.
     pub tiers: TiersImage,
+    /// The mirrors and their topics.
+    pub mirrors: MirrorsImage,
 }
 
 /// How far producer ids have been handed out.
@@ -110,6 +114,7 @@ impl MetadataImage {
         self.configs.records(&mut records);
         self.tiers.records(&mut records);
         self.acls.records(&mut records);
+        self.mirrors.records(&mut records);
         self.scram.records(&mut records);
         records.extend(self.delegation_tokens.iter().cloned().map(Record::DelegationToken));
         self.client_quotas.records(&mut records);

@@ -7,6 +7,8 @@
 //! metadata must not be half understood. Unknown tagged fields are skipped, as the protocol promises.
 
 mod broker;
+mod mirror;
+mod mirror_change;
 mod security;
 mod tier;
 mod topic;
@@ -25,6 +27,7 @@ pub use broker::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, FenceBrokerRecord, RegisterBrokerRecord,
     UnfenceBrokerRecord, UnregisterBrokerRecord,
 };
+pub use mirror::MirrorRecord;
 pub use security::{AccessControlEntryRecord, ClientQuotaRecord, UserScramCredentialRecord};
 pub use tier::{Extent, ManifestSummary, Tier, TierRecord};
 pub use topic::{
@@ -39,6 +42,7 @@ const ADOPTED_RECORD: u32 = 20_001;
 const GUARD_RECORD: u32 = 20_002;
 const TIER_RECORD: u32 = 20_003;
 const DELETED_TIER_RECORD: u32 = 20_004;
+const MIRROR_RECORD: u32 = 20_005;
 
 /// One configuration value of one resource, or its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,6 +141,7 @@ pub enum Record {
         topic_id: Uuid,
         has_objects: bool,
     },
+    Mirror(MirrorRecord),
     AccessControlEntry(AccessControlEntryRecord),
     RemoveAccessControlEntry {
         id: Uuid,
@@ -201,6 +206,7 @@ impl Record {
             Record::Guard => GUARD_RECORD,
             Record::Tier(_) => TIER_RECORD,
             Record::DeletedTier { .. } => DELETED_TIER_RECORD,
+            Record::Mirror(_) => MIRROR_RECORD,
         }
     }
 
@@ -219,7 +225,7 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=DELETED_TIER_RECORD => Some(0),
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=MIRROR_RECORD => Some(0),
             _ => None,
         }
     }
@@ -286,6 +292,7 @@ impl Record {
                 writer.boolean(*has_objects);
                 writer.no_tagged_fields();
             }
+            Record::Mirror(record) => record.encode(&mut writer),
             Record::ClearElr(record) => record.encode(&mut writer),
             Record::Cluster(record) => {
                 writer.string(&record.cluster_id);
@@ -403,6 +410,7 @@ impl Record {
             DELETED_TIER_RECORD => {
                 end(Record::DeletedTier { topic_id: reader.uuid()?, has_objects: reader.boolean()? }, reader)?
             }
+            MIRROR_RECORD => Record::Mirror(MirrorRecord::decode(reader)?),
             unknown => return Err(RecordError::UnknownRecord(unknown)),
         })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_protocol::principal::Principal;
-use milena_protocol::wire::{Reader, Writer};
+use milena_protocol::wire::{Reader, WireError, Writer};
 use uuid::Uuid;
 
 use super::RecordError;
@@ -24,19 +24,28 @@ pub struct AccessControlEntryRecord {
 impl AccessControlEntryRecord {
     pub(super) fn encode(&self, writer: &mut Writer<'_>) {
         writer.uuid(self.id);
-        writer.int8(self.acl.resource_type.id());
-        writer.string(&self.acl.resource_name);
-        writer.int8(self.acl.pattern_type.id());
-        writer.string(&self.acl.principal);
-        writer.string(&self.acl.host);
-        writer.int8(self.acl.operation.id());
-        writer.int8(self.acl.permission.id());
+        self.acl.encode(writer);
         writer.no_tagged_fields();
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        let id = reader.uuid()?;
-        let acl = Acl {
+        end(Self { id: reader.uuid()?, acl: Acl::decode(reader)? }, reader)
+    }
+}
+
+impl Acl {
+    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
+        writer.int8(self.resource_type.id());
+        writer.string(&self.resource_name);
+        writer.int8(self.pattern_type.id());
+        writer.string(&self.principal);
+        writer.string(&self.host);
+        writer.int8(self.operation.id());
+        writer.int8(self.permission.id());
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self {
             resource_type: ResourceType::from_id(reader.int8()?),
             resource_name: reader.string()?,
             pattern_type: PatternType::from_id(reader.int8()?),
@@ -44,8 +53,7 @@ impl AccessControlEntryRecord {
             host: reader.string()?,
             operation: AclOperation::from_id(reader.int8()?),
             permission: Permission::from_id(reader.int8()?),
-        };
-        end(Self { id, acl }, reader)
+        })
     }
 }
 

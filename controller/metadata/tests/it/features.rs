@@ -19,7 +19,8 @@ const PRESENT: ControllerVersions = ControllerVersions {
     lacks_share_groups: false,
     lacks_kafka_4_4: false,
 };
-const RELEASE_0_6_0: ControllerVersions = ControllerVersions { lacks_kafka_4_4: true, ..PRESENT };
+const RELEASE_0_6_0: ControllerVersions =
+    ControllerVersions { supported: Some((0, 3)), lacks_kafka_4_4: true, ..PRESENT };
 
 pub(crate) fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16, i8)]) -> (i16, Option<String>, usize) {
     let update = |(name, level, upgrade_type): &(&str, i16, i8)| {
@@ -255,7 +256,7 @@ fn a_new_cluster_has_the_levels_of_its_oldest_founder() {
 
     let release_0_4_0 = ControllerVersions { supported: Some((0, 2)), lacks_share_groups: true, ..RELEASE_0_6_0 };
     assert_eq!(levels(release_0_4_0, 33), [2, 30, 0, 0]);
-    assert_eq!(levels(RELEASE_0_6_0, 32), [MILENA_VERSION_MAX, 30, 1, 1]);
-    assert_eq!(levels(RELEASE_0_6_0, 25), [MILENA_VERSION_MAX, 25, 1, 1]);
+    assert_eq!(levels(RELEASE_0_6_0, 32), [3, 30, 1, 1]);
+    assert_eq!(levels(RELEASE_0_6_0, 25), [3, 25, 1, 1]);
     assert_eq!(levels(ControllerVersions { supported: None, ..PRESENT }, 33), [MILENA_VERSION_MAX, 33, 2, 1]);
 }

@@ -1,0 +1,211 @@
+//! The topics of the source become mirrored topics here, each for itself.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use rand::Rng;
+use uuid::Uuid;
+
+use super::Draft;
+use crate::decide::answer::{ApiError, text};
+use crate::decide::config_change::check_topic_configs;
+use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
+use crate::decide::mutation_quota::Allowance;
+use crate::decide::new_partitions::placed_partitions;
+use crate::decide::topic_name::{is_internal, shown};
+use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
+use crate::image::{ConfigMap, TopicImage};
+use crate::mirror::{MirrorState, MirroredPartition, MirroredTopic, NEXT_BATCH, Reached, SourceTopic};
+use crate::placement;
+use crate::record::{MirrorRecord, PartitionRecord, Record};
+
+/// Maximum new partitions of one topic in one operation.
+const PARTITIONS_MAX: i32 = MAX_RECORDS_PER_USER_OP as i32;
+/// Maximum size of a config's value, so that the records of one operation fit into one entry.
+const VALUE_BYTES_MAX: usize = 1024;
+
+/// The topic that reaches the limit of records is still completed, so every operation makes progress.
+pub(super) fn all(context: &Context<'_>, draft: &mut Draft, mirror: &Arc<str>, topics: &[SourceTopic]) {
+    let mut rng = placement::rng(context.seed);
+    for source in topics {
+        let outcome = if draft.records.len() < MAX_RECORDS_PER_USER_OP {
+            one(context, draft, mirror, source, &mut rng)
+        } else {
+            Err(NEXT_BATCH.to_owned())
+        };
+        if let Err(reason) = outcome {
+            draft.refused.push((shown(&source.name).to_owned(), reason));
+        }
+    }
+}
+
+fn one(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    mirror: &Arc<str>,
+    source: &SourceTopic,
+    rng: &mut impl Rng,
+) -> Result<(), String> {
+    if is_internal(&source.name) || &*source.name == CLUSTER_METADATA_TOPIC {
+        return Err("An internal topic cannot be mirrored.".to_owned());
+    }
+    if source.partitions < 1 {
+        return Err("The source names no partition of this topic.".to_owned());
+    }
+    let Some(topic) = draft.image.topics.by_name(&source.name).cloned() else {
+        create(context, draft, mirror, source, rng)?;
+        return check_complete(source, PARTITIONS_MAX);
+    };
+
+    let present = draft.image.mirrors.topic(topic.id).cloned();
+    let running = present.as_ref().filter(|present| present.state != MirrorState::Stopped);
+    match (running, &source.joins) {
+        (Some(MirroredTopic { mirror: Some(other), .. }), _) if other != mirror => {
+            return Err(format!("The topic follows the mirror '{other}'."));
+        }
+        (Some(running), _) => {
+            let (before, now) = (running.source_topic_id, source.source_topic_id);
+            if before != now && !before.is_nil() && !now.is_nil() {
+                return Err("The source has deleted this topic and created it again.".to_owned());
+            }
+            let is_ending = matches!(running.state, MirrorState::Ending | MirrorState::Forced);
+            if is_ending && source.partitions > topic.partition_count() {
+                return Err("The source has added partitions after the cut-over. They are not copied.".to_owned());
+            }
+            if is_ending || running.state == MirrorState::Failed {
+                return Ok(());
+            }
+        }
+        (None, Some((topic_id, offsets))) => {
+            join(context, draft, mirror, source, &topic, (*topic_id, offsets.as_slice()))?
+        }
+        (None, None) if present.as_ref().is_some_and(|stopped| stopped.mirror.as_ref() == Some(mirror)) => {
+            return Ok(());
+        }
+        (None, None) => {
+            return Err("A topic with this name exists here. Delete it, or exclude it from the mirror.".to_owned());
+        }
+    }
+
+    let first = topic.partition_count();
+    let count = (source.partitions - first).min(PARTITIONS_MAX);
+    if count > 0 {
+        let placed = placed_partitions(&draft.image, topic.id, first, count, topic.replication_factor(), rng);
+        for partition in placed.map_err(reason)? {
+            add_partition(context, draft, partition);
+        }
+    }
+    check_complete(source, first.saturating_add(PARTITIONS_MAX))
+}
+
+fn check_complete(source: &SourceTopic, partitions_max: i32) -> Result<(), String> {
+    if source.partitions > partitions_max { Err(NEXT_BATCH.to_owned()) } else { Ok(()) }
+}
+
+fn create(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    mirror: &Arc<str>,
+    source: &SourceTopic,
+    rng: &mut impl Rng,
+) -> Result<(), String> {
+    let (configs, skipped) = accepted_configs(context, source);
+    let configs = configs
+        .iter()
+        .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
+    let wanted = CreatableTopic::default()
+        .with_name(TopicName(text(&source.name)))
+        .with_num_partitions(source.partitions.min(PARTITIONS_MAX))
+        .with_replication_factor(-1)
+        .with_configs(configs.collect());
+    let (records, created) =
+        create_one(&Context { image: &draft.image, ..*context }, &wanted, rng, &mut Allowance::unlimited())
+            .map_err(reason)?;
+
+    for record in records {
+        match record {
+            Record::Partition(partition) => add_partition(context, draft, partition),
+            other => draft.push(other),
+        }
+    }
+    mark(draft, mirror, source, created.topic_id);
+    draft.refused.extend(skipped.into_iter().map(|reason| (source.name.to_string(), reason)));
+    Ok(())
+}
+
+/// The configs that a topic may have here, and a message for each of the others.
+fn accepted_configs(context: &Context<'_>, source: &SourceTopic) -> (ConfigMap, Vec<String>) {
+    let (mut accepted, mut skipped) = (ConfigMap::new(), Vec::new());
+    for (key, value) in &source.configs {
+        let key = shown(key);
+        let checked = if value.len() > VALUE_BYTES_MAX {
+            Err(format!("Its value has more than {VALUE_BYTES_MAX} bytes."))
+        } else {
+            let more = accepted.update(key.into(), value.as_str().into());
+            check_topic_configs(context, &source.name, &more).map(|()| more).map_err(reason)
+        };
+        match checked {
+            Ok(more) => accepted = more,
+            Err(reason) => skipped.push(format!("The config {key} is not copied. {reason}")),
+        }
+    }
+    (accepted, skipped)
+}
+
+/// Takes over an ordinary or stopped topic. Its leaders check the offsets after the new epoch has fenced all writes.
+fn join(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    mirror: &Arc<str>,
+    source: &SourceTopic,
+    topic: &TopicImage,
+    (topic_id, offsets): (Uuid, &[i64]),
+) -> Result<(), String> {
+    if topic.id != topic_id {
+        return Err("The source has copied another topic with this name.".to_owned());
+    }
+    if offsets.len() != topic.partitions.len() || source.partitions < topic.partition_count() {
+        let (here, copied) = (topic.partitions.len(), offsets.len().min(source.partitions as usize));
+        return Err(format!("The topic has {here} partition(s) here, and the source has copied {copied}."));
+    }
+    for (partition_id, offset) in (0..).zip(offsets) {
+        let known_end = draft.image.mirrors.partition(topic_id, partition_id).stop_offset.unwrap_or(0);
+        if *offset < known_end {
+            return Err(format!(
+                "The source has copied partition {partition_id} up to offset {offset}, and it has reached {known_end} here."
+            ));
+        }
+    }
+
+    mark(draft, mirror, source, topic_id);
+    for (partition_id, offset) in (0..).zip(offsets) {
+        let reached = Some(Reached { offset: *offset, at_ms: context.now });
+        let partition = MirroredPartition { stop_offset: None, joins_at: Some(*offset), reached };
+        draft.push(Record::Mirror(MirrorRecord::Partition { topic_id, partition_id, partition }));
+        draft.raise_leader_epoch(topic, partition_id);
+    }
+    Ok(())
+}
+
+fn mark(draft: &mut Draft, mirror: &Arc<str>, source: &SourceTopic, topic_id: Uuid) {
+    let topic = MirroredTopic {
+        mirror: Some(Arc::clone(mirror)),
+        source_topic_id: source.source_topic_id,
+        state: MirrorState::Mirroring,
+        reason: None,
+    };
+    draft.push(Record::Mirror(MirrorRecord::Topic { topic_id, topic }));
+}
+
+fn add_partition(context: &Context<'_>, draft: &mut Draft, record: PartitionRecord) {
+    let (topic_id, partition_id) = (record.topic_id, record.partition_id);
+    let reached = Some(Reached { offset: 0, at_ms: context.now });
+    let partition = MirroredPartition { reached, ..MirroredPartition::default() };
+    draft.push(Record::Partition(record));
+    draft.push(Record::Mirror(MirrorRecord::Partition { topic_id, partition_id, partition }));
+}
+
+fn reason(error: ApiError) -> String {
+    error.message.unwrap_or_default()
+}

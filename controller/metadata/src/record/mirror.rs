@@ -1,0 +1,175 @@
+//! What the metadata knows of mirrors. A record of our own, whose first byte names its kind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_protocol::wire::{Reader, WireError, Writer};
+use uuid::Uuid;
+
+use super::RecordError;
+use super::security::end;
+use crate::mirror::{Mirror, MirrorConfig, MirrorState, MirroredPartition, MirroredTopic, Reached, Rule};
+
+/// A change of a mirror, or of what it has copied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields have the names of what they set")]
+pub enum MirrorRecord {
+    /// A new or changed mirror.
+    Set(Arc<Mirror>),
+    /// The end of the mirror with this name. Its topics and ACLs stay, and belong to no mirror.
+    Removed(Arc<str>),
+    /// The whole state of a topic.
+    Topic { topic_id: Uuid, topic: MirroredTopic },
+    /// The new state of mirrored topics, in 16 bytes for each. It clears their reasons.
+    States { state: MirrorState, topic_ids: Vec<Uuid> },
+    /// The whole state of a partition.
+    Partition { topic_id: Uuid, partition_id: i32, partition: MirroredPartition },
+    /// The mirrors that have copied an ACL. Without any, it is the operator's.
+    Acl { id: Uuid, mirrors: Vec<Arc<str>> },
+}
+
+impl MirrorRecord {
+    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
+        match self {
+            Self::Set(mirror) => {
+                writer.int8(0);
+                writer.string(&mirror.name);
+                encode_keys(writer, &mirror.config.0);
+                writer.string(&mirror.source_cluster_id);
+                encode_rules(writer, &mirror.rules);
+            }
+            Self::Removed(name) => {
+                writer.int8(1);
+                writer.string(name);
+            }
+            Self::Topic { topic_id, topic } => {
+                writer.int8(2);
+                writer.uuid(*topic_id);
+                writer.nullable_string(topic.mirror.as_deref());
+                writer.uuid(topic.source_topic_id);
+                encode_state(writer, topic.state);
+                writer.nullable_string(topic.reason.as_deref());
+            }
+            Self::States { state, topic_ids } => {
+                writer.int8(3);
+                encode_state(writer, *state);
+                writer.uuids(topic_ids);
+            }
+            Self::Partition { topic_id, partition_id, partition } => {
+                writer.int8(4);
+                writer.uuid(*topic_id);
+                writer.int32(*partition_id);
+                encode_option(writer, partition.stop_offset, Writer::int64);
+                encode_option(writer, partition.joins_at, Writer::int64);
+                encode_option(writer, partition.reached, |writer, reached| {
+                    writer.int64(reached.offset);
+                    writer.int64(reached.at_ms);
+                });
+            }
+            Self::Acl { id, mirrors } => {
+                writer.int8(5);
+                writer.uuid(*id);
+                writer.array(mirrors, |writer, name| writer.string(name));
+            }
+        }
+        writer.no_tagged_fields();
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+        let record = match reader.int8()? {
+            0 => Self::Set(Arc::new(Mirror {
+                name: reader.string()?,
+                config: MirrorConfig(decode_keys(reader)?),
+                source_cluster_id: reader.string()?,
+                rules: decode_rules(reader)?,
+            })),
+            1 => Self::Removed(reader.string()?),
+            2 => Self::Topic {
+                topic_id: reader.uuid()?,
+                topic: MirroredTopic {
+                    mirror: reader.nullable_string()?,
+                    source_topic_id: reader.uuid()?,
+                    state: decode_state(reader)?,
+                    reason: reader.nullable_string()?,
+                },
+            },
+            3 => Self::States { state: decode_state(reader)?, topic_ids: reader.uuids()? },
+            4 => Self::Partition {
+                topic_id: reader.uuid()?,
+                partition_id: reader.int32()?,
+                partition: MirroredPartition {
+                    stop_offset: decode_option(reader, Reader::int64)?,
+                    joins_at: decode_option(reader, Reader::int64)?,
+                    reached: decode_option(reader, |reader| {
+                        Ok(Reached { offset: reader.int64()?, at_ms: reader.int64()? })
+                    })?,
+                },
+            },
+            5 => Self::Acl { id: reader.uuid()?, mirrors: reader.array(1, Reader::string)? },
+            _ => return Err(RecordError::InvalidField("kind of mirror record")),
+        };
+        end(record, reader)
+    }
+}
+
+pub(super) fn encode_state(writer: &mut Writer<'_>, state: MirrorState) {
+    writer.int8(match state {
+        MirrorState::Mirroring => 0,
+        MirrorState::Paused => 1,
+        MirrorState::Stopping => 2,
+        MirrorState::Ending => 3,
+        MirrorState::Forced => 4,
+        MirrorState::Stopped => 5,
+        MirrorState::Failed => 6,
+    });
+}
+
+pub(super) fn decode_state(reader: &mut Reader<'_>) -> Result<MirrorState, RecordError> {
+    Ok(match reader.int8()? {
+        0 => MirrorState::Mirroring,
+        1 => MirrorState::Paused,
+        2 => MirrorState::Stopping,
+        3 => MirrorState::Ending,
+        4 => MirrorState::Forced,
+        5 => MirrorState::Stopped,
+        6 => MirrorState::Failed,
+        _ => return Err(RecordError::InvalidField("state of a mirrored topic")),
+    })
+}
+
+pub(super) fn encode_keys(writer: &mut Writer<'_>, keys: &BTreeMap<String, String>) {
+    writer.array(keys, |writer, (key, value)| {
+        writer.string(key);
+        writer.string(value);
+    });
+}
+
+pub(super) fn decode_keys(reader: &mut Reader<'_>) -> Result<BTreeMap<String, String>, WireError> {
+    let pairs = reader.array(2, |reader| Ok((reader.string()?.to_string(), reader.string()?.to_string())))?;
+    Ok(pairs.into_iter().collect())
+}
+
+pub(super) fn encode_rules(writer: &mut Writer<'_>, rules: &[Rule]) {
+    writer.array(rules, |writer, rule| {
+        writer.string(&rule.pattern);
+        writer.boolean(rule.includes);
+    });
+}
+
+pub(super) fn decode_rules(reader: &mut Reader<'_>) -> Result<Vec<Rule>, WireError> {
+    reader.array(2, |reader| Ok(Rule { pattern: reader.string()?, includes: reader.boolean()? }))
+}
+
+pub(super) fn encode_option<'a, T>(writer: &mut Writer<'a>, value: Option<T>, write: impl FnOnce(&mut Writer<'a>, T)) {
+    writer.boolean(value.is_some());
+    if let Some(value) = value {
+        write(writer, value);
+    }
+}
+
+pub(super) fn decode_option<'a, T>(
+    reader: &mut Reader<'a>,
+    read: impl FnOnce(&mut Reader<'a>) -> Result<T, WireError>,
+) -> Result<Option<T>, WireError> {
+    if reader.boolean()? { read(reader).map(Some) } else { Ok(None) }
+}

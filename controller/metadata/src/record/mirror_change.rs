@@ -1,0 +1,146 @@
+//! A [`ChangeMirror`] as bytes, for a node that forwards it to the active controller. It shares its fields with the records.
+
+use bytes::BytesMut;
+use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
+
+use super::RecordError;
+use super::mirror::{
+    decode_keys, decode_option, decode_rules, decode_state, encode_keys, encode_option, encode_rules, encode_state,
+};
+use crate::acl::Acl;
+use crate::mirror::{ChangeMirror, Finding, MirrorChange, MirrorConfig, PartitionReport, Reached, SourceTopic};
+
+impl ChangeMirror {
+    /// Appends its bytes.
+    pub fn encode(&self, bytes: &mut BytesMut) {
+        let writer = &mut Writer::new(bytes, Encoding::Flexible);
+        writer.string(&self.mirror);
+        match &self.change {
+            MirrorChange::Create { config, source_cluster_id } | MirrorChange::Alter { config, source_cluster_id } => {
+                writer.int8(i8::from(matches!(self.change, MirrorChange::Alter { .. })));
+                encode_keys(writer, &config.0);
+                writer.string(source_cluster_id);
+            }
+            MirrorChange::Delete => writer.int8(2),
+            MirrorChange::AddRules(rules) => {
+                writer.int8(3);
+                encode_rules(writer, rules);
+            }
+            MirrorChange::Follow(topics) => {
+                writer.int8(4);
+                writer.array(topics, encode_topic);
+            }
+            MirrorChange::SetState { topics, state, rules } => {
+                writer.int8(5);
+                writer.uuids(topics);
+                encode_state(writer, *state);
+                encode_rules(writer, rules);
+            }
+            MirrorChange::Fail(topics) => {
+                writer.int8(6);
+                writer.array(topics, |writer, (topic_id, reason)| {
+                    writer.uuid(*topic_id);
+                    writer.string(reason);
+                });
+            }
+            MirrorChange::Recover(topics) => {
+                writer.int8(7);
+                writer.uuids(topics);
+            }
+            MirrorChange::Report { broker_id, broker_epoch, reports } => {
+                writer.int8(8);
+                writer.int32(*broker_id);
+                writer.int64(*broker_epoch);
+                writer.array(reports, encode_report);
+            }
+            MirrorChange::Acls(acls) => {
+                writer.int8(9);
+                writer.array(acls, |writer, acl| acl.encode(writer));
+            }
+        }
+    }
+
+    /// Reads what [`ChangeMirror::encode`] wrote.
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let reader = &mut Reader::new(bytes, Encoding::Flexible);
+        let mirror = reader.string()?;
+        let change = match reader.int8()? {
+            0 => {
+                MirrorChange::Create { config: MirrorConfig(decode_keys(reader)?), source_cluster_id: reader.string()? }
+            }
+            1 => {
+                MirrorChange::Alter { config: MirrorConfig(decode_keys(reader)?), source_cluster_id: reader.string()? }
+            }
+            2 => MirrorChange::Delete,
+            3 => MirrorChange::AddRules(decode_rules(reader)?),
+            4 => MirrorChange::Follow(reader.array(23, decode_topic)?),
+            5 => MirrorChange::SetState {
+                topics: reader.uuids()?,
+                state: decode_state(reader)?,
+                rules: decode_rules(reader)?,
+            },
+            6 => MirrorChange::Fail(reader.array(17, |reader| Ok((reader.uuid()?, reader.string()?)))?),
+            7 => MirrorChange::Recover(reader.uuids()?),
+            8 => {
+                let (broker_id, broker_epoch) = (reader.int32()?, reader.int64()?);
+                let reports: Option<Vec<_>> = reader.array(25, decode_report)?.into_iter().collect();
+                let reports = reports.ok_or(RecordError::InvalidField("kind of report"))?;
+                MirrorChange::Report { broker_id, broker_epoch, reports }
+            }
+            9 => MirrorChange::Acls(reader.array(7, Acl::decode)?),
+            _ => return Err(RecordError::InvalidField("kind of change")),
+        };
+        Ok(Self { mirror, change })
+    }
+}
+
+fn encode_topic(writer: &mut Writer<'_>, topic: &SourceTopic) {
+    writer.string(&topic.name);
+    writer.uuid(topic.source_topic_id);
+    writer.int32(topic.partitions);
+    encode_keys(writer, &topic.configs);
+    encode_option(writer, topic.joins.as_ref(), |writer, (topic_id, offsets)| {
+        writer.uuid(*topic_id);
+        writer.array(offsets, |writer, offset| writer.int64(*offset));
+    });
+}
+
+fn decode_topic(reader: &mut Reader<'_>) -> Result<SourceTopic, WireError> {
+    Ok(SourceTopic {
+        name: reader.string()?,
+        source_topic_id: reader.uuid()?,
+        partitions: reader.int32()?,
+        configs: decode_keys(reader)?,
+        joins: decode_option(reader, |reader| Ok((reader.uuid()?, reader.array(8, Reader::int64)?)))?,
+    })
+}
+
+fn encode_report(writer: &mut Writer<'_>, report: &PartitionReport) {
+    writer.uuid(report.topic_id);
+    writer.int32(report.partition_id);
+    writer.int32(report.leader_epoch);
+    match report.finding {
+        Finding::Joined => writer.int8(0),
+        Finding::Reached(reached) => {
+            writer.int8(1);
+            writer.int64(reached.offset);
+            writer.int64(reached.at_ms);
+        }
+        Finding::Ended(offset) => {
+            writer.int8(2);
+            writer.int64(offset);
+        }
+    }
+}
+
+/// `None` for an unknown kind.
+fn decode_report(reader: &mut Reader<'_>) -> Result<Option<PartitionReport>, WireError> {
+    let (topic_id, partition_id, leader_epoch) = (reader.uuid()?, reader.int32()?, reader.int32()?);
+    let finding = match reader.int8()? {
+        0 => Finding::Joined,
+        1 => Finding::Reached(Reached { offset: reader.int64()?, at_ms: reader.int64()? }),
+        2 => Finding::Ended(reader.int64()?),
+        _ => return Ok(None),
+    };
+    Ok(Some(PartitionReport { topic_id, partition_id, leader_epoch, finding }))
+}
