@@ -62,13 +62,14 @@ fn kept(config: &ServerConfig, image: &MetadataImage) -> Keys {
 
 /// Makes the copy equal to the metadata, and warns of configs that do not act as an operator may expect.
 pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
+    hide_mirrors(disk, config, image);
     let path = path(config);
     // A node that has stopped using TLS and SASL may still have a copy with passwords.
     if !is_secured(config) && !disk.exists(&path).unwrap_or(false) {
         return;
     }
-    // The metadata log has the same passwords. The group keeps its permissions: some platforms change the user at each start.
-    _ = restrict(disk, path.parent().expect("it is a file"), Open::Read, Mode::RWXO);
+    // The metadata log has the same passwords.
+    hide_metadata(disk, config);
     let own = image.configs.broker(config.node_id);
     for key in own.keys().filter(|key| has_effect_only_in_file(key)) {
         tracing::warn!(target: LOGGER, "The dynamic config {key} has no effect, as in Kafka: set it in the file and restart");
@@ -87,6 +88,18 @@ pub(crate) fn update(disk: &dyn Disk, config: &ServerConfig, image: &MetadataIma
     if let Err(error) = write(disk, &path, &kept) {
         tracing::warn!(target: LOGGER, "Cannot write {}, so the next start begins with older configs: {error}", path.display());
     }
+}
+
+/// The config of a mirror may hold the source's passwords, also on a node without TLS and SASL.
+pub(crate) fn hide_mirrors(disk: &dyn Disk, config: &ServerConfig, image: &MetadataImage) {
+    if !image.mirrors.is_empty() {
+        hide_metadata(disk, config);
+    }
+}
+
+/// The group keeps its permissions: some platforms change the user at each start.
+fn hide_metadata(disk: &dyn Disk, config: &ServerConfig) {
+    _ = restrict(disk, &config.metadata_log_dir.join(METADATA_DIRECTORY), Open::Read, Mode::RWXO);
 }
 
 fn is_secured(config: &ServerConfig) -> bool {

@@ -44,6 +44,9 @@ pub(crate) async fn apply_all(
         if change.delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker) {
             milena_replica::env::blocking(|| kept_security::update(&*disk, &node.config, &change.image));
         }
+        if change.delta.mirrors {
+            milena_replica::env::blocking(|| kept_security::hide_mirrors(&*disk, &node.config, &change.image));
+        }
         if change.image.cordons_log_dirs() && !(change.delta.configs.is_empty() && change.delta.features.is_empty()) {
             node.replicas.directories().cordon(&node.settings().cordoned_log_dirs);
         }
