@@ -2,4 +2,11 @@
 //!
 //! Everything here is pure. The module `mirroring` of the server waits for the source and acts on these decisions.
 
+pub mod acl_rules;
+pub mod acls;
 pub mod api;
+pub mod configs;
+pub mod patterns;
+pub mod selection;
+pub mod settings;
+pub mod way_back;

@@ -1,0 +1,302 @@
+//! Which ACLs a mirror takes from the source.
+//!
+//! * An ACL that would reach a topic of this cluster's own is narrowed to one literal ACL for each mirrored topic. Groups and
+//!   transactional ids cannot be told apart in this way, so theirs are held back. `mirror.acl.include` lifts both precautions.
+//! * The ACLs of a topic stay as they are from the end of its cut-over on.
+//! * No ALLOW is copied without the DENYs that restrict it.
+//! * A DENY of Write to everybody that appears after the copy of a topic has begun is the fence of the cut-over, and is not copied.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_protocol::messages::describe_acls_response::DescribeAclsResource;
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
+use milena_storage::planted::{self, Bug};
+
+use crate::acl_rules::COPIED_TYPES;
+use crate::settings::Settings;
+
+const EVERYBODY: &str = "User:*";
+const ACLS_MAX: usize = 200_000;
+
+/// This cluster as one mirror sees it.
+#[derive(Debug, Default)]
+pub struct Here<'a> {
+    /// The topics that do not belong to the mirror, without Kafka's internal ones.
+    pub own: BTreeSet<&'a str>,
+    /// The mirror's topics before the end of their cut-over, including the new ones.
+    pub mirrored: BTreeSet<&'a str>,
+    /// The topics that the mirror is about to create.
+    pub new: BTreeSet<&'a str>,
+    /// The mirror's topics whose cut-over cannot be undone.
+    pub ended: BTreeSet<&'a str>,
+    /// All ACLs.
+    pub acls: BTreeSet<&'a Acl>,
+    /// Whether the host of an ACL may be a network.
+    pub takes_networks: bool,
+}
+
+/// The outcome of [`decide`].
+#[derive(Debug, Default)]
+pub struct Wanted {
+    /// What this cluster must have. The mirror's other ACLs are removed.
+    pub acls: BTreeSet<Acl>,
+    /// How many ACLs of the source are narrowed or left out to protect this cluster's own topics and groups.
+    pub held_back: usize,
+    /// The topics that keep a DENY of Write to everybody, because it is older than their copy.
+    pub closed: BTreeSet<String>,
+}
+
+/// The ACLs in an answer to DescribeAcls.
+pub fn described(resources: &[DescribeAclsResource]) -> Result<Vec<Acl>, String> {
+    check_count(resources.iter().map(|resource| resource.acls.len()).sum())?;
+    let mut acls = Vec::new();
+    for resource in resources {
+        let name = Arc::<str>::from(resource.resource_name.as_str());
+        acls.extend(resource.acls.iter().map(|entry| Acl {
+            resource_type: ResourceType::from_id(resource.resource_type),
+            resource_name: Arc::clone(&name),
+            pattern_type: PatternType::from_id(resource.pattern_type),
+            principal: entry.principal.as_str().into(),
+            host: entry.host.as_str().into(),
+            operation: AclOperation::from_id(entry.operation),
+            permission: Permission::from_id(entry.permission_type),
+        }));
+    }
+    Ok(acls)
+}
+
+/// Decides about all ACLs of the source. Fails if a DENY cannot be stored here, because the others would then open too much.
+pub fn decide(source: &[Acl], settings: &Settings, here: &Here<'_>) -> Result<Wanted, String> {
+    // An operation that this release does not know is none that a client can do here.
+    let known = source.iter().filter(|acl| COPIED_TYPES.contains(&acl.resource_type));
+    let (allows, denies): (Vec<&Acl>, Vec<&Acl>) =
+        known.filter(|acl| acl.operation != AclOperation::Unknown).partition(|acl| acl.permission == Permission::Allow);
+    let is_chosen = |acl: &Acl| settings.acls.is_set() && is_selected(acl, settings);
+    let may_reach_all = |acl: &Acl| here.own.is_empty() || here.acls.contains(acl) || is_chosen(acl);
+
+    let mut wanted = Wanted::default();
+    for acl in allows.into_iter().filter(|acl| is_selected(acl, settings)) {
+        if acl.resource_type == ResourceType::Topic {
+            wanted.add_of_topics(acl, is_chosen(acl), here)?;
+        } else if may_reach_all(acl) {
+            wanted.acls.insert(acl.clone());
+        } else {
+            wanted.held_back += 1;
+        }
+    }
+
+    let allowed = wanted.acls.clone();
+    let scopes: BTreeSet<Scope<'_>> = allowed.iter().map(scope).collect();
+    for acl in denies {
+        let is_needed = overlaps(acl, &scopes);
+        if !is_needed && !is_selected(acl, settings) {
+            continue;
+        }
+        if is_like_the_fence(acl) && !planted::is(Bug::MirrorTheFence) {
+            wanted.add_if_older_than_the_copy(acl, here);
+        } else if acl.resource_type == ResourceType::Topic {
+            wanted.add_of_topics(acl, is_chosen(acl), here)?;
+        } else if is_needed || may_reach_all(acl) {
+            wanted.acls.insert(acl.clone());
+        } else {
+            wanted.held_back += 1;
+        }
+    }
+    wanted.acls.iter().try_for_each(|acl| check_deny(acl, here))?;
+
+    let of_ended = here.acls.iter().copied().filter(|acl| covered(acl, &here.ended).next().is_some());
+    wanted.acls.extend(of_ended.cloned());
+    Ok(wanted)
+}
+
+/// Whether an ACL denies Write on topics to everybody, as the fence of a cut-over does.
+pub fn is_like_the_fence(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic
+        && (acl.permission, acl.operation) == (Permission::Deny, AclOperation::Write)
+        && (&*acl.principal, &*acl.host) == (EVERYBODY, WILDCARD)
+}
+
+impl Wanted {
+    /// The users that the ACLs name.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        self.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:")).filter(|user| *user != WILDCARD)
+    }
+
+    fn add_of_topics(&mut self, acl: &Acl, is_chosen: bool, here: &Here<'_>) -> Result<(), String> {
+        let (_, _, is_prefix) = scope(acl);
+        let reaches_own = !(is_chosen && is_prefix) && covered(acl, &here.own).next().is_some();
+        let reaches_ended = covered(acl, &here.ended).next().is_some();
+        if here.acls.contains(acl) || !(reaches_own || reaches_ended) {
+            self.acls.insert(acl.clone());
+        } else {
+            self.acls.extend(covered(acl, &here.mirrored).map(|topic| narrowed(acl, topic)));
+            self.held_back += usize::from(reaches_own && is_prefix);
+        }
+        check_count(self.acls.len())
+    }
+
+    /// A topic gets such a DENY when it is created, and keeps it until one of the clusters removes it.
+    fn add_if_older_than_the_copy(&mut self, acl: &Acl, here: &Here<'_>) {
+        for topic in covered(acl, &here.mirrored) {
+            let literal = narrowed(acl, topic);
+            if here.new.contains(topic) || here.acls.contains(&literal) {
+                self.acls.insert(literal);
+                self.closed.insert(topic.to_owned());
+            }
+        }
+    }
+}
+
+fn is_selected(acl: &Acl, settings: &Settings) -> bool {
+    let (resource_type, name, is_prefix) = scope(acl);
+    settings.acls.selects(acl) && (resource_type != ResourceType::Group || is_prefix || settings.copies_group(name))
+}
+
+fn check_count(count: usize) -> Result<(), String> {
+    if count > ACLS_MAX {
+        return Err(format!("a mirror copies at most {ACLS_MAX} ACLs"));
+    }
+    Ok(())
+}
+
+fn check_deny(acl: &Acl, here: &Here<'_>) -> Result<(), String> {
+    if acl.permission == Permission::Allow {
+        Ok(())
+    } else if acl.permission != Permission::Deny
+        || !matches!(acl.pattern_type, PatternType::Literal | PatternType::Prefixed)
+    {
+        Err("the source has an ACL of an unknown kind, which may deny something".to_owned())
+    } else if acl.names_network() && !here.takes_networks {
+        Err("the source has a DENY for a network, which needs metadata.version 32 (4.4-IV1) here".to_owned())
+    } else {
+        Ok(())
+    }
+}
+
+/// The resources of an ACL: their type, a name, and whether that is a prefix. The wildcard is the empty prefix.
+type Scope<'a> = (ResourceType, &'a str, bool);
+
+fn scope(acl: &Acl) -> Scope<'_> {
+    match (acl.pattern_type, &*acl.resource_name) {
+        (PatternType::Prefixed, prefix) => (acl.resource_type, prefix, true),
+        (_, WILDCARD) => (acl.resource_type, "", true),
+        (_, name) => (acl.resource_type, name, false),
+    }
+}
+
+/// Whether a resource is in the scope of `acl` and in one of `scopes`.
+fn overlaps<'a>(acl: &'a Acl, scopes: &BTreeSet<Scope<'a>>) -> bool {
+    let (resource_type, name, is_prefix) = scope(acl);
+    let is_within = |other: &str| other == name || (is_prefix && other.starts_with(name));
+    let next = scopes.range((resource_type, name, false)..).next();
+    next.is_some_and(|(other_type, other, _)| *other_type == resource_type && is_within(other))
+        || name.char_indices().any(|(end, _)| scopes.contains(&(resource_type, &name[..end], true)))
+}
+
+/// The topics to which an ACL applies.
+fn covered<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    let (resource_type, first, _) = scope(acl);
+    let from_first = topics.range::<&str, _>(first..).copied();
+    from_first.take_while(move |topic| resource_type == ResourceType::Topic && acl.covers(topic))
+}
+
+fn narrowed(acl: &Acl, topic: &str) -> Acl {
+    Acl { resource_name: topic.into(), pattern_type: PatternType::Literal, ..acl.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::of_lines;
+
+    const FENCE: &str = "DENY * WRITE TOPIC a1";
+
+    /// `permission user operation type name`. A prefix ends with `+`.
+    fn acl(text: &str) -> Acl {
+        let words: Vec<&str> = text.split(' ').collect();
+        Acl {
+            permission: *Permission::ALL.iter().find(|it| it.name() == words[0]).unwrap(),
+            principal: format!("User:{}", words[1]).into(),
+            operation: *AclOperation::ALL.iter().find(|it| it.name() == words[2]).unwrap(),
+            resource_type: *ResourceType::ALL.iter().find(|it| it.name() == words[3]).unwrap(),
+            resource_name: words[4].trim_end_matches('+').into(),
+            pattern_type: if text.ends_with('+') { PatternType::Prefixed } else { PatternType::Literal },
+            host: WILDCARD.into(),
+        }
+    }
+
+    fn acls(texts: &[&str]) -> Vec<Acl> {
+        texts.iter().copied().map(acl).collect()
+    }
+
+    fn mirroring<'a>() -> Here<'a> {
+        Here { mirrored: ["a1", "a2"].into(), ..Here::default() }
+    }
+
+    /// Returns how many ACLs are held back.
+    #[track_caller]
+    fn check(source: &[&str], settings: &str, here: &Here<'_>, expected: &[&str]) -> usize {
+        let wanted = decide(&acls(source), &of_lines(settings).unwrap(), here).unwrap();
+        assert_eq!(wanted.acls, acls(expected).into_iter().collect::<BTreeSet<_>>());
+        wanted.held_back
+    }
+
+    #[test]
+    fn a_cluster_without_own_topics_takes_all_but_the_acls_on_the_cluster_and_its_users() {
+        let copied = ["ALLOW al READ TOPIC *", "ALLOW al READ GROUP g+", "DENY bo WRITE TRANSACTIONAL_ID t"];
+        let others = ["ALLOW al ALL CLUSTER kafka-cluster", "ALLOW al CREATE_TOKENS USER *", "ALLOW al READ GROUP x"];
+        assert_eq!(check(&[copied, others].concat(), "mirror.groups.exclude=x", &mirroring(), &copied), 0);
+    }
+
+    #[test]
+    fn own_topics_and_groups_are_neither_opened_nor_closed_unless_the_operator_asks() {
+        let wide = ["ALLOW al READ TOPIC *", "DENY bo READ TOPIC a+", "ALLOW al READ GROUP g"];
+        let source = [&wide[..], &["ALLOW al WRITE TOPIC a3"][..]].concat();
+        let narrow =
+            ["ALLOW al READ TOPIC a1", "ALLOW al READ TOPIC a2", "DENY bo READ TOPIC a1", "DENY bo READ TOPIC a2"];
+        let here = Here { own: ["a3"].into(), ..mirroring() };
+        assert_eq!(check(&source, "", &here, &narrow), 3);
+        assert_eq!(check(&source, "mirror.acl.include=*", &here, &wide), 0);
+
+        // The ACLs were there before the own topic.
+        let present = acls(&wide);
+        assert_eq!(check(&source, "", &Here { acls: present.iter().collect(), ..here }, &wide), 0);
+    }
+
+    #[test]
+    fn an_allow_brings_the_denies_that_restrict_it() {
+        let needed = ["ALLOW * READ TOPIC a+", "DENY bo READ TOPIC *", "DENY cy ALL TOPIC a2", "DENY di READ TOPIC a"];
+        let others = ["DENY bo READ TOPIC b+", "DENY bo READ GROUP *"];
+        check(&[&needed[..], &others[..]].concat(), "mirror.acl.include=TOPIC;a;*;ALLOW", &mirroring(), &needed);
+    }
+
+    #[test]
+    fn the_fence_is_not_copied_but_a_deny_that_is_older_than_the_copy_is() {
+        let others = ["DENY bo WRITE TOPIC a1", "DENY * READ TOPIC a1"];
+        check(&[FENCE, "DENY * WRITE TOPIC *", others[0], others[1]], "", &mirroring(), &others);
+
+        check(&["DENY * WRITE TOPIC a+"], "", &Here { new: ["a1"].into(), ..mirroring() }, &[FENCE]);
+        let present = acl(FENCE);
+        let here = Here { acls: [&present].into(), ..mirroring() };
+        check(&["DENY * WRITE TOPIC a+"], "", &here, &[FENCE]);
+        check(&[], "", &here, &[]);
+    }
+
+    #[test]
+    fn the_acls_of_a_topic_stay_as_they_are_after_its_cut_over() {
+        let present = acls(&["ALLOW al WRITE TOPIC done", "ALLOW al WRITE TOPIC a1"]);
+        let here = Here { ended: ["done"].into(), acls: present.iter().collect(), ..mirroring() };
+        let expected = ["ALLOW al WRITE TOPIC done", "DENY al ALL TOPIC a1", "DENY al ALL TOPIC a2"];
+        check(&["DENY al ALL TOPIC *"], "mirror.acl.include=*", &here, &expected);
+    }
+
+    #[test]
+    fn nothing_is_copied_if_a_deny_cannot_be_stored() {
+        let source = [acl("ALLOW * READ TOPIC a1"), Acl { host: "192.0.2.0/24".into(), ..acl("DENY * READ TOPIC a1") }];
+        let count = |takes_networks| {
+            decide(&source, &Settings::default(), &Here { takes_networks, ..mirroring() }).ok().map(|it| it.acls.len())
+        };
+        assert_eq!([count(false), count(true)], [None, Some(2)]);
+    }
+}

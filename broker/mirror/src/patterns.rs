@@ -1,0 +1,73 @@
+//! Lists of Java's regular expressions, which select topics, groups and configs by their whole names.
+
+use milena_jvm::{Limits, Pattern};
+
+/// Maximum patterns in one key or one request.
+const PATTERNS_MAX: usize = 100;
+const PATTERN_BYTES_MAX: usize = 30_000;
+const LIMITS: Limits = Limits { bytes: 4 << 20, backtracks: 100_000 };
+
+/// Matches a name if one of its patterns does.
+#[derive(Debug, Clone, Default)]
+pub struct Patterns(Vec<Pattern>);
+
+impl Patterns {
+    /// Compiles the patterns of a request.
+    pub fn new(texts: &[impl AsRef<str>]) -> Result<Self, String> {
+        check_count(texts.len())?;
+        texts.iter().map(|text| compile(text.as_ref())).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Compiles the value of a key, in which commas separate the patterns.
+    pub fn parse(list: &str) -> Result<Self, String> {
+        Self::new(&items(list))
+    }
+
+    /// Whether a pattern matches. A pattern that takes too many steps does not.
+    pub fn includes(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.matches(name).unwrap_or(false))
+    }
+
+    /// Whether a pattern matches. A pattern that takes too many steps does.
+    pub fn excludes(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.matches(name).unwrap_or(true))
+    }
+}
+
+/// The items of a list that are not empty.
+pub(crate) fn items(list: &str) -> Vec<&str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+}
+
+pub(crate) fn check_count(count: usize) -> Result<(), String> {
+    if count > PATTERNS_MAX {
+        return Err(format!("there are more than {PATTERNS_MAX} patterns; join them with |"));
+    }
+    Ok(())
+}
+
+pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
+    if text.is_empty() || text.len() > PATTERN_BYTES_MAX {
+        return Err(format!("a pattern must have 1 to {PATTERN_BYTES_MAX} bytes"));
+    }
+    Pattern::within(text, LIMITS).map_err(|error| format!("'{text:.100}' is no regular expression: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_the_whole_name() {
+        let patterns = Patterns::parse("orders, logs-.*,").unwrap();
+        assert_eq!(["orders", "orders2", "logs-a"].map(|name| patterns.includes(name)), [true, false, true]);
+    }
+
+    #[test]
+    fn invalid_and_excessive_patterns_are_refused() {
+        assert!(Patterns::new(&["a"; PATTERNS_MAX + 1]).is_err());
+        for text in ["", "(", &"a".repeat(PATTERN_BYTES_MAX + 1)] {
+            assert!(Patterns::new(&[text]).is_err(), "{text:.9}");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Which topics of the source a mirror begins to copy, and which mirrored topics an operator's change concerns.
+
+use milena_metadata::decide::{is_internal, validate_topic_name};
+use milena_metadata::mirror::{MirrorChange, MirrorState, Rule};
+use uuid::Uuid;
+
+use crate::api::Change;
+use crate::patterns::{Patterns, check_count, compile};
+use crate::settings::Settings;
+
+/// Selects topics that are not mirrored yet. A mirrored topic stays so whatever its name.
+#[derive(Debug)]
+pub struct Selection<'a> {
+    settings: &'a Settings,
+    /// Each with whether it includes.
+    rules: Vec<(Patterns, bool)>,
+}
+
+impl<'a> Selection<'a> {
+    /// Compiles the rules of a mirror.
+    pub fn new(settings: &'a Settings, rules: &[Rule]) -> Result<Self, String> {
+        let rules = rules.iter().map(|rule| Patterns::new(&[&*rule.pattern]).map(|pattern| (pattern, rule.includes)));
+        Ok(Self { settings, rules: rules.collect::<Result<_, _>>()? })
+    }
+
+    /// `mirror.topics.exclude` decides first, then the last rule that matches, then `mirror.topics.include`.
+    pub fn includes(&self, topic: &str) -> bool {
+        let is_kafkas = is_internal(topic) || topic == "__cluster_metadata" || topic == "__remote_log_metadata";
+        if is_kafkas || validate_topic_name(topic).is_err() || self.settings.topics_exclude.excludes(topic) {
+            return false;
+        }
+        for (pattern, includes) in self.rules.iter().rev() {
+            let matches = if *includes { pattern.includes(topic) } else { pattern.excludes(topic) };
+            if matches {
+                return *includes;
+            }
+        }
+        self.settings.topics_include.includes(topic)
+    }
+}
+
+/// The rules of StartMirrorTopics.
+pub fn start_rules(include: &[String], exclude: &[String]) -> Result<Vec<Rule>, String> {
+    if include.is_empty() {
+        return Err("there is no pattern of topics".to_owned());
+    }
+    Patterns::new(include)?;
+    Patterns::new(exclude)?;
+    Ok([rules(include, true), rules(exclude, false)].concat())
+}
+
+fn rules(patterns: &[String], includes: bool) -> Vec<Rule> {
+    patterns.iter().map(|pattern| Rule { pattern: pattern.as_str().into(), includes }).collect()
+}
+
+/// A topic of a mirror.
+#[derive(Debug, Clone, Copy)]
+pub struct Mirrored<'a> {
+    /// Its id in this cluster.
+    pub id: Uuid,
+    /// Its name.
+    pub name: &'a str,
+    /// Its state.
+    pub state: MirrorState,
+}
+
+/// The topics that match one of the patterns. Each pattern must match a topic.
+pub fn matching<'a>(patterns: &[String], topics: &[Mirrored<'a>]) -> Result<Vec<Mirrored<'a>>, String> {
+    if patterns.is_empty() {
+        return Err("there is no pattern of topics".to_owned());
+    }
+    check_count(patterns.len())?;
+    let mut is_matched = vec![false; topics.len()];
+    for text in patterns {
+        let (pattern, mut is_used) = (compile(text)?, false);
+        for (topic, is_matched) in topics.iter().zip(&mut is_matched) {
+            let matches = pattern.matches(topic.name).map_err(|error| format!("'{text:.100}' fails: {error}"))?;
+            *is_matched |= matches;
+            is_used |= matches;
+        }
+        if !is_used {
+            return Err(format!("'{text:.100}' matches no topic of this mirror"));
+        }
+    }
+    Ok(topics.iter().zip(is_matched).filter_map(|(topic, is_matched)| is_matched.then_some(*topic)).collect())
+}
+
+/// What the controller must change, if anything, and the names of the topics that have the wanted state afterwards.
+pub fn decide(
+    change: Change,
+    patterns: &[String],
+    matched: &[Mirrored<'_>],
+) -> Result<(Option<MirrorChange>, Vec<String>), String> {
+    let (mut topics, mut names) = (Vec::new(), Vec::new());
+    for topic in matched {
+        match step(change, topic.state) {
+            Step::Change => topics.push(topic.id),
+            Step::Done => {}
+            Step::Skip => continue,
+            Step::Refuse(reason) => return Err(format!("the topic {} {reason}", topic.name)),
+        }
+        names.push(topic.name.to_owned());
+    }
+
+    let state = match change {
+        Change::Pause => MirrorState::Paused,
+        Change::Resume => MirrorState::Mirroring,
+        Change::Stop => MirrorState::Stopping,
+        Change::End => MirrorState::Ending,
+        Change::Force => MirrorState::Forced,
+        Change::Recover => return Ok(((!topics.is_empty()).then_some(MirrorChange::Recover(topics)), names)),
+    };
+    // A stopped topic that is deleted must not come back.
+    let excluded = if matches!(change, Change::End | Change::Force) { rules(patterns, false) } else { Vec::new() };
+    let is_needed = !topics.is_empty() || !excluded.is_empty();
+    Ok((is_needed.then_some(MirrorChange::SetState { topics, state, rules: excluded }), names))
+}
+
+enum Step {
+    Change,
+    Done,
+    Skip,
+    Refuse(&'static str),
+}
+
+fn step(change: Change, state: MirrorState) -> Step {
+    use MirrorState::{Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
+    match (change, state) {
+        (Change::Pause, Mirroring)
+        | (Change::Resume, Paused | Stopping | Failed)
+        | (Change::Stop, Mirroring | Paused)
+        | (Change::End, Stopping)
+        | (Change::Force, Mirroring | Paused | Stopping | Ending | Failed)
+        | (Change::Recover, Failed) => Step::Change,
+        (Change::Pause, Paused)
+        | (Change::Resume, Mirroring)
+        | (Change::Stop, Stopping | Ending | Forced | Stopped)
+        | (Change::End, Ending | Forced | Stopped)
+        | (Change::Force, Forced | Stopped) => Step::Done,
+        (Change::Pause, Stopped | Failed) | (Change::Resume, Stopped) | (Change::Recover, _) => Step::Skip,
+        (Change::Pause, Stopping) => Step::Refuse("is STOPPING; resume it first"),
+        (Change::Pause | Change::Resume, Ending | Forced) => {
+            Step::Refuse("is at the end of its cut-over, which cannot be undone")
+        }
+        (Change::Stop | Change::End, Failed) => Step::Refuse("has FAILED; resume or recover it, or stop it by force"),
+        (Change::End, Mirroring | Paused) => Step::Refuse("is not STOPPING; stop it first"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::of_lines;
+
+    fn strings(texts: &[&str]) -> Vec<String> {
+        texts.iter().copied().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn the_last_rule_counts_unless_the_key_excludes_the_topic() {
+        let starts = [start_rules(&strings(&[".*"]), &strings(&["tmp.*"])), start_rules(&strings(&["tmp1"]), &[])];
+        let (settings, rules) = (Settings::default(), starts.map(Result::unwrap).concat());
+        let selection = Selection::new(&settings, &rules).unwrap();
+        let included = ["a", "tmp1", "tmp2", "__a", "*"].map(|topic| selection.includes(topic));
+        assert_eq!(included, [true, true, false, false, false]);
+        assert!(!Selection::new(&settings, &[]).unwrap().includes("a"));
+    }
+
+    #[test]
+    fn no_key_includes_kafkas_internal_topics() {
+        let settings = of_lines("mirror.topics.include=.*\nmirror.topics.exclude=").unwrap();
+        let selection = Selection::new(&settings, &[]).unwrap();
+        assert_eq!(["__a", "__consumer_offsets"].map(|topic| selection.includes(topic)), [true, false]);
+    }
+
+    fn change(change: Change, patterns: &[&str]) -> Result<(Option<MirrorChange>, Vec<String>), String> {
+        let topic = |id, name, state| Mirrored { id: Uuid::from_u128(id), name, state };
+        let topics = [
+            topic(1, "mirroring", MirrorState::Mirroring),
+            topic(2, "stopping", MirrorState::Stopping),
+            topic(3, "stopped", MirrorState::Stopped),
+            topic(4, "failed", MirrorState::Failed),
+        ];
+        let patterns = strings(patterns);
+        decide(change, &patterns, &matching(&patterns, &topics)?)
+    }
+
+    #[test]
+    fn a_cut_over_ends_only_if_every_matching_topic_has_begun_it() {
+        let rules = vec![Rule { pattern: "stop.*".into(), includes: false }];
+        let ending = MirrorChange::SetState { topics: vec![Uuid::from_u128(2)], state: MirrorState::Ending, rules };
+        assert_eq!(change(Change::End, &["stop.*"]), Ok((Some(ending), strings(&["stopping", "stopped"]))));
+        for other in ["mirroring", "failed", "missing"] {
+            assert!(change(Change::End, &["stop.*", other]).unwrap_err().contains(other));
+        }
+        assert_eq!(change(Change::Stop, &["stop.*"]), Ok((None, strings(&["stopping", "stopped"]))));
+    }
+
+    #[test]
+    fn resume_skips_stopped_topics_and_recover_takes_only_failed_ones() {
+        assert_eq!(change(Change::Resume, &[".*"]).unwrap().1, ["mirroring", "stopping", "failed"]);
+        let recover = MirrorChange::Recover(vec![Uuid::from_u128(4)]);
+        assert_eq!(change(Change::Recover, &[".*"]), Ok((Some(recover), strings(&["failed"]))));
+    }
+}

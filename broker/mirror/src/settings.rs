@@ -1,0 +1,120 @@
+//! The keys `mirror.*`. Their names are those of KIP-1279. All other keys of a mirror belong to its connections.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use crate::acl_rules::AclRules;
+use crate::patterns::Patterns;
+
+/// What a mirror copies, and how fast.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// `mirror.metadata.refresh.interval.ms`
+    pub refresh_interval_ms: u64,
+    /// `mirror.num.replica.fetchers`, at least 1.
+    pub fetchers: u8,
+    /// `mirror.replication.throttled.rate`, in bytes per second for each broker.
+    pub throttled_rate: Option<u64>,
+    /// `mirror.acl.include`
+    pub acls: AclRules,
+    pub(crate) topics_include: Patterns,
+    pub(crate) topics_exclude: Patterns,
+    pub(crate) properties_exclude: Patterns,
+    groups_include: Patterns,
+    groups_exclude: Patterns,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let patterns = |list: &str| Patterns::parse(list).expect("the defaults are valid");
+        Self {
+            refresh_interval_ms: 30_000,
+            fetchers: 1,
+            throttled_rate: None,
+            acls: AclRules::default(),
+            topics_include: Patterns::default(),
+            topics_exclude: patterns("__.*"),
+            properties_exclude: Patterns::default(),
+            groups_include: patterns(".*"),
+            groups_exclude: Patterns::default(),
+        }
+    }
+}
+
+impl Settings {
+    /// Reads the keys `mirror.*`, and refuses those that it does not know.
+    pub fn parse(config: &BTreeMap<String, String>) -> Result<Self, String> {
+        let mut settings = Self::default();
+        for (key, value) in config.iter().filter(|(key, _)| key.starts_with("mirror.")) {
+            settings.set(key, value.trim()).map_err(|reason| format!("{key:.100}: {reason}"))?;
+        }
+        Ok(settings)
+    }
+
+    /// Whether the offsets of this group are copied.
+    pub fn copies_group(&self, group: &str) -> bool {
+        self.groups_include.includes(group) && !self.groups_exclude.excludes(group)
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match key {
+            "mirror.topics.include" => self.topics_include = Patterns::parse(value)?,
+            "mirror.topics.exclude" => self.topics_exclude = Patterns::parse(value)?,
+            "mirror.groups.include" => self.groups_include = Patterns::parse(value)?,
+            "mirror.groups.exclude" => self.groups_exclude = Patterns::parse(value)?,
+            "mirror.topic.properties.exclude" => self.properties_exclude = Patterns::parse(value)?,
+            "mirror.acl.include" => self.acls = AclRules::parse(value)?,
+            "mirror.metadata.refresh.interval.ms" => self.refresh_interval_ms = number(value, 100..=86_400_000)?,
+            "mirror.num.replica.fetchers" => self.fetchers = number(value, 1..=64)? as u8,
+            "mirror.replication.throttled.rate" => {
+                const NO_LIMIT: u64 = i64::MAX as u64;
+                self.throttled_rate = Some(number(value, 1..=NO_LIMIT)?).filter(|rate| *rate < NO_LIMIT);
+            }
+            _ => return Err("a mirror has no such key".to_owned()),
+        }
+        Ok(())
+    }
+}
+
+fn number(value: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
+    let number = value.parse::<u64>().ok().filter(|number| range.contains(number));
+    number.ok_or_else(|| format!("the value must be a number from {} to {}", range.start(), range.end()))
+}
+
+/// Parses lines of the form `key=value`.
+#[cfg(test)]
+pub(crate) fn of_lines(lines: &str) -> Result<Settings, String> {
+    let pairs = lines.lines().filter_map(|line| line.split_once('='));
+    Settings::parse(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_excluded_group_is_not_copied() {
+        let settings = of_lines("mirror.groups.include=app.*\nmirror.groups.exclude=.*-test\nacks=1").unwrap();
+        assert_eq!(["app", "app-test", "other"].map(|group| settings.copies_group(group)), [true, false, false]);
+        assert!(Settings::default().copies_group("other"));
+    }
+
+    #[test]
+    fn the_largest_rate_is_no_limit() {
+        let rate = |value: i64| of_lines(&format!("mirror.replication.throttled.rate={value}")).unwrap().throttled_rate;
+        assert_eq!([rate(5), rate(i64::MAX)], [Some(5), None]);
+    }
+
+    #[test]
+    fn an_error_names_its_key() {
+        for (key, value) in [
+            ("mirror.topic.include", "a"),
+            ("mirror.topics.include", "("),
+            ("mirror.num.replica.fetchers", "0"),
+            ("mirror.metadata.refresh.interval.ms", "soon"),
+            ("mirror.acl.include", "QUEUE"),
+        ] {
+            assert!(of_lines(&format!("{key}={value}")).unwrap_err().starts_with(key), "{key}");
+        }
+    }
+}
