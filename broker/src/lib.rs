@@ -9,5 +9,5 @@ mod monitoring;
 pub use milena_config as config;
 pub use milena_replica::{brokers, env, fetch, remote, replica};
 pub use milena_server::{
-    Broker, StartError, StoppedNode, coordinators, handlers, logging, node, release, sasl, server, share,
+    Broker, StartError, StoppedNode, coordinators, handlers, logging, mirroring, node, release, sasl, server, share,
 };

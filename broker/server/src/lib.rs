@@ -17,6 +17,7 @@ mod lifecycle;
 pub mod logging;
 mod metadata_updates;
 pub mod metrics;
+pub mod mirroring;
 pub mod node;
 mod quotas;
 mod replaced_metadata;

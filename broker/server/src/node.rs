@@ -1,7 +1,8 @@
 //! The broker's parts as its handlers see them.
 
-use std::sync::Arc;
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -72,6 +73,8 @@ pub struct Node {
     pub counters: Arc<Counters>,
     /// The other brokers.
     pub brokers: Arc<Brokers>,
+    /// The mirrors that run here. The module `mirroring` uses the node, so only that module knows their type.
+    pub(crate) mirrors: OnceLock<Box<dyn Any + Send + Sync>>,
     /// The second in which a failed automatic topic creation was last logged.
     pub last_complaint: AtomicI64,
 }

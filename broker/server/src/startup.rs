@@ -68,7 +68,7 @@ use crate::server::{self, BoundListener};
 use crate::share::Shares;
 use crate::successors::Successors;
 use crate::topic_settings::LiveTopicSettings;
-use crate::{Broker, descriptors, kept_security, metadata_updates};
+use crate::{Broker, descriptors, kept_security, metadata_updates, mirroring};
 
 /// The broker epoch of a node that is only a controller.
 const NO_BROKER: i64 = -1;
@@ -330,6 +330,7 @@ impl Opened {
             counters: Counters::new(&env.clock),
             brokers,
             streams_topics: Default::default(),
+            mirrors: Default::default(),
             last_complaint: AtomicI64::new(-1),
         }))
     }
@@ -356,6 +357,7 @@ async fn begin_duties(
         warn_of_missing_brokers(&node.config, image.brokers.alive().count(), has_topic);
         duties.spawn(milena_replica::maintenance::run(Arc::clone(&node.base), disk, stopped.clone()));
         duties.spawn(reports::report(Arc::clone(&node.base), stopped.clone()));
+        duties.spawn(mirroring::run(Arc::clone(node), stopped.clone()));
     } else if node.config.authorizer.is_some() {
         duties.spawn(crate::current_acls::catch_up(
             Arc::clone(&node.base),
