@@ -5,7 +5,7 @@ use milena_metadata::{
     image::ConfigMap,
     topic_config::{self, INTERNAL_SEGMENT_BYTES},
 };
-use milena_storage::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+use milena_storage::{CleanupPolicy, CompressionType, LogConfig, MirrorPhase, TimestampType};
 
 use super::values::Values;
 
@@ -43,6 +43,7 @@ pub(super) fn of_broker(values: &Values) -> LogConfig {
         remote_copy_lag_bytes: values.long("log.remote.copy.lag.bytes"),
         local_retention_ms: values.long("log.local.retention.ms"),
         local_retention_bytes: values.long("log.local.retention.bytes"),
+        mirror: MirrorPhase::None,
     }
 }
 

@@ -16,6 +16,7 @@ mod compact;
 mod cut;
 mod future_log;
 mod history;
+mod mirror;
 mod move_to;
 mod tiered;
 
@@ -48,6 +49,7 @@ pub use compact::Replacement;
 pub use cut::ScheduledDeletion;
 pub(crate) use future_log::UNFINISHED_MOVE;
 pub use future_log::{FutureLog, FutureReplica, Movable, MoveError};
+pub use mirror::MIRRORED_OFFSET_MAX;
 pub use move_to::Moved;
 
 /// A producer that wrote to this log (DescribeProducers).
@@ -150,6 +152,7 @@ impl Log {
             first_dirty_offset,
             may_have_holes: open.may_have_holes() || loaded.report.has_unlisted_holes,
             leader_epochs: Arc::clone(&leader_epochs),
+            stop_offset: None,
         };
         let recovery_point =
             if open.clean_shutdown { loaded.log_end_offset } else { open.recovery_point.min(loaded.log_end_offset) };
@@ -204,6 +207,8 @@ impl Log {
 
     /// Shows readers the present state. If that breaks an invariant, they keep the last sound one and the log goes offline.
     fn publish(&mut self) {
+        // Every change of the log end comes by here, so no later check or snapshot sees the producers of a mirror's source.
+        self.producers.reach(self.log_end_offset);
         let active_bytes = self.active().size();
         let first_unstable = self.producers.first_unstable_offset().map(|offset| offset.max(self.log_start_offset));
         if self.broken_invariant.is_none() {
@@ -226,6 +231,7 @@ impl Log {
             view.log_end_offset = self.log_end_offset;
             view.first_unstable_offset = first_unstable;
             view.first_dirty_offset = self.first_dirty_offset;
+            view.stop_offset = self.config.mirror.stop_offset();
             view.may_have_holes |= self.config.cleanup_policy.compact;
             if !Arc::ptr_eq(&view.leader_epochs, &self.leader_epochs) {
                 view.leader_epochs = Arc::clone(&self.leader_epochs);
@@ -436,6 +442,9 @@ impl Log {
 
     /// New configuration; acts from the next append, retention or cleaning on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
+        if config.mirror != self.config.mirror {
+            self.producers.expect_stop(config.mirror.stop_offset(), self.log_end_offset);
+        }
         self.config = config;
         self.publish();
     }
@@ -547,6 +556,10 @@ impl Log {
             .and_then(|written| {
                 if written {
                     self.unsynced.add_segment(&active);
+                }
+                // An earlier snapshot at the stop offset has the source's producers, and Kafka would load them.
+                if self.config.mirror.stop_offset() == Some(self.log_end_offset) {
+                    self.snapshots.remove(&self.log_end_offset);
                 }
                 let newest = self.snapshots.last().copied().unwrap_or(0);
                 if self.log_end_offset > newest { self.write_snapshot() } else { Ok(()) }

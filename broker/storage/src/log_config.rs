@@ -4,6 +4,7 @@
 //! replication (`min.insync.replicas`, `unclean.leader.election.enable`) are not here.
 
 pub use milena_protocol::record_batch::TimestampType;
+use milena_protocol::types::Offset;
 
 /// `compression.type`: what the broker stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -30,6 +31,25 @@ pub struct CleanupPolicy {
     pub delete: bool,
     /// Keep the last value per key.
     pub compact: bool,
+}
+
+/// What a mirror means for one log. The metadata says it; it is no topic config.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum MirrorPhase {
+    /// The log is not mirrored.
+    #[default]
+    None,
+    /// The log takes the batches of another cluster. Only that cluster's retention applies.
+    Copying,
+    /// The other cluster's records end at this stop offset. Its producers are forgotten there, because their ids are used here, too.
+    Stopped(Offset),
+}
+
+impl MirrorPhase {
+    /// Where the other cluster's records end.
+    pub fn stop_offset(self) -> Option<Offset> {
+        if let Self::Stopped(offset) = self { Some(offset) } else { None }
+    }
 }
 
 /// A configuration of one log. `Default` is Kafka's.
@@ -95,6 +115,8 @@ pub struct LogConfig {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2: as `retention.bytes`.
     pub local_retention_bytes: i64,
+    /// The only value that differs between the partitions of a topic.
+    pub mirror: MirrorPhase,
 }
 
 impl Default for LogConfig {
@@ -130,6 +152,7 @@ impl Default for LogConfig {
             remote_copy_lag_bytes: -1,
             local_retention_ms: -2,
             local_retention_bytes: -2,
+            mirror: MirrorPhase::None,
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::append_origin::AppendOrigin;
 use crate::error::{
     InvalidProducerEpoch, InvalidTxnState, OutOfOrderSequence, ProducerStateError, TransactionCoordinatorFenced,
 };
+use crate::planted::{self, Bug};
 use crate::transaction_index::AbortedTransaction;
 use crate::verification::{TransactionalWriter, Verification, VerificationGuard, Verifications};
 
@@ -53,6 +54,8 @@ pub struct ProducerState {
     unreplicated: BTreeMap<Offset, Offset>,
     /// Transactions that may begin soon.
     verifications: Verifications,
+    /// The stop offset of a mirror, while the producers may be those of its source.
+    stop_offset: Option<Offset>,
 }
 
 impl ProducerState {
@@ -73,6 +76,22 @@ impl ProducerState {
             state.producers.insert(producer_id, entry);
         }
         state
+    }
+
+    /// This is the state at `offset` of a log whose mirror has this stop offset. A later state has no producer of the source.
+    pub(crate) fn expect_stop(&mut self, stop_offset: Option<Offset>, offset: Offset) {
+        self.stop_offset = stop_offset.filter(|stop_offset| offset <= *stop_offset);
+        self.reach(offset);
+    }
+
+    /// The log has come to `offset`. Forgets the source's producers if that is the first time at or behind the stop offset.
+    pub(crate) fn reach(&mut self, offset: Offset) {
+        if self.stop_offset.take_if(|stop_offset| offset >= *stop_offset).is_some()
+            && !planted::is(Bug::KeepSourceProducers)
+        {
+            // Only an unclean election leaves a transaction open here. Without its producer no marker could end it.
+            self.producers.retain(|_, entry| entry.current_txn_first_offset.is_some());
+        }
     }
 
     /// Whether no producer is known.

@@ -201,6 +201,7 @@ impl Loader<'_> {
         if log_end_offset < open.log_start_offset {
             // Everything that is left lies below the log start; who wrote it is remembered. The segments lie aside, because the
             // checkpoint may be that of another log with this name.
+            producers.reach(open.log_start_offset);
             if !producers.is_empty() {
                 self.write_snapshot(&producers, open.log_start_offset)?;
             }
@@ -400,6 +401,7 @@ impl Loader<'_> {
 
     /// A full disk is no reason to leave the log closed: the next start goes back to an older snapshot.
     fn snapshot_tail(&mut self, tail: &mut Tail<'_>, offset: Offset) -> Result<(), DiskError> {
+        tail.producers.reach(offset);
         match self.write_snapshot(tail.producers, offset) {
             Ok(()) => _ = tail.snapshots.insert(offset),
             Err(error) if error.is_full() => {

@@ -17,6 +17,8 @@ pub enum Reason {
     Compaction,
     /// A client has sent DeleteRecords.
     DeleteRecords,
+    /// The source of their mirror has raised its log start, and its topic id and history match.
+    SourceStart,
     /// The metadata says that their topic, or its tier, is deleted.
     TopicDeleted,
     /// A move to another log dir or broker has ended, and its target has them.

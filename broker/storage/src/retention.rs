@@ -2,11 +2,12 @@
 //!
 //! Whole segments, oldest first, never one that reaches above the high watermark: those below the log start always; with `delete` in `cleanup.policy`
 //! while the rest still holds `retention.bytes`, and those whose largest timestamp is older than `retention.ms`. A timestamp in the future never
-//! expires. The active segment may go, too, if it holds records; the log is rolled first. Source: `UnifiedLog.deleteOldSegments`.
+//! expires. The active segment may go, too, if it holds records; the log is rolled first. No limit applies while a mirror copies.
+//! Source: `UnifiedLog.deleteOldSegments`.
 
 use milena_protocol::types::{Offset, Timestamp};
 
-use crate::log_config::LogConfig;
+use crate::log_config::{LogConfig, MirrorPhase};
 
 /// A segment, as retention sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub fn deletable<E>(
 ) -> Result<usize, E> {
     let mut count =
         prefix(segments, high_watermark, |segment, is_active| !is_active && segment.end_offset <= log_start_offset);
-    if !config.cleanup_policy.delete {
+    if !config.cleanup_policy.delete || config.mirror == MirrorPhase::Copying {
         return Ok(count);
     }
     count += breached_by_size(segments.get(count..).unwrap_or_default(), config.retention_bytes, high_watermark);

@@ -10,6 +10,7 @@ mod upload;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
+use bytes::Bytes;
 use milena_protocol::file_range::{FileRange, FileSource};
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::types::{LeaderEpoch, Offset, Timestamp};
@@ -18,6 +19,7 @@ use parking_lot::RwLock;
 use crate::error::{CorruptFile, OffsetOutOfRange, ReadError};
 use crate::leader_epochs::{EpochEndOffset, LeaderEpochs};
 use crate::planted::{self, Bug};
+use crate::scan::BatchScan;
 use crate::segment::{LOG, Segment, WIDE_GAP};
 use crate::transaction_index::AbortedTransaction;
 
@@ -64,6 +66,8 @@ pub(crate) struct View {
     /// Whether compaction may have left holes between segments.
     pub(crate) may_have_holes: bool,
     pub(crate) leader_epochs: Arc<LeaderEpochs>,
+    /// Where the records of a mirror's source end.
+    pub(crate) stop_offset: Option<Offset>,
 }
 
 /// Reads a log while it is appended to. Shared by all readers.
@@ -324,6 +328,25 @@ impl LogReader {
                 }
             }
             Ok(None)
+        })
+    }
+
+    /// The last batch, with its checksum verified. `None` if the log has no record.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn last_batch(&self) -> Result<Option<Bytes>, ReadError> {
+        let end = self.end_of_batches_below(self.log_end_offset())?;
+        self.on_view(|view| {
+            let index = view.segment_of(end - 1);
+            let Some(segment) = view.segments.get(index).filter(|_| end > view.log_start_offset) else {
+                return Ok(None);
+            };
+            let Some(found) = segment.find(end - 1, view.limit(index))? else { return Ok(None) };
+            let file = segment.log_file()?;
+            let mut scan = BatchScan::new(&*file, found.position + found.size).starting_at(found.position, 0);
+            let batch = scan.next().map_err(|error| error.at(&segment.path(LOG)))?;
+            Ok(batch.map(|batch| Bytes::copy_from_slice(batch.bytes)))
         })
     }
 

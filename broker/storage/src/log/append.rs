@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
-use milena_protocol::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
+use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
 
 use super::Log;
 use crate::append_origin::AppendOrigin;
 use crate::error::{AppendError, DiskError, ProducerStateError, ReadError, UnexpectedAppendOffset};
-use crate::log_config::LogConfig;
+use crate::log_config::{LogConfig, MirrorPhase};
 use crate::planted::{self, Bug};
 use crate::producer_state::{Checked, EndTxn};
 use crate::replay::{self, end_txn_of};
@@ -34,8 +34,8 @@ pub struct Prepared {
 /// Batches that a follower has fetched, checked. Making it needs no append lock.
 #[derive(Debug)]
 pub struct Replicated<'a> {
-    records: &'a [u8],
-    headers: Vec<BatchHeader>,
+    pub(super) records: &'a [u8],
+    pub(super) headers: Vec<BatchHeader>,
 }
 
 impl<'a> Replicated<'a> {
@@ -84,6 +84,12 @@ impl Prepared {
         let validated = validate::prepare(&mut records, &ValidateConfig::new(topic_partition, config), origin, now);
         Prepared { records, validated, origin, now }
     }
+
+    /// The producer of a valid batch of a client, if it is idempotent.
+    pub fn writer(&self) -> Option<TransactionalWriter> {
+        let header = &self.validated.as_ref().ok()?.header;
+        (self.origin.is_client() && header.has_producer_id()).then(|| TransactionalWriter::of(header))
+    }
 }
 
 /// What an append did.
@@ -123,7 +129,13 @@ impl Log {
         kind: Verification,
         now: Timestamp,
     ) -> Result<Option<VerificationGuard>, ProducerStateError> {
+        self.forget_source();
         self.producers.begin_verification(writer, kind, self.log_end_offset, now)
+    }
+
+    /// After an unclean election, a leader's log may end below the stop offset of its mirror. It takes this cluster's producers all the same.
+    fn forget_source(&mut self) {
+        self.producers.reach(Offset::MAX);
     }
 
     /// Validate a batch, assign the next offset and append it. `records` is exactly one batch, or what [`AppendOrigin::OldClient`] allows.
@@ -160,6 +172,7 @@ impl Log {
         if self.is_offline {
             return Err(AppendError::Offline);
         }
+        self.forget_source();
         validate::place(&mut records, &mut validated, self.log_end_offset, leader_epoch);
         let header = validated.header;
         let marker = BatchView::parse(&records).ok().and_then(|batch| end_txn_of(&batch));
@@ -361,11 +374,19 @@ impl Log {
         batches: impl IntoIterator<Item = (LeaderEpoch, Offset)>,
         next_offset: Offset,
     ) -> Result<(), AppendError> {
+        let mut end = self.log_end_offset;
         for (leader_epoch, base_offset) in batches {
-            if self.leader_epochs.latest() != Some(leader_epoch) {
+            if leader_epoch == NO_LEADER_EPOCH && self.config.mirror != MirrorPhase::None {
+                // Followers cannot learn the epoch of a message of format 0 or 1. An epoch that began with it in this log alone
+                // would look like a divergence.
+                if self.leader_epochs.entries().last().is_some_and(|last| last.start_offset >= end) {
+                    self.leader_epochs_unwritten |= Arc::make_mut(&mut self.leader_epochs).truncate_from_end(end);
+                }
+            } else if self.leader_epochs.latest() != Some(leader_epoch) {
                 self.leader_epochs_unwritten |=
                     Arc::make_mut(&mut self.leader_epochs).assign(leader_epoch, base_offset);
             }
+            end = base_offset.saturating_add(1);
         }
         self.log_end_offset = next_offset;
         self.publish();

@@ -332,7 +332,7 @@ impl Log {
         if Arc::make_mut(&mut self.leader_epochs).truncate_from_end(end) {
             self.write_leader_epochs()?;
         }
-        let mut from = self.segments.first().map_or(0, |segment| segment.base_offset());
+        let mut taken_at = 0;
         self.producers = ProducerState::default();
         for &offset in self.snapshots.iter().rev() {
             let path = self.place.path(offset, SNAPSHOT);
@@ -342,11 +342,13 @@ impl Log {
             };
             if let Ok(entries) = snapshot::decode(&bytes) {
                 self.producers = ProducerState::from_snapshot(entries, now, self.producer_id_expiration_ms);
-                from = offset.max(from);
+                taken_at = offset;
                 break;
             }
         }
+        let from = self.segments.first().map_or(0, |segment| segment.base_offset()).max(taken_at);
         let producers = &mut self.producers;
+        producers.expect_stop(self.config.mirror.stop_offset(), taken_at);
         replay::replay(&self.segments, from, end, |header, marker| replay::apply(producers, header, marker))?;
         // The replay takes every marker for unreplicated.
         self.producers.on_high_watermark(self.high_watermark.max(self.log_start_offset));

@@ -44,6 +44,8 @@ impl Log {
     pub(super) fn complete_history(&mut self) -> Result<(), ReadError> {
         let (segments, producers) = (self.history_segments(), &self.producers);
         let first = segments.first().map_or(self.log_end_offset, |segment| segment.base_offset());
+        // Below the stop offset of a mirror, the same id is another producer.
+        let first = first.max(self.config.mirror.stop_offset().unwrap_or(0));
         let mut histories: BTreeMap<ProducerId, Vec<BatchMetadata>> = BTreeMap::new();
         replay::replay(segments, first, self.log_end_offset, |header, _| {
             let known = producers.producer(header.producer_id);

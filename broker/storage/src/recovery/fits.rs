@@ -52,12 +52,13 @@ fn tells_an_epoch(header: &BatchHeader) -> bool {
 }
 
 /// Whether a snapshot of producer state at `offset` knows the producer of the batch before it, and the log the batches that it names. A producer that has not
-/// written since `expired_before` may be forgotten.
+/// written since `expired_before` may be forgotten, and so may those of a mirror's source from its `stop_offset` on.
 pub(super) fn producers_fit(
     producers: &[(ProducerId, ProducerStateEntry)],
     segments: &[Arc<Segment>],
     offset: Offset,
     expired_before: Timestamp,
+    stop_offset: Option<Offset>,
 ) -> Result<bool, DiskError> {
     let first_base = segments.first().map_or(offset, |segment| segment.base_offset());
     let last_offset_of = |entry: &ProducerStateEntry| entry.batches().last().map(|batch| batch.last_offset);
@@ -67,6 +68,7 @@ pub(super) fn producers_fit(
         && last.producer_id != NO_PRODUCER_ID
         && !last.attributes.is_control()
         && last.max_timestamp >= expired_before
+        && stop_offset.is_none_or(|stop_offset| !(last.next_offset()..=offset).contains(&stop_offset))
     {
         let known = producers.iter().find(|(producer_id, _)| *producer_id == last.producer_id);
         if known.and_then(|(_, entry)| last_offset_of(entry)) != Some(last.last_offset()) {

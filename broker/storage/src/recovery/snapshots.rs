@@ -37,18 +37,23 @@ impl Loader<'_> {
     ) -> Result<(ProducerState, Offset), StorageError> {
         let expiration_ms = self.open.producer_id_expiration_ms;
         let expired_before = self.open.now.saturating_sub(expiration_ms);
+        let stop_offset = self.open.config.mirror.stop_offset();
+        let taken_at = |mut producers: ProducerState, offset: Offset| {
+            producers.expect_stop(stop_offset, offset);
+            (producers, offset)
+        };
         while let Some(&newest) = snapshots.range(..=offset).next_back() {
             let path = self.place.path(newest, SNAPSHOT);
             let bytes = self.place.disk().read(&path).map_err(DiskError::new("read", &path))?;
             if let Ok(entries) = snapshot::decode(&bytes)
-                && producers_fit(&entries, segments, newest, expired_before)?
+                && producers_fit(&entries, segments, newest, expired_before, stop_offset)?
             {
-                return Ok((ProducerState::from_snapshot(entries, self.open.now, expiration_ms), newest));
+                return Ok(taken_at(ProducerState::from_snapshot(entries, self.open.now, expiration_ms), newest));
             }
             snapshots.remove(&newest);
             self.remove(&snapshot_name(newest))?;
         }
-        Ok((ProducerState::default(), 0))
+        Ok(taken_at(ProducerState::default(), 0))
     }
 
     /// Keep the snapshots at the segments' beginnings and the newest one.

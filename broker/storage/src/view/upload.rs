@@ -143,7 +143,9 @@ impl LogReader {
                 break;
             }
         }
+        producers.expect_stop(view.stop_offset, from);
         replay::replay(&view.segments, from, offset, |header, marker| replay::apply(&mut producers, header, marker))?;
+        producers.reach(offset);
         Ok(snapshot::encode(&producers))
     }
 }

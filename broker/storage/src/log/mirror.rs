@@ -1,0 +1,94 @@
+//! What a mirror does to a log: it appends another cluster's batches in this cluster's leader epoch, and aborts their transactions.
+
+use bytes::BytesMut;
+use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
+use milena_protocol::record_batch::{self, BatchHeader};
+use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+use super::{AppendInfo, Log, Replicated};
+use crate::error::{AppendError, UnexpectedAppendOffset};
+use crate::planted::{self, Bug};
+use crate::validate::ValidationError;
+
+/// The highest offset that a source may name. Sums of offsets below it do not overflow.
+pub const MIRRORED_OFFSET_MAX: Offset = 1 << 61;
+
+impl<'a> Replicated<'a> {
+    /// As [`Replicated::new`], for the batches of a mirror's source. Those of format 2 get `leader_epoch`, which lies outside
+    /// their checksum. All other bytes stay.
+    ///
+    /// # Errors
+    /// A checksum or an offset is wrong.
+    pub fn stamped(records: &'a mut [u8], leader_epoch: LeaderEpoch) -> Result<Self, ValidationError> {
+        let mut headers = Replicated::new(records)?.headers;
+        let mut position = 0;
+        for header in &mut headers {
+            let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+            if !(0..=last_offset).contains(&base_offset) || last_offset > MIRRORED_OFFSET_MAX {
+                return Err(ValidationError::OffsetRange { base_offset, last_offset });
+            }
+            let batch = &mut records[position..];
+            if BatchHeader::parse(batch).is_ok() && !planted::is(Bug::KeepSourceEpochs) {
+                record_batch::set_leader_epoch(batch, leader_epoch);
+                header.leader_epoch = leader_epoch;
+            }
+            position += header.size_in_bytes();
+        }
+        Ok(Self { records: &records[..position], headers })
+    }
+}
+
+impl Log {
+    /// Appends [stamped](Replicated::stamped) batches as the leader, if the log ends at `at`. No limit for producers applies.
+    ///
+    /// # Errors
+    /// [`AppendError`]; nothing was appended.
+    pub fn append_mirrored(
+        &mut self,
+        stamped: &Replicated<'_>,
+        at: Offset,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<AppendInfo, AppendError> {
+        if at != self.log_end_offset {
+            return Err(UnexpectedAppendOffset { first_offset: at, log_end_offset: self.log_end_offset }.into());
+        }
+        let info = self.append_replicated(stamped, now)?;
+        // Messages of formats 0 and 1 belong to no epoch, so the leader's epoch begins again behind them.
+        if self.leader_epochs.latest() != Some(leader_epoch) {
+            self.start_leader_epoch(leader_epoch).map_err(|_| AppendError::Offline)?;
+        }
+        Ok(info)
+    }
+
+    /// The producer and the first offset of each open transaction, ordered by producer id.
+    pub fn open_transactions(&self) -> Vec<(ProducerId, ProducerEpoch, Offset)> {
+        let producers = self.producers.producers().iter();
+        producers.filter_map(|(id, it)| Some((*id, it.producer_epoch, it.current_txn_first_offset?))).collect()
+    }
+
+    /// Appends an abort marker for each open transaction, with one write. No coordinator here knows these transactions.
+    ///
+    /// # Errors
+    /// [`AppendError`]; nothing was appended.
+    pub fn abort_open_transactions(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<AppendInfo, AppendError> {
+        let abort = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 };
+        let (at, mut markers) = (self.log_end_offset, BytesMut::new());
+        for (offset, (producer_id, producer_epoch, _)) in (at..).zip(self.open_transactions()) {
+            let mut marker = abort.batch(producer_id, producer_epoch, now);
+            record_batch::set_base_offset(&mut marker, offset);
+            record_batch::set_leader_epoch(&mut marker, leader_epoch);
+            markers.extend_from_slice(&marker);
+        }
+        self.append_as_follower(&markers, now)
+    }
+
+    /// Whether the log would notice a wrong sequence number of this producer.
+    pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
+        self.producers.producer(producer_id).is_some()
+    }
+}
