@@ -6,13 +6,14 @@ use std::path::Path;
 use super::{BROKER, code, sources};
 
 /// Each reason, and the files that know that it holds.
-const EVIDENCE: [(&str, &[&str]); 11] = [
+const EVIDENCE: [(&str, &[&str]); 12] = [
     ("Retention", &["replica/src/tiering/led.rs", "storage/src/log/cut.rs"]),
     (
         "Compaction",
         &["server/src/coordinators/led.rs", "storage/src/log/compact.rs", "storage/src/recovery/leftovers.rs"],
     ),
     ("DeleteRecords", &["server/src/handlers/delete_records.rs"]),
+    ("SourceStart", &["replica/src/mirroring.rs"]),
     ("TopicDeleted", &["replica/src/replica/removal.rs", "replica/src/tiering/deleted.rs"]),
     ("Moved", &["replica/src/replica/mod.rs", "storage/src/log/move_to.rs"]),
     (

@@ -22,6 +22,7 @@ mod partition_core;
 mod planted;
 mod published;
 mod reading;
+mod refused_batches;
 mod remote_replica;
 
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
@@ -33,4 +34,5 @@ pub use partition_core::{Effects, PartitionCore};
 pub use planted::{Bug, Planted};
 pub use published::{AckWait, Published, Refusal, Standing};
 pub use reading::{ReadPosition, read_position};
+pub use refused_batches::RefusedBatches;
 pub use remote_replica::FollowerLog;

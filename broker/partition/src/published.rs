@@ -37,6 +37,15 @@ pub enum Refusal {
     /// INVALID_RECORD: a search by timestamp has met a record above `max.decompressed.message.bytes`.
     #[error("a record exceeds max.decompressed.message.bytes")]
     RecordTooLarge,
+    /// POLICY_VIOLATION: only the mirror writes to the partition.
+    #[error("the topic is mirrored from another cluster, and is read-only until its mirror is stopped")]
+    Mirrored,
+    /// NOT_ENOUGH_REPLICAS, at which producers try again: the partition is about to take their records.
+    #[error("the topic's mirror is being stopped")]
+    MirrorStopping,
+    /// POLICY_VIOLATION, for a mirror: the state of the topic does not allow this step, or the copy has ended.
+    #[error("the partition does not copy from its mirror's source now")]
+    NotCopying,
 }
 
 /// Who serves the partition, as this broker knows it.

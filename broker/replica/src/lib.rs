@@ -9,6 +9,7 @@ pub mod env;
 pub mod fetch;
 pub mod maintenance;
 pub mod metrics;
+pub mod mirroring;
 pub mod node;
 pub mod process_memory;
 pub mod remote;

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use crate::node::ReplicaNode;
 use crate::remote::{Place, Remote};
 use crate::replica::partition::Partition;
+pub(crate) use led::commit_start;
 pub use led::raise_start;
 use led::{Duties, Led, Pauses};
 

@@ -50,7 +50,7 @@ use host::Host;
 use losses::Losses;
 use moves::Moves;
 use parallel::{in_parallel, side_by_side};
-use partition::{Partition, Refusal};
+use partition::{Partition, Refusal, mirror_phase};
 
 /// The configuration a topic's logs act on, as the metadata and this broker's own settings make it.
 pub trait TopicSettings: Send + Sync + std::fmt::Debug {
@@ -248,6 +248,7 @@ impl Replicas {
                 let indexes: Vec<i32> = indexes;
                 moved_away.extend(self.follow(&image, topic, &indexes, &mut behind, now));
             }
+            self.follow_mirrors(delta, &image, &mut behind);
         });
         tokio::join!(self.remove(&image, moved_away.clone(), Reason::Moved, now), self.catch_up(behind));
         self.reconfigure(delta, &image).await;
@@ -272,6 +273,22 @@ impl Replicas {
             self.host.unreported.add(delta.topics.created.keys().chain(delta.topics.changed.keys()).copied());
         } else {
             self.host.unreported.add_all();
+        }
+    }
+
+    /// Offers the metadata to the partitions whose mirror has begun or stopped, and adds those to `behind` that must catch up.
+    fn follow_mirrors(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, behind: &mut Vec<Arc<Partition>>) {
+        for &topic_id in &delta.mirrored_topics {
+            let (before, Some(partitions)) = (self.image(), self.of_topic(topic_id)) else { continue };
+            for (&index, partition) in partitions.iter() {
+                if mirror_phase(&before, topic_id, index) != mirror_phase(image, topic_id, index)
+                    && let Some(registration) = image.topics.partition_by_id(topic_id, index)
+                    && registration.replicas.contains(&self.host.id)
+                    && partition.offer_metadata(registration, image)
+                {
+                    behind.push(Arc::clone(partition));
+                }
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::parallel::{in_parallel, side_by_side};
-use super::partition::Partition;
+use super::partition::{Partition, in_phase, mirror_phase};
 use super::{Opening, Place, Replicas, lead_or_follow};
 
 impl Replicas {
@@ -213,7 +213,7 @@ impl Replicas {
         let load = LoadLog {
             topic_partition: topic_partition.clone(),
             topic_id: Some(topic.id),
-            config: Arc::clone(config),
+            config: in_phase(config, mirror_phase(image, topic.id, index)),
             now,
             producer_id_expiration_ms: self.settings.producer_id_expiration_ms(image),
         };

@@ -11,6 +11,7 @@ mod gap;
 mod leading;
 mod log_dir;
 mod metadata;
+mod mirroring;
 mod nearest;
 mod outcome;
 mod pace;
@@ -46,6 +47,8 @@ use crate::metrics::traffic::{Counted, Meters};
 pub use following::LeadersAnswer;
 use metadata::Pending;
 pub use milena_partition::Refusal;
+use mirroring::Mirrored;
+pub(super) use mirroring::{in_phase, mirror_phase};
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
 use pace::Pace;
 pub use reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
@@ -81,6 +84,7 @@ pub struct Partition {
     told_stable_offset: AtomicI64,
     /// Locked after the core.
     pending: Mutex<Pending>,
+    mirrored: Mutex<Mirrored>,
     checks: Pace,
     writes: Pace,
     last_append_ms: AtomicI64,
@@ -122,6 +126,7 @@ impl Partition {
             core: Mutex::new(core),
             metadata_offset: AtomicI64::new(-1),
             pending: Mutex::default(),
+            mirrored: Mutex::default(),
             checks: Pace::default(),
             writes: Pace::default(),
             last_append_ms: AtomicI64::new(0),
@@ -236,6 +241,7 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, AppendFailure> {
         let mut log = self.lock_while_leading().await?;
         self.check_leader(-1)?;
+        self.admit(&log, || Some(writer), now)?;
         Ok(log.begin_verification(writer, kind, now).map_err(AppendError::Producer)?)
     }
 
@@ -261,6 +267,7 @@ impl Partition {
             locked = self.lock_to_append(term, acks).await;
         }
         let (mut log, leader_epoch) = locked?;
+        self.admit(&log, || prepared.writer(), now)?;
 
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;

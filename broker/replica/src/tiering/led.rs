@@ -126,6 +126,20 @@ pub async fn raise_start(
     (start, start_epoch): (Offset, LeaderEpoch),
     reason: Reason,
 ) -> Result<(), PartitionError> {
+    commit_start(node, partition, leader_epoch, (start, start_epoch)).await?;
+    if start > partition.reader().log_start_offset() {
+        partition.delete_records(start, reason).await?;
+    }
+    Ok(())
+}
+
+/// The first half of [`raise_start`]: the log on the disk does not change.
+pub(crate) async fn commit_start(
+    node: &ReplicaNode,
+    partition: &Partition,
+    leader_epoch: LeaderEpoch,
+    (start, start_epoch): (Offset, LeaderEpoch),
+) -> Result<(), PartitionError> {
     let is_committed = || partition.tier().is_some_and(|tier| tier.start >= start);
     if !is_committed() {
         let (topic_id, partition_id) = partition.place();
@@ -133,13 +147,7 @@ pub async fn raise_start(
         submit(node, request(node, TierChange::Start, leader_epoch, wanted)).await;
         partition.fetch_waiters.wake_all();
     }
-    if !is_committed() {
-        return Err(Refusal::NotLeader.into());
-    }
-    if start > partition.reader().log_start_offset() {
-        partition.delete_records(start, reason).await?;
-    }
-    Ok(())
+    if is_committed() { Ok(()) } else { Err(Refusal::NotLeader.into()) }
 }
 
 /// A partition that this broker leads.

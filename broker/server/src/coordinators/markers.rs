@@ -136,6 +136,9 @@ fn code_of(error: &AppendFailure) -> ResponseError {
             ResponseError::NotEnoughReplicas
         }
         AppendFailure::Partition(PartitionError::Refused(Refusal::Offline)) => ResponseError::KafkaStorageError,
+        AppendFailure::Partition(PartitionError::Refused(Refusal::Mirrored | Refusal::MirrorStopping)) => {
+            ResponseError::PolicyViolation
+        }
         AppendFailure::Partition(_) => ResponseError::NotLeaderOrFollower,
         AppendFailure::Log(AppendError::Producer(error)) => match error {
             ProducerStateError::InvalidProducerEpoch(_) => ResponseError::InvalidProducerEpoch,

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (key 24): what a transaction is about to write to.
 //!
 //! Versions 0-5: v0-3 come from clients, with one transaction; v4+ from brokers, with many, that add or only verify (KIP-890).
-//! One partition that does not exist keeps the others of its transaction out. Source: `KafkaApis.handleAddPartitionsToTxnRequest`.
+//! One partition that does not exist or is mirrored keeps the others of its transaction out. Source: `KafkaApis.handleAddPartitionsToTxnRequest`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use super::support::permission::{OnCluster, OnTopic, OnTransactionalId};
 use super::support::wire::topic_name;
 use crate::coordinators::Answer;
 use milena_metadata::decide::is_internal;
+use milena_metadata::mirror::MirrorState;
 
 /// First version that knows PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
@@ -89,15 +90,25 @@ async fn add(
     };
     let denied: BTreeMap<&str, ResponseError> =
         partitions.keys().filter_map(|topic| Some((&**topic, authorize(topic).err()?))).collect();
+    // A broker asks only for a partition that has admitted the batch, and its metadata may be newer.
+    let mirror_error = |topic: &str, index: i32| {
+        let topic = image.topics.by_name(topic).filter(|_| context.version < MANY_TRANSACTIONS)?;
+        image.mirrors.refuses_writes(topic.id, index).map(error_of_mirror)
+    };
     let error_of = |topic: &str, index: i32| {
         let unknown = (!exists(topic, index)).then_some(ResponseError::UnknownTopicOrPartition);
-        denied.get(topic).copied().or(unknown)
+        let read_only = mirror_error(topic, index).filter(|error| *error == ResponseError::PolicyViolation);
+        denied.get(topic).copied().or(unknown).or(read_only)
     };
     if !denied.is_empty() || !all(&error_of).is_empty() {
         return rows(
             &each_once(&partitions),
             &all(&|topic, index| error_of(topic, index).or(Some(ResponseError::OperationNotAttempted))),
         );
+    }
+    // Every partition gets the retriable error: librdkafka aborts the transaction at OPERATION_NOT_ATTEMPTED.
+    if let Some(error) = all(&mirror_error).into_values().next() {
+        return rows(&each_once(&partitions), &all(&|_, _| Some(error)));
     }
     let transactional_id = Arc::from(&**transaction.transactional_id);
     let producer =
@@ -122,6 +133,16 @@ async fn add(
     }
     // Here Kafka answers a partition as often as the request names it.
     rows(&transaction.topics, &known.collect())
+}
+
+/// During a cut-over, this is an error at which Java and librdkafka both try again after their usual backoff.
+fn error_of_mirror(state: MirrorState) -> ResponseError {
+    match state {
+        MirrorState::Mirroring | MirrorState::Paused | MirrorState::Failed => ResponseError::PolicyViolation,
+        MirrorState::Stopping | MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped => {
+            ResponseError::CoordinatorLoadInProgress
+        }
+    }
 }
 
 /// Each partition once.

@@ -1,7 +1,7 @@
 //! DeleteRecords (key 21): moves the log start offset; files go later.
 //!
 //! Versions 0-2 (v2 flexible). -1 means the high watermark. The answer waits until no replica on a living broker has the
-//! records. A partition that is named twice counts once, with its last offset.
+//! records. A partition that is named twice counts once, with its last offset. A mirrored partition refuses until it is stopped.
 //! Source: `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +93,7 @@ async fn delete(
         return Err(ResponseError::InvalidTopicException);
     }
     let policy = context.node.log_config(image, topic).cleanup_policy;
-    if policy.compact && !policy.delete {
+    if (policy.compact && !policy.delete) || partition.check_writable().is_err() {
         return Err(ResponseError::PolicyViolation);
     }
     let start = if image.is_tiered(topic) {

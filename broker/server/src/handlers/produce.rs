@@ -5,7 +5,7 @@
 //! (KIP-951), v11 TRANSACTION_ABORTABLE, v12 implicit transaction partitions (KIP-890), v13 topic ids (KIP-516).
 //!
 //! Order of checks, as in `KafkaApis.handleProduceRequest`: transactional id, topic authorization, existence, batch format;
-//! then acks, internal topics, the transaction, leadership, min in-sync replicas, size, batch, producer state. With `acks=0`
+//! then acks, internal topics, the transaction, leadership, min in-sync replicas, a mirror, size, batch, producer state. With `acks=0`
 //! there is no answer: an error closes the connection instead. A partition named twice gets one row, for its last
 //! batch.
 
@@ -284,7 +284,24 @@ async fn append_in_order(
         return Err(error.into());
     }
     let appended = append(context, topic, partition, admissions, acks, now).await;
-    appended.map_err(|refusal| Refusal { code: refusals.lock().code(key, sequence, refusal.code, steady()), ..refusal })
+    appended.map_err(|refusal| {
+        let code = refusals.lock().code(key, sequence, refusal.code, steady());
+        let message = refusal.message.or_else(|| mirror_message(context, topic.ok()?, key.1, code));
+        Refusal { code, message, ..refusal }
+    })
+}
+
+/// Names the mirror that makes a partition refuse producers.
+fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i16) -> Option<String> {
+    let rest = match ResponseError::try_from_code(code)? {
+        ResponseError::PolicyViolation => "It is read-only until the mirror is stopped.",
+        ResponseError::NotEnoughReplicas => "It takes records when the mirror has stopped.",
+        _ => return None,
+    };
+    let image = context.node.image();
+    image.mirrors.refuses_writes(topic.id, index)?;
+    let mirror = image.mirrors.topic(topic.id)?.mirror.as_deref()?;
+    Some(format!("The mirror {mirror} copies the topic {} from another cluster. {rest}", topic.name))
 }
 
 async fn append(

@@ -36,6 +36,9 @@ impl Partition {
         {
             return Ok(position);
         }
+        if let Some(position) = self.diverges_at_stop(&log, fetch) {
+            return Ok(position);
+        }
         let (committed, epoch_start) = (high_watermark.max(fetch.cleaned), self.published.borrow().epoch_start_offset);
         let epoch_end =
             self.read(|reader| reader.certain_end_of_epoch(fetch.last_fetched_epoch, committed, epoch_start))?;

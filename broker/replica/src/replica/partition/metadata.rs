@@ -73,6 +73,7 @@ impl Partition {
     fn act_on_pending(&self, log: &mut Log) {
         let Pending { metadata, config, .. } = std::mem::take(&mut *self.pending.lock());
         if let Some((config, settings, producer_id_expiration_ms)) = config {
+            let config = super::in_phase(&config, log.config().mirror);
             super::syncing::note_config(&self.host, &config);
             self.config.store(Arc::clone(&config));
             log.set_config(config);
@@ -105,6 +106,7 @@ impl Partition {
         if self.is_offline() {
             return Ok(());
         }
+        self.follow_mirror(log, image);
 
         // Tiered records are final. Until a log that lacks them has restarted, the partition has no leader here.
         let awaits_tier =

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_protocol::{Offset, Timestamp};
-use milena_storage::{Log, LogConfig, Reason, StorageError};
+use milena_storage::{Log, LogConfig, MirrorPhase, Reason, StorageError};
 
 use super::Partition;
 use crate::replica::committer::Commit;
@@ -52,7 +52,9 @@ impl Partition {
     ) -> Result<(), StorageError> {
         // Replication alone cuts only uncommitted records. Others go after an unclean election or an accident with a disk.
         let (end, directory) = (log.log_end_offset(), self.directory());
-        if offset >= end || (offset >= self.high_watermark() && !directory.is_doubted()) {
+        // The leader of a mirror moves an empty log to the source's start without its followers.
+        let is_empty_mirror = log.config().mirror == MirrorPhase::Copying && log.log_start_offset() == end;
+        if offset >= end || is_empty_mirror || (offset >= self.high_watermark() && !directory.is_doubted()) {
             return self.cut(log, offset, write_checkpoints, |log| {
                 log.truncate_to(offset, now, Reason::Replication).map(drop)
             });

@@ -17,7 +17,7 @@ use milena_metadata::record::Tier;
 use milena_partition::FollowerAction;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::planted::{self, Bug};
-use milena_storage::{Log, LogReader, Reason, StorageError, TimestampOffset};
+use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, TimestampOffset};
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use super::{Partition, PartitionError, Published, Refusal};
@@ -172,6 +172,9 @@ impl Partition {
         }
         let (segments, high_watermark) =
             (log.segments(), if is_behind { log.log_end_offset() } else { self.high_watermark() });
+        // The next leader of a mirror compares the last batch with the source's, so that stays on the disk.
+        let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
+        let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
         let has_bug = planted::is(Bug::RetainBeforeCommit) && self.reader.closed_from(tier.end()).0 > 1;
         log.apply_local_retention(now, high_watermark, if has_bug { high_watermark } else { tier.end() })?;
         if log.segments() > segments {

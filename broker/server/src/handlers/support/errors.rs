@@ -79,11 +79,12 @@ pub(crate) fn code_of_refusal(refusal: Refusal) -> ResponseError {
         Refusal::Offline => ResponseError::KafkaStorageError,
         Refusal::FencedLeaderEpoch => ResponseError::FencedLeaderEpoch,
         Refusal::UnknownLeaderEpoch => ResponseError::UnknownLeaderEpoch,
-        Refusal::NotEnoughReplicas => ResponseError::NotEnoughReplicas,
+        Refusal::NotEnoughReplicas | Refusal::MirrorStopping => ResponseError::NotEnoughReplicas,
         Refusal::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
         Refusal::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
         Refusal::OffsetNotAvailable => ResponseError::OffsetNotAvailable,
         Refusal::RecordTooLarge => ResponseError::InvalidRecord,
+        Refusal::Mirrored | Refusal::NotCopying => ResponseError::PolicyViolation,
     }
 }
 
