@@ -10,12 +10,16 @@ use uuid::Uuid;
 
 use crate::UNASSIGNED_DIRECTORY;
 use crate::image::{MetadataImage, pause_removal};
-use crate::record::{NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
+use crate::mirror::MirrorState;
+use crate::record::{MirrorRecord, NO_LEADER, PartitionRecord, ProducerIdsRecord, Record};
 
 /// How far leader epochs, partition epochs and the quorum's term leap.
 pub const EPOCH_LEAP: i32 = 1_000_000;
 /// How far producer ids and the metadata offset leap. Broker epochs are offsets.
 const ID_LEAP: i64 = 1_000_000_000;
+/// The lost metadata may have had a cut-over, and the copy must not go on behind the records of this cluster's producers.
+const MIRROR_IN_DOUBT: &str = "The metadata was recovered, and may lack a cut-over of this topic. If it was cut over, run --stop \
+                               with --force, and never --recover. Otherwise run --resume.";
 
 /// A topic and the index of a partition.
 pub type Name = (Arc<str>, i32);
@@ -52,6 +56,11 @@ pub fn recover(image: &MetadataImage, gone: &BTreeSet<i32>, founder: Uuid) -> Re
                 }
                 partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_LEAP);
                 partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
+            }
+            Record::Mirror(MirrorRecord::Topic { topic, .. })
+                if !matches!(topic.state, MirrorState::Paused | MirrorState::Stopped) =>
+            {
+                (topic.state, topic.reason) = (MirrorState::Failed, Some(MIRROR_IN_DOUBT.into()));
             }
             _ => {}
         }

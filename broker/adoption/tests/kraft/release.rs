@@ -3,8 +3,10 @@
 use milena_adoption::kraft::{KraftLog, Voter};
 use milena_adoption::release::{check, oldest_kafka, snapshot};
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::mirror::{Mirror, MirrorConfig, MirrorState, MirroredTopic};
 use milena_metadata::record::{
-    AccessControlEntryRecord, AdoptedRecord, BrokerFeature, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
+    AccessControlEntryRecord, AdoptedRecord, BrokerFeature, FeatureLevelRecord, MirrorRecord, PartitionRecord,
+    RegisterBrokerRecord,
 };
 use milena_metadata::{MetadataImage, Record};
 use milena_protocol::record_batch::batches;
@@ -172,6 +174,23 @@ fn what_kafka_cannot_store_or_elect_is_refused() {
     assert_says(&refusals(22, &[feature(ELR, 1)]), &["eligible leader replicas"]);
     assert_says(&refusals(0, &[]), &["no metadata.version"]);
     assert_says(&check(&cluster(30, partition(&[1, 2], &[]), &[])).refusals, &["best log: t-0"]);
+}
+
+#[test]
+fn a_mirror_forbids_a_release_until_its_topics_are_stopped_and_kafka_gets_none_of_its_records() {
+    let image = |state| {
+        let config = MirrorConfig([("ssl.key.password".to_owned(), "secret".to_owned())].into());
+        let mirror = Mirror { name: "old".into(), config, source_cluster_id: "source".into(), rules: Vec::new() };
+        let topic = MirroredTopic { mirror: Some("old".into()), source_topic_id: Uuid::nil(), state, reason: None };
+        let records =
+            [MirrorRecord::Set(mirror.into()), MirrorRecord::Topic { topic_id: Uuid::from_u128(1000), topic }];
+        cluster(30, partition(&[1], &[1]), &records.map(Record::Mirror))
+    };
+    assert_says(&check(&image(MirrorState::Paused)).refusals, &["follow a mirror"]);
+
+    let stopped = image(MirrorState::Stopped);
+    assert_says(&check(&stopped).refusals, &[]);
+    assert_eq!(snapshot(&stopped, 1, None), snapshot(&cluster(30, partition(&[1], &[1]), &[]), 1, None));
 }
 
 #[test]

@@ -22,6 +22,10 @@ mod image;
 #[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
+mod mirror_acls;
+#[cfg(test)]
+mod mirrors;
+#[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod reassignments;
