@@ -9,4 +9,5 @@ pub mod configs;
 pub mod patterns;
 pub mod selection;
 pub mod settings;
+pub mod topics;
 pub mod way_back;

@@ -3,6 +3,7 @@
 pub(super) mod acknowledgements;
 pub(super) mod acls;
 pub(super) mod ask_coordinator;
+mod cluster_mirrors;
 pub(super) mod config_resources;
 pub(super) mod endpoints;
 pub(super) mod errors;

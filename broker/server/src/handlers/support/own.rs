@@ -6,6 +6,7 @@
 //! |---|---|---|---|
 //! | DescribeActivity | DESCRIBE on the cluster | none | JSON (`milena_metrics::activity`) |
 //! | HighWatermarks | CLUSTER_ACTION | topic ids and partitions | an offset for each, or -1 where this broker does not lead |
+//! | ClusterMirrors | DESCRIBE or ALTER on the cluster | JSON (`milena_mirror::api`) | JSON, or a message after an error |
 
 use std::convert::Infallible;
 
@@ -18,7 +19,7 @@ use milena_replica::metrics::traffic::Counted;
 use uuid::Uuid;
 
 use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
-use super::throttling;
+use super::{cluster_mirrors, throttling};
 use crate::handlers::context::Context;
 use crate::handlers::{Reply, encode_with};
 
@@ -32,6 +33,7 @@ pub(crate) fn name(key: i16) -> Option<&'static str> {
     match key {
         activity::KEY => Some("DescribeActivity"),
         HIGH_WATERMARKS => Some("HighWatermarks"),
+        milena_mirror::api::KEY => Some("ClusterMirrors"),
         _ => None,
     }
 }
@@ -42,8 +44,11 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
     };
     let context = &Context { client_id, ..context };
     let handler = async {
-        let answer = if context.key == HIGH_WATERMARKS { high_watermarks(context, body) } else { activity(context) };
-        let (code, body) = answer.map_or_else(|error| (error.code(), Vec::new()), |body| (0, body));
+        let (code, body) = match context.key {
+            milena_mirror::api::KEY => Box::pin(cluster_mirrors::handle(context, body)).await,
+            HIGH_WATERMARKS => with_code(high_watermarks(context, body)),
+            _ => with_code(activity(context)),
+        };
         encode_with(context.head(), body.len(), [code].into_iter().collect(), |frame| {
             frame.put_i16(code);
             frame.put_slice(&body);
@@ -51,6 +56,10 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
         })
     };
     throttling::charge(context, frame.len(), handler).await
+}
+
+fn with_code(answer: Result<Vec<u8>, ResponseError>) -> (i16, Vec<u8>) {
+    answer.map_or_else(|error| (error.code(), Vec::new()), |body| (0, body))
 }
 
 fn client_id_and_body(frame: &[u8]) -> Option<(&str, &[u8])> {

@@ -1,0 +1,135 @@
+//! What a mirror does about each topic that the source lists.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::MetadataResponse;
+use milena_metadata::MetadataImage;
+use milena_metadata::mirror::MirrorState;
+use uuid::Uuid;
+
+/// A topic in the metadata of the source.
+#[derive(Debug, Clone, Copy)]
+pub struct Listed {
+    /// Nil if the source has no topic ids.
+    pub id: Uuid,
+    /// How many partitions it has.
+    pub partitions: i32,
+}
+
+/// The topics that the source lists with their partitions, without its internal ones.
+pub fn listed(metadata: &MetadataResponse) -> BTreeMap<String, Listed> {
+    let complete = metadata.topics.iter().filter(|topic| !topic.is_internal && !topic.partitions.is_empty());
+    let rows = complete.filter_map(|topic| {
+        let listed = Listed { id: topic.topic_id, partitions: topic.partitions.len() as i32 };
+        Some((topic.name.as_ref()?.0.to_string(), listed))
+    });
+    rows.collect()
+}
+
+/// What this cluster has under the name of a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// Nothing.
+    Missing,
+    /// A topic that does not belong to the mirror.
+    Own,
+    /// The mirror's copy.
+    Copy {
+        /// Its state.
+        state: MirrorState,
+        /// The id that the source's topic had when the copy began.
+        source_topic_id: Uuid,
+        /// How many partitions are copied, or were.
+        partitions: i32,
+    },
+}
+
+impl Standing {
+    /// Looks the topic up.
+    pub fn of(image: &MetadataImage, mirror: &str, topic: &str) -> Self {
+        let Some(topic) = image.topics.by_name(topic) else { return Self::Missing };
+        let Some(copy) = image.mirrors.topic(topic.id).filter(|copy| copy.mirror.as_deref() == Some(mirror)) else {
+            return Self::Own;
+        };
+        let is_copied = |index: &i32| {
+            copy.state != MirrorState::Stopped || image.mirrors.partition(topic.id, *index).stop_offset.is_some()
+        };
+        let partitions = (0..topic.partition_count()).filter(is_copied).count() as i32;
+        Self::Copy { state: copy.state, source_topic_id: copy.source_topic_id, partitions }
+    }
+
+    /// Whether this is a copy of `listed` that takes its configs and its new partitions.
+    pub fn follows(self, listed: Listed) -> bool {
+        matches!(self, Self::Copy { state: MirrorState::Mirroring | MirrorState::Stopping, source_topic_id, .. }
+            if source_topic_id.is_nil() || source_topic_id == listed.id)
+    }
+}
+
+/// What to do about a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// Nothing. Leaders fail a topic that the source has created again.
+    Leave,
+    /// Create it with its configs.
+    Create,
+    /// Copy its configs.
+    Update,
+    /// Add partitions, and copy its configs.
+    Grow,
+    /// Take it over if the source has a stopped copy of it, and report it otherwise.
+    Join,
+    /// Take the stopped topic over again if the source has a stopped copy of it.
+    Rejoin,
+    /// Report that the source has added partitions after the cut-over.
+    ReportLatePartitions,
+}
+
+/// Decides about one topic. `is_selected` runs only if its answer matters.
+pub fn step(listed: Listed, standing: Standing, is_selected: impl Fn() -> bool) -> Step {
+    use MirrorState::{Ending, Forced, Stopped};
+    match standing {
+        Standing::Missing if is_selected() => Step::Create,
+        Standing::Own if is_selected() => Step::Join,
+        Standing::Copy { partitions, .. } if standing.follows(listed) && listed.partitions > partitions => Step::Grow,
+        Standing::Copy { .. } if standing.follows(listed) => Step::Update,
+        Standing::Copy { state: Stopped, .. } if is_selected() => Step::Rejoin,
+        Standing::Copy { state: Ending | Forced | Stopped, partitions, .. } if listed.partitions > partitions => {
+            Step::ReportLatePartitions
+        }
+        _ => Step::Leave,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LISTED: Listed = Listed { id: Uuid::from_u128(7), partitions: 3 };
+
+    fn copy(state: MirrorState, id: u128, partitions: i32) -> Standing {
+        Standing::Copy { state, source_topic_id: Uuid::from_u128(id), partitions }
+    }
+
+    #[test]
+    fn only_selected_topics_are_created_or_taken_over() {
+        let standings = [Standing::Missing, Standing::Own, copy(MirrorState::Stopped, 7, 3)];
+        assert_eq!(standings.map(|it| step(LISTED, it, || true)), [Step::Create, Step::Join, Step::Rejoin]);
+        assert_eq!(standings.map(|it| step(LISTED, it, || false)), [Step::Leave; 3]);
+    }
+
+    #[test]
+    fn a_copy_follows_the_same_topic_while_its_leaders_copy() {
+        for (standing, expected) in [
+            (copy(MirrorState::Mirroring, 7, 3), Step::Update),
+            (copy(MirrorState::Mirroring, 0, 3), Step::Update),
+            (copy(MirrorState::Stopping, 7, 2), Step::Grow),
+            (copy(MirrorState::Mirroring, 8, 2), Step::Leave),
+            (copy(MirrorState::Paused, 7, 2), Step::Leave),
+            (copy(MirrorState::Failed, 7, 2), Step::Leave),
+            (copy(MirrorState::Ending, 7, 3), Step::Leave),
+            (copy(MirrorState::Stopped, 7, 2), Step::ReportLatePartitions),
+        ] {
+            assert_eq!(step(LISTED, standing, || false), expected, "{standing:?}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! ClusterMirrors, a request of our own: `milena_mirror::api` has its JSON.
+//!
+//! Permissions come first, so a stranger learns nothing and makes no broker connect anywhere. The body may hold passwords, so no
+//! message repeats any of it but names and patterns. Every change is logged with its principal.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+use milena_metadata::acl::AclOperation::{Alter, Describe};
+use milena_mirror::api::{Answer, Mirror, Request};
+
+use super::permission::{OnCluster, OnGroup, OnTopic};
+use crate::handlers::context::Context;
+use crate::mirroring::operations::{self, Refusal};
+use crate::mirroring::{self, LOGGER};
+
+/// Maximum size of a body. It may contain a keystore and a truststore.
+const BODY_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a body that is read for a client without ALTER.
+const DESCRIBE_BYTES_MAX: usize = 1024;
+
+/// Returns the error code and what follows it.
+pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> (i16, Vec<u8>) {
+    match answer(context, body).await {
+        Ok(json) => (0, json),
+        Err(Refusal { code, message }) => (code, message.into_bytes()),
+    }
+}
+
+async fn answer(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, Refusal> {
+    let answer = match admit(context, body)? {
+        Request::DescribeClusterMirrors { mirror } => Answer { topics: Vec::new(), mirrors: describe(context, mirror) },
+        request => Answer { topics: Box::pin(perform(context, request)).await?, mirrors: Vec::new() },
+    };
+    serde_json::to_vec(&answer).map_err(|error| Refusal::new(ResponseError::UnknownServerError, error.to_string()))
+}
+
+/// The request, if the client may make it.
+fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, Refusal> {
+    let alter = OnCluster::listed(Alter);
+    let bytes_max = if alter.allows(context) { BODY_BYTES_MAX } else { DESCRIBE_BYTES_MAX };
+    let request = if body.len() > bytes_max {
+        Err(format!("the request has more than {BODY_BYTES_MAX} bytes"))
+    } else {
+        // The text of the error would quote the body.
+        serde_json::from_slice::<Request>(body).map_err(|_| "the request is no JSON that this broker knows".to_owned())
+    };
+
+    let is_description = matches!(request, Ok(Request::DescribeClusterMirrors { .. }));
+    let needed = if is_description { OnCluster::listed(Describe) } else { alter };
+    needed
+        .require(context)
+        .map_err(|(code, message)| Refusal { code, message: message.unwrap_or_default().to_string() })?;
+    request.map_err(Refusal::invalid)
+}
+
+/// Returns the topics of the answer.
+async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, Refusal> {
+    let (node, mut topics) = (context.node, Vec::new());
+    let (mirror, what) = match request {
+        Request::CreateClusterMirror { mirror, config } => {
+            let what = format!("created it with {}", servers(&config));
+            operations::create(node, checked(&mirror)?, config).await?;
+            (mirror, what)
+        }
+        Request::AlterClusterMirror { mirror, config } => {
+            let what = format!("altered it with {}", servers(&config));
+            operations::alter(node, checked(&mirror)?, config).await?;
+            (mirror, what)
+        }
+        Request::DeleteClusterMirror { mirror } => {
+            operations::delete(node, checked(&mirror)?).await?;
+            (mirror, "deleted it".to_owned())
+        }
+        Request::StartMirrorTopics { mirror, include, exclude } => {
+            operations::start(node, checked(&mirror)?, &include, &exclude).await?;
+            (mirror, format!("started the topics {include:?} without {exclude:?}"))
+        }
+        Request::ChangeMirrorTopics { mirror, topics: patterns, change } => {
+            let may_describe = |topic: &str| OnTopic::listed(Describe).allows(context, topic);
+            topics = operations::change(node, checked(&mirror)?, &patterns, change, may_describe).await?;
+            (mirror, format!("applied {change:?} to {} topics of {patterns:?}", topics.len()))
+        }
+        Request::RefreshClusterMirror { mirror } => {
+            operations::refresh(node, checked(&mirror)?).await?;
+            return Ok(topics);
+        }
+        Request::DescribeClusterMirrors { .. } => return Ok(topics),
+    };
+
+    let principal = context.connection.principal.as_str().escape_debug().to_string();
+    let address = context.connection.peer.ip().to_canonical();
+    tracing::info!(target: LOGGER, "Mirror {mirror}: {principal} from {address} has {what:.1000}");
+    Ok(topics)
+}
+
+fn checked(name: &str) -> Result<&str, Refusal> {
+    operations::check_name(name).map(|()| name)
+}
+
+fn servers(config: &BTreeMap<String, String>) -> String {
+    format!("bootstrap.servers={}", config.get("bootstrap.servers").map_or("", String::as_str).escape_debug())
+}
+
+/// The mirrors without the topics and groups that the client may not describe.
+fn describe(context: &Context<'_>, name: Option<String>) -> Vec<Mirror> {
+    let shows_topic = |topic: &str| OnTopic::listed(Describe).allows(context, topic);
+    let shows_group = |group: &str| OnGroup::listed(Describe).allows(context, group);
+    let mut mirrors = mirroring::describe(context.node);
+    mirrors.retain(|mirror| name.as_ref().is_none_or(|name| *name == mirror.name));
+    for mirror in &mut mirrors {
+        mirror.topics.retain(|topic| shows_topic(&topic.name));
+        mirror.groups.retain(|group| shows_group(&group.name));
+        mirror
+            .troubles
+            .retain(|it| it.topic.as_deref().is_none_or(shows_topic) && it.group.as_deref().is_none_or(shows_group));
+    }
+    mirrors
+}

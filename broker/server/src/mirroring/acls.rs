@@ -1,0 +1,140 @@
+//! Copies the ACLs of the source, and learns its users. `milena_mirror::acls` says which ACLs are copied.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{DescribeAclsRequest, DescribeUserScramCredentialsRequest};
+use milena_metadata::MetadataImage;
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::decide::is_internal;
+use milena_metadata::mirror::{MirrorChange, MirrorState, NEXT_BATCH};
+use milena_mirror::acls::{Here, decide, described};
+use milena_mirror::topics::Standing;
+use milena_protocol::errors;
+
+use super::Link;
+use super::admin::Found;
+use super::operations::submit;
+use super::topics::Topics;
+
+const WITHOUT: &str = "to mirror without ACLs, set mirror.acl.include to an empty value";
+/// Maximum refused ACLs that are reported.
+const REFUSED_MAX: usize = 100;
+const USERS_MAX: usize = 100_000;
+
+/// Returns whether the `new` topics may be created: not if this cluster has an authorizer and their ACLs are unknown.
+pub(super) async fn copy(link: &Link, new: &Topics<'_>, found: &mut Found) -> Result<bool, String> {
+    learn_scram_users(link, found).await;
+    let is_running = link.node.image().mirrors.topics_of(&link.name).any(|(_, topic)| !has_ended(topic.state));
+    if link.settings.acls.is_off() || (new.is_empty() && !is_running) {
+        return Ok(true);
+    }
+
+    let Some(source) = read(link).await? else { return Ok(true) };
+    if link.node.config.authorizer.is_none() {
+        if !source.is_ok_and(|acls| acls.is_empty()) {
+            let danger = "the source has an authorizer and this cluster has none, so every client may read the copy";
+            found.trouble(None, format!("{danger}; {WITHOUT}"));
+        }
+        return Ok(true);
+    }
+    let wanted = match source.and_then(|source| wanted(link, &source, new, found)) {
+        Ok(Some(wanted)) => wanted,
+        Ok(None) => return Ok(true),
+        Err(reason) => {
+            found.trouble(None, format!("no ACL is copied: {reason}; {WITHOUT}"));
+            return Ok(false);
+        }
+    };
+
+    loop {
+        let refused = submit(&link.node, &link.name, MirrorChange::Acls(wanted.clone())).await;
+        let refused = refused.map_err(|refusal| refusal.message)?;
+        if refused.iter().all(|(_, reason)| reason != NEXT_BATCH) {
+            for (acl, reason) in refused.iter().take(REFUSED_MAX) {
+                found.trouble(None, format!("the ACL {acl} is not copied: {reason}"));
+            }
+            return Ok(true);
+        }
+    }
+}
+
+/// All ACLs of the source, or why it refuses them. `None` if it has no authorizer. Fails if it does not answer.
+async fn read(link: &Link) -> Result<Option<Result<Vec<Acl>, String>>, String> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ResourceType::Any.id())
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(PatternType::Any.id())
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(AclOperation::Any.id())
+        .with_permission_type(Permission::Any.id());
+    let answer = match link.source.ask(None, move |_| request).await {
+        Ok(answer) => answer,
+        Err(error) if error.is_unsupported() => return Ok(None),
+        Err(error) => return Err(error.to_string()),
+    };
+    Ok(match ResponseError::try_from_code(answer.error_code) {
+        None => Some(described(&answer.resources)),
+        Some(ResponseError::SecurityDisabled) => None,
+        Some(ResponseError::ClusterAuthorizationFailed) => {
+            Some(Err("the mirror's user needs Describe on the cluster at the source".to_owned()))
+        }
+        Some(error) => Some(Err(format!("the source answers DescribeAcls with {}", errors::name(error.code())))),
+    })
+}
+
+/// Decides on the newest image. `None` if the last cut-over has ended meanwhile.
+fn wanted(link: &Link, source: &[Acl], new: &Topics<'_>, found: &mut Found) -> Result<Option<Vec<Acl>>, String> {
+    let image = link.node.image();
+    let here = here(&image, &link.name, new);
+    if here.mirrored.is_empty() {
+        return Ok(None);
+    }
+    let wanted = decide(source, &link.settings, &here)?;
+
+    found.users.extend(wanted.users().map(str::to_owned));
+    if wanted.held_back > 0 {
+        let message = format!(
+            "{} ACLs of the source could reach this cluster's own topics or groups, so they apply only to mirrored topics, or are \
+             not copied; to copy them as they are, set mirror.acl.include, for example to *",
+            wanted.held_back
+        );
+        found.trouble(None, message);
+    }
+    for topic in &wanted.closed {
+        if matches!(Standing::of(&image, &link.name, topic), Standing::Copy { state: MirrorState::Stopping, .. }) {
+            let message = "the source denied Write to User:* before the copy began, and that ACL is copied; \
+                           if it is the fence of the cut-over, remove it from this cluster";
+            found.trouble(Some(topic.as_str()), message);
+        }
+    }
+    Ok(Some(wanted.acls.into_iter().collect()))
+}
+
+fn here<'a>(image: &'a MetadataImage, mirror: &str, new: &Topics<'a>) -> Here<'a> {
+    let takes_networks = image.features.has_network_acls();
+    let mut here = Here { acls: image.acls.iter().collect(), takes_networks, ..Here::default() };
+    here.new.extend(new.iter().map(|(name, _)| *name).filter(|name| image.topics.by_name(name).is_none()));
+    here.mirrored.clone_from(&here.new);
+    for topic in image.topics.iter().filter(|topic| !is_internal(&topic.name)) {
+        let names = match Standing::of(image, mirror, &topic.name) {
+            Standing::Copy { state, .. } if has_ended(state) => &mut here.ended,
+            Standing::Copy { .. } => &mut here.mirrored,
+            Standing::Own | Standing::Missing => &mut here.own,
+        };
+        names.insert(&*topic.name);
+    }
+    here
+}
+
+fn has_ended(state: MirrorState) -> bool {
+    matches!(state, MirrorState::Ending | MirrorState::Forced | MirrorState::Stopped)
+}
+
+/// The list is only a hint, so a source that refuses it is no trouble.
+async fn learn_scram_users(link: &Link, found: &mut Found) {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    if let Ok(answer) = link.source.ask(None, move |_| request).await {
+        let users = answer.results.iter().filter(|row| row.error_code == 0).take(USERS_MAX);
+        found.users.extend(users.map(|row| row.user.to_string()));
+    }
+}

@@ -1,0 +1,140 @@
+//! The rounds in which one broker copies topics, configs and ACLs: the unfenced broker with the lowest id.
+//!
+//! A round only compares both clusters and submits the difference, so it can be cancelled or repeated at any point.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use milena_metadata::MetadataImage;
+use milena_metadata::mirror::{Mirror, MirrorState};
+use milena_mirror::api::Trouble;
+use milena_protocol::errors;
+use parking_lot::Mutex;
+
+use super::{LOGGER, Link, RETRY, topics};
+use crate::node::Node;
+
+pub(super) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Minimum time between two looks at the metadata, which may change thousands of times a second.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// Maximum new troubles that one round logs.
+const LOGGED_MAX: usize = 10;
+
+/// What the last round has found.
+#[derive(Default)]
+pub(super) struct Status {
+    /// Held during a round.
+    turn: tokio::sync::Mutex<()>,
+    found: Mutex<Arc<Found>>,
+}
+
+/// What a round reports.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) troubles: BTreeSet<Trouble>,
+    /// The users of copied ACLs, and the source's SCRAM users.
+    pub(super) users: BTreeSet<String>,
+}
+
+impl Status {
+    pub(super) fn found(&self) -> Arc<Found> {
+        Arc::clone(&self.found.lock())
+    }
+}
+
+impl Found {
+    /// Notes a trouble of one topic, or of the mirror.
+    pub(super) fn trouble(&mut self, topic: Option<&str>, message: impl Into<String>) {
+        let message = message.into().replace(char::is_control, " ");
+        self.troubles.insert(Trouble { topic: topic.map(str::to_owned), group: None, message });
+    }
+}
+
+/// Runs a round at each interval, and soon after an operator's change.
+pub(super) async fn run(link: Arc<Link>) {
+    let interval = Duration::from_millis(link.settings.refresh_interval_ms);
+    let mut changes = link.node.replicas.changes();
+    loop {
+        let before = Occasion::of(&link);
+        let pause = if Box::pin(round(&link)).await.is_ok() { interval } else { interval.min(RETRY) };
+        let changed = async {
+            while changes.changed().await.is_ok() && Occasion::of(&link) == before {
+                tokio::time::sleep(LOOK_AGAIN).await;
+            }
+        };
+        _ = tokio::time::timeout(pause, changed).await;
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// Runs a round after the one that is under way. It does nothing on the other brokers.
+///
+/// # Errors
+/// The source or the controller does not answer. A topic that cannot be copied is only a trouble.
+pub(super) async fn round(link: &Link) -> Result<(), String> {
+    let _turn = link.admin.turn.lock().await;
+    let mut found = Found::default();
+    let outcome = Box::pin(copy(link, &mut found)).await;
+    let before = link.admin.found();
+    if let Err(reason) = &outcome {
+        found.trouble(None, reason.as_str());
+        found.users.clone_from(&before.users);
+    }
+
+    for Trouble { topic, message, .. } in found.troubles.difference(&before.troubles).take(LOGGED_MAX) {
+        let topic = topic.as_ref().map(|topic| format!(" with the topic {topic}")).unwrap_or_default();
+        tracing::warn!(target: LOGGER, "Mirror {} has trouble{topic}: {message}", link.name);
+    }
+    *link.admin.found.lock() = Arc::new(found);
+    outcome
+}
+
+async fn copy(link: &Link, found: &mut Found) -> Result<(), String> {
+    let node = &link.node;
+    if is_in_charge(node, &node.image()) {
+        catch_up(node).await.map_err(no_controller)?;
+    }
+    let image = node.image();
+    match image.mirrors.get(&link.name) {
+        Some(mirror) if is_in_charge(node, &image) => topics::copy(link, &image, mirror, found).await,
+        _ => Ok(()),
+    }
+}
+
+/// Waits until this broker has all metadata that is committed now.
+pub(super) async fn catch_up(node: &Node) -> Result<(), ResponseError> {
+    // The request changes nothing, and its answer waits for the active controller's offset.
+    let request = ListPartitionReassignmentsRequest::default().with_topics(Some(Vec::new()));
+    node.submit((0, request), CONTROLLER_TIMEOUT).await.map(|_| ())
+}
+
+pub(super) fn no_controller(error: ResponseError) -> String {
+    format!("the controller of this cluster has not decided: {}", errors::name(error.code()))
+}
+
+fn is_in_charge(node: &Node, image: &MetadataImage) -> bool {
+    image.brokers.alive().next().is_some_and(|broker| broker.id == node.id)
+}
+
+/// The part of the metadata whose change calls for a round.
+#[derive(PartialEq, Eq)]
+struct Occasion {
+    mirror: Arc<Mirror>,
+    topics: usize,
+    mirroring: usize,
+}
+
+impl Occasion {
+    /// `None` on the other brokers.
+    fn of(link: &Link) -> Option<Self> {
+        let image = link.node.image();
+        let mirror = Arc::clone(image.mirrors.get(&link.name).filter(|_| is_in_charge(&link.node, &image))?);
+        let topics = image.mirrors.topics_of(&link.name).count();
+        let mirroring =
+            image.mirrors.topics_of(&link.name).filter(|(_, it)| it.state == MirrorState::Mirroring).count();
+        Some(Self { mirror, topics, mirroring })
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the configs of the source's topics, and sets those that differ here. `milena_mirror::configs` says which are copied.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
+use kafka_protocol::protocol::StrBytes;
+use milena_metadata::ConfigResourceType;
+use milena_mirror::configs::{copied, described};
+use milena_mirror::topics::{Listed, Standing};
+use milena_protocol::errors;
+
+use super::Link;
+use super::admin::{CONTROLLER_TIMEOUT, Found, no_controller};
+use super::topics::{Topics, list};
+
+/// A topic of the source, and configs for its copy.
+type Configured<'a> = (&'a str, Listed, BTreeMap<String, String>);
+
+/// The topics whose configs can be copied. Each of the others is a trouble, unless the source has just deleted it.
+pub(super) async fn read<'a>(
+    link: &Link,
+    topics: &Topics<'a>,
+    found: &mut Found,
+) -> Result<Vec<Configured<'a>>, String> {
+    let request = description_of(topics);
+    let answer = link.source.ask(None, move |_| request).await.map_err(|error| error.to_string())?;
+    Ok(configured(link, topics, &answer, found))
+}
+
+/// Sets the configs that differ.
+pub(super) async fn update(link: &Link, topics: &Topics<'_>, found: &mut Found) -> Result<(), String> {
+    let mut changes = read(link, topics, found).await?;
+    let image = link.node.image();
+    let mut names = Vec::new();
+    for (name, _, configs) in &mut changes {
+        let present = image.configs.topic(name);
+        configs.retain(|key, value| present.get(key.as_str()).is_none_or(|present| **present != **value));
+        if !configs.is_empty() {
+            names.push(*name);
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    // DescribeConfigs names no topic id, and the source may have created a topic again since it listed them.
+    let (source, image) = (list(link, Some(names.as_slice())).await?, link.node.image());
+    let mut request = IncrementalAlterConfigsRequest::default();
+    for (name, _, configs) in &changes {
+        if source.get(*name).is_some_and(|listed| Standing::of(&image, &link.name, name).follows(*listed)) {
+            request.resources.push(alteration(name, configs));
+        }
+    }
+    let answer = link.node.submit((1, request), CONTROLLER_TIMEOUT).await.map_err(no_controller)?;
+    for row in answer.responses.iter().filter(|row| row.error_code != 0) {
+        let reason = row.error_message.as_deref().unwrap_or_else(|| errors::name(row.error_code));
+        found.trouble(Some(row.resource_name.as_str()), format!("the source's configs cannot be set here: {reason}"));
+    }
+    Ok(())
+}
+
+fn description_of(topics: &Topics<'_>) -> DescribeConfigsRequest {
+    let resources = topics.iter().map(|(name, _)| {
+        DescribeConfigsResource::default()
+            .with_resource_type(ConfigResourceType::Topic.id())
+            .with_resource_name(text(name))
+            .with_configuration_keys(None)
+    });
+    DescribeConfigsRequest::default().with_resources(resources.collect())
+}
+
+fn configured<'a>(
+    link: &Link,
+    topics: &Topics<'a>,
+    answer: &DescribeConfigsResponse,
+    found: &mut Found,
+) -> Vec<Configured<'a>> {
+    let rows: BTreeMap<&str, _> = answer.results.iter().map(|row| (row.resource_name.as_str(), row)).collect();
+    let mut configured = Vec::new();
+    for &(name, listed) in topics {
+        let configs = match rows.get(name).map(|row| (ResponseError::try_from_code(row.error_code), *row)) {
+            Some((None, row)) => copied(&described(&row.configs), &link.settings),
+            Some((Some(ResponseError::UnknownTopicOrPartition), _)) => continue,
+            Some((Some(ResponseError::TopicAuthorizationFailed), _)) => {
+                Err("the mirror's user needs DescribeConfigs on this topic at the source".to_owned())
+            }
+            Some((Some(error), _)) => {
+                Err(format!("the source answers DescribeConfigs with {}", errors::name(error.code())))
+            }
+            None => Err("the source leaves this topic out of its answer to DescribeConfigs".to_owned()),
+        };
+        match configs {
+            Ok(configs) => configured.push((name, listed, configs)),
+            Err(reason) => found.trouble(Some(name), reason),
+        }
+    }
+    configured
+}
+
+fn alteration(topic: &str, configs: &BTreeMap<String, String>) -> AlterConfigsResource {
+    let configs = configs
+        .iter()
+        .map(|(key, value)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value))));
+    AlterConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Topic.id())
+        .with_resource_name(text(topic))
+        .with_configs(configs.collect())
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

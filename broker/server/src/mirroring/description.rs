@@ -1,0 +1,73 @@
+//! What this broker knows of its mirrors: the metadata, and what its own tasks have seen.
+
+use std::collections::BTreeSet;
+
+use milena_metadata::mirror::{Mirror, MirrorState, MirroredTopic};
+use milena_metadata::{MetadataImage, TopicImage};
+use milena_mirror::api::{self, State};
+use milena_mirror::secrets;
+use milena_protocol::kafka_uuid;
+
+use super::{Link, Mirrors};
+use crate::node::Node;
+
+/// All mirrors, with all their topics and groups, and without secrets.
+pub fn describe(node: &Node) -> Vec<api::Mirror> {
+    let image = node.image();
+    image.mirrors.iter().map(|mirror| describe_mirror(node, &image, mirror)).collect()
+}
+
+fn describe_mirror(node: &Node, image: &MetadataImage, mirror: &Mirror) -> api::Mirror {
+    let mut described = api::Mirror {
+        name: mirror.name.to_string(),
+        config: secrets::described(&mirror.config),
+        source_cluster_id: mirror.source_cluster_id.to_string(),
+        ..api::Mirror::default()
+    };
+    let link = Mirrors::of(node).link(mirror).transpose().unwrap_or_else(|message| {
+        described.troubles.push(api::Trouble { topic: None, group: None, message });
+        None
+    });
+
+    for (id, mirrored) in image.mirrors.topics_of(&mirror.name) {
+        let topic = image.topics.by_id(id);
+        described.topics.extend(topic.map(|topic| describe_topic(image, topic, mirrored, link.as_deref())));
+    }
+    described.topics.sort_by(|one, other| one.name.cmp(&other.name));
+
+    if let Some(link) = link {
+        let (found, known) = (link.admin.found(), image.scram.users().collect::<BTreeSet<_>>());
+        described.troubles.extend(found.troubles.iter().cloned().chain(link.groups.troubles()));
+        described.groups = link.groups.groups(node.now());
+        described.missing_users = found.users.iter().filter(|user| !known.contains(user.as_str())).cloned().collect();
+    }
+    described
+}
+
+fn describe_topic(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    mirrored: &MirroredTopic,
+    link: Option<&Link>,
+) -> api::Topic {
+    let partitions = topic.partitions.iter().map(|(&index, partition)| api::Partition {
+        index,
+        leader: partition.leader,
+        stop_offset: image.mirrors.partition(topic.id, index).stop_offset,
+        progress: link.and_then(|link| link.copying.progress(&link.node, topic.id, index)),
+    });
+    api::Topic {
+        name: topic.name.to_string(),
+        source_topic_id: Some(mirrored.source_topic_id).filter(|id| !id.is_nil()).map(kafka_uuid::encode),
+        state: match mirrored.state {
+            MirrorState::Mirroring => State::Mirroring,
+            MirrorState::Paused => State::Paused,
+            MirrorState::Stopping | MirrorState::Ending | MirrorState::Forced => State::Stopping,
+            MirrorState::Stopped => State::Stopped,
+            MirrorState::Failed => State::Failed,
+        },
+        is_ending: matches!(mirrored.state, MirrorState::Ending | MirrorState::Forced),
+        reason: mirrored.reason.as_deref().map(str::to_owned),
+        partitions: partitions.collect(),
+    }
+}

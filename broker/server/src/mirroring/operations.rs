@@ -1,0 +1,170 @@
+//! What operators ask of mirrors. The handler of ClusterMirrors has checked their permissions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use milena_metadata::MetadataImage;
+use milena_metadata::decide::validate_topic_name;
+use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState};
+use milena_mirror::api::Change;
+use milena_mirror::selection::{self, Mirrored, Selection};
+use milena_mirror::settings::Settings;
+
+use super::admin::{self, CONTROLLER_TIMEOUT, no_controller};
+use super::source::Source;
+use super::{Link, Mirrors, groups};
+use crate::node::Node;
+
+/// Kafka's error code, and a message for the operator.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) code: i16,
+    pub(crate) message: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(error: ResponseError, message: impl Into<String>) -> Self {
+        Self { code: error.code(), message: message.into() }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ResponseError::InvalidRequest, message)
+    }
+
+    fn invalid_config(cause: impl ToString) -> Self {
+        Self::new(ResponseError::InvalidConfig, cause.to_string())
+    }
+
+    fn no_controller(error: ResponseError) -> Self {
+        Self::new(error, no_controller(error))
+    }
+
+    /// The cause may pass.
+    fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(ResponseError::BrokerNotAvailable, message)
+    }
+}
+
+/// Refuses a name that no mirror may have. The others are safe in a log line.
+pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
+    validate_topic_name(name)
+        .map_err(|_| Refusal::invalid("the name of a mirror has 1 to 249 ASCII letters, digits, '.', '_' and '-'"))
+}
+
+pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), Refusal> {
+    let config = MirrorConfig(config);
+    let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
+    submit(node, name, MirrorChange::Create { config, source_cluster_id }).await.map(drop)
+}
+
+pub(crate) async fn alter(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), Refusal> {
+    newest(node, name).await?;
+    let config = MirrorConfig(config);
+    let source_cluster_id = Box::pin(greet(node, name, &config)).await?;
+    submit(node, name, MirrorChange::Alter { config, source_cluster_id }).await.map(drop)
+}
+
+pub(crate) async fn delete(node: &Node, name: &str) -> Result<(), Refusal> {
+    submit(node, name, MirrorChange::Delete).await.map(drop)
+}
+
+pub(crate) async fn start(node: &Node, name: &str, include: &[String], exclude: &[String]) -> Result<(), Refusal> {
+    let rules = selection::start_rules(include, exclude).map_err(Refusal::invalid)?;
+    submit(node, name, MirrorChange::AddRules(rules)).await.map(drop)
+}
+
+/// Returns the topics that have the wanted state afterwards. Changes none if the client may not describe one that matches.
+pub(crate) async fn change(
+    node: &Node,
+    name: &str,
+    patterns: &[String],
+    change: Change,
+    may_describe: impl Fn(&str) -> bool,
+) -> Result<Vec<String>, Refusal> {
+    let (image, mirror) = newest(node, name).await?;
+    let matched = selection::matching(patterns, &topics_of(&image, name)).map_err(Refusal::invalid)?;
+    if !matched.iter().all(|topic| may_describe(topic.name)) {
+        let message = "the patterns match topics on which you lack Describe";
+        return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
+    }
+    if change == Change::Recover {
+        check_copied_again(&mirror, &matched).map_err(Refusal::invalid)?;
+    }
+
+    let (decided, names) = selection::decide(change, patterns, &matched).map_err(Refusal::invalid)?;
+    if let Some(decided) = decided {
+        submit(node, name, decided).await?;
+    }
+    Ok(names)
+}
+
+/// Copies this broker's share now, with the newest keys and the newest metadata.
+pub(crate) async fn refresh(node: &Node, name: &str) -> Result<(), Refusal> {
+    let (_, mirror) = newest(node, name).await?;
+    let link = tokio::time::timeout(CONTROLLER_TIMEOUT, link_of(node, &mirror)).await;
+    let link = link.unwrap_or_else(|_| Err(format!("broker {} has not started the mirror", node.id)));
+    let link = link.map_err(Refusal::unavailable)?;
+    Box::pin(admin::round(&link)).await.map_err(Refusal::unavailable)?;
+    Box::pin(groups::refresh(&link)).await.map_err(Refusal::unavailable)
+}
+
+/// Returns the topics or ACLs that the controller has left out, each with the reason.
+pub(super) async fn submit(node: &Node, name: &str, change: MirrorChange) -> Result<Vec<(String, String)>, Refusal> {
+    let outcome = node.submit(ChangeMirror { mirror: name.into(), change }, CONTROLLER_TIMEOUT).await;
+    let outcome = outcome.map_err(Refusal::no_controller)?;
+    match outcome.error {
+        Some((code, message)) => Err(Refusal { code, message }),
+        None => Ok(outcome.refused),
+    }
+}
+
+/// Checks the keys, connects with them, and returns the source's cluster id.
+async fn greet(node: &Node, name: &str, config: &MirrorConfig) -> Result<Arc<str>, Refusal> {
+    Settings::parse(&config.0).map_err(Refusal::invalid_config)?;
+    let source = Source::new(node, name, config, None).await.map_err(Refusal::invalid_config)?;
+    let metadata = source.metadata(Some(&[])).await.map_err(Refusal::invalid_config)?;
+    metadata.cluster_id.as_deref().map(Arc::from).ok_or_else(|| Refusal::invalid_config("the source has no cluster id"))
+}
+
+async fn newest(node: &Node, name: &str) -> Result<(Arc<MetadataImage>, Arc<Mirror>), Refusal> {
+    admin::catch_up(node).await.map_err(Refusal::no_controller)?;
+    let image = node.image();
+    match image.mirrors.get(name).cloned() {
+        Some(mirror) => Ok((image, mirror)),
+        None => Err(Refusal::new(ResponseError::ResourceNotFound, format!("The mirror '{name}' does not exist."))),
+    }
+}
+
+/// Waits until the supervisor has tried to make the link with these keys.
+async fn link_of(node: &Node, mirror: &Mirror) -> Result<Arc<Link>, String> {
+    let mirrors = Mirrors::of(node);
+    let mut changes = mirrors.0.subscribe();
+    loop {
+        if let Some(link) = mirrors.link(mirror) {
+            return link;
+        }
+        _ = changes.changed().await;
+    }
+}
+
+/// The topics of a mirror, sorted by name.
+fn topics_of<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<Mirrored<'a>> {
+    let topics = image
+        .mirrors
+        .topics_of(mirror)
+        .filter_map(|(id, topic)| Some(Mirrored { id, name: &image.topics.by_id(id)?.name, state: topic.state }));
+    let mut topics: Vec<Mirrored<'a>> = topics.collect();
+    topics.sort_by_key(|topic| topic.name);
+    topics
+}
+
+/// A recovery must not delete a copy that no round creates again.
+fn check_copied_again(mirror: &Mirror, topics: &[Mirrored<'_>]) -> Result<(), String> {
+    let settings = Settings::parse(&mirror.config.0)?;
+    let selection = Selection::new(&settings, &mirror.rules)?;
+    match topics.iter().find(|topic| topic.state == MirrorState::Failed && !selection.includes(topic.name)) {
+        Some(topic) => Err(format!("the mirror excludes the topic {} now; start it before you recover it", topic.name)),
+        None => Ok(()),
+    }
+}

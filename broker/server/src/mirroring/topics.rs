@@ -1,0 +1,117 @@
+//! One round: the ACLs first, so that a new topic is never without them; then new topics and partitions; then configs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_metadata::MetadataImage;
+use milena_metadata::mirror::{Mirror, MirrorChange, NEXT_BATCH, SourceTopic};
+use milena_mirror::selection::Selection;
+use milena_mirror::topics::{Listed, Standing, Step, listed, step};
+
+use super::admin::Found;
+use super::operations::submit;
+use super::{Link, acls, configs, way_back};
+
+/// Maximum topics in one request to the source or to the controller.
+const BATCH: usize = 250;
+
+/// Topics of the source, each with its name.
+pub(super) type Topics<'a> = [(&'a str, Listed)];
+
+pub(super) async fn copy(link: &Link, image: &MetadataImage, mirror: &Mirror, found: &mut Found) -> Result<(), String> {
+    let source = list(link, None).await?;
+    let steps = steps(link, image, mirror, &source)?;
+    let of = |wanted: &[Step]| having(&steps, wanted);
+    let (new, existing) = (of(&[Step::Create]), of(&[Step::Update, Step::Grow]));
+    let (growing, own, stopped) = (of(&[Step::Grow]), of(&[Step::Join]), of(&[Step::Rejoin]));
+
+    for (name, _) in of(&[Step::ReportLatePartitions]) {
+        found.trouble(Some(name), "the source has added partitions after the cut-over; their records are not copied");
+    }
+    let has_topics = image.mirrors.topics_of(&link.name).next().is_some();
+    if steps.is_empty() && !has_topics && !mirror.rules.is_empty() {
+        found.trouble(
+            None,
+            "no topic of the source matches the patterns; the source lists only the topics on which the mirror's user has Describe",
+        );
+    }
+
+    if Box::pin(acls::copy(link, &new, found)).await? {
+        for batch in new.chunks(BATCH) {
+            let mut topics = Vec::new();
+            for (name, listed, configs) in configs::read(link, batch, found).await? {
+                topics.push(source_topic(name, listed, configs));
+            }
+            follow(link, topics, found).await?;
+        }
+    } else {
+        for (name, _) in &new {
+            found.trouble(Some(*name), "the topic is not created until the ACLs of the source can be copied");
+        }
+    }
+
+    for batch in growing.chunks(BATCH) {
+        follow(link, with_own_configs(image, batch), found).await?;
+    }
+    let joining = Box::pin(way_back::offered(link, image, &own, &stopped, found)).await;
+    for batch in joining.chunks(BATCH) {
+        follow(link, batch.to_vec(), found).await?;
+    }
+    for batch in existing.chunks(BATCH) {
+        Box::pin(configs::update(link, batch, found)).await?;
+    }
+    Ok(())
+}
+
+/// Some topics of the source, or all.
+pub(super) async fn list(link: &Link, names: Option<&[&str]>) -> Result<BTreeMap<String, Listed>, String> {
+    let metadata = link.source.metadata(names).await.map_err(|error| error.to_string())?;
+    Ok(listed(&metadata))
+}
+
+/// The topics that need a step.
+fn steps<'a>(
+    link: &Link,
+    image: &MetadataImage,
+    mirror: &Mirror,
+    source: &'a BTreeMap<String, Listed>,
+) -> Result<Vec<(&'a str, Listed, Step)>, String> {
+    let selection = Selection::new(&link.settings, &mirror.rules)?;
+    let steps = source.iter().map(|(name, listed)| {
+        (name.as_str(), *listed, step(*listed, Standing::of(image, &link.name, name), || selection.includes(name)))
+    });
+    Ok(steps.filter(|(.., step)| *step != Step::Leave).collect())
+}
+
+fn having<'a>(steps: &[(&'a str, Listed, Step)], wanted: &[Step]) -> Vec<(&'a str, Listed)> {
+    steps.iter().filter(|(.., step)| wanted.contains(step)).map(|(name, listed, _)| (*name, *listed)).collect()
+}
+
+fn source_topic(name: &str, listed: Listed, configs: BTreeMap<String, String>) -> SourceTopic {
+    SourceTopic { name: name.into(), source_topic_id: listed.id, partitions: listed.partitions, configs, joins: None }
+}
+
+/// Topics that exist, with the configs that they have here. If one is deleted meanwhile, the controller creates it with these.
+pub(super) fn with_own_configs(image: &MetadataImage, topics: &Topics<'_>) -> Vec<SourceTopic> {
+    let topics = topics.iter().map(|(name, listed)| {
+        let configs = image.configs.topic(name).iter().map(|(key, value)| (key.to_string(), value.to_string()));
+        source_topic(name, *listed, configs.collect())
+    });
+    topics.collect()
+}
+
+/// Submits the topics until the controller has decided about each.
+async fn follow(link: &Link, mut topics: Vec<SourceTopic>, found: &mut Found) -> Result<(), String> {
+    while !topics.is_empty() {
+        let refused = submit(&link.node, &link.name, MirrorChange::Follow(topics.clone())).await;
+        let mut later = BTreeSet::new();
+        for (name, reason) in refused.map_err(|refusal| refusal.message)? {
+            if reason == NEXT_BATCH {
+                later.insert(name);
+            } else {
+                found.trouble(Some(name.as_str()), reason);
+            }
+        }
+        topics.retain(|topic| later.contains(&*topic.name));
+    }
+    Ok(())
+}

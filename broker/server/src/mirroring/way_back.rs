@@ -1,0 +1,95 @@
+//! Finds the topics of this cluster that a mirror may take over, because the source has a stopped copy of them.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::MetadataImage;
+use milena_metadata::mirror::SourceTopic;
+use milena_mirror::api::{Mirror, Topic};
+use milena_mirror::topics::Listed;
+use milena_mirror::way_back::{check_ends, collision, is_stopped_copy};
+use uuid::Uuid;
+
+use super::Link;
+use super::admin::Found;
+use super::topics::{Topics, with_own_configs};
+use crate::node::Node;
+
+/// A topic, its id here, and its stopped copy at the source.
+struct Offer<'a> {
+    name: &'a str,
+    listed: Listed,
+    id: Uuid,
+    copy: &'a Topic,
+}
+
+/// The topics to take over. Each other topic of `own` is a trouble. The topics of `stopped` were copies themselves.
+pub(super) async fn offered(
+    link: &Link,
+    image: &MetadataImage,
+    own: &Topics<'_>,
+    stopped: &Topics<'_>,
+    found: &mut Found,
+) -> Vec<SourceTopic> {
+    if own.is_empty() && stopped.is_empty() {
+        return Vec::new();
+    }
+    let (mirrors, reason) = match link.source.mirrors().await {
+        Ok(mirrors) => (mirrors, collision()),
+        Err(error) => (Vec::new(), format!("{}; the source does not describe its mirrors: {error}", collision())),
+    };
+    let copies = copies(&mirrors, &link.node.cluster_id);
+    let mut offers = Vec::new();
+    for (index, &(name, listed)) in own.iter().chain(stopped).enumerate() {
+        let Some(id) = image.topics.by_name(name).map(|topic| topic.id) else { continue };
+        match copies.get(name).copied() {
+            Some(copy) if is_stopped_copy(copy, id) => offers.push(Offer { name, listed, id, copy }),
+            _ if index < own.len() => found.trouble(Some(name), reason.as_str()),
+            _ => {}
+        }
+    }
+
+    let ends = high_watermarks(&link.node, by_leader(image, &offers)).await;
+    let mut topics = Vec::new();
+    for Offer { name, listed, id, copy } in offers {
+        let count = image.topics.by_id(id).map_or(0, |topic| topic.partition_count());
+        let ends: Vec<Option<i64>> = (0..count).map(|index| ends.get(&(id, index)).copied()).collect();
+        match check_ends(copy, &ends) {
+            Ok(offsets) => {
+                let topic = with_own_configs(image, &[(name, listed)]).pop();
+                topics.extend(topic.map(|topic| SourceTopic { joins: Some((id, offsets)), ..topic }));
+            }
+            Err(reason) => found.trouble(Some(name), reason),
+        }
+    }
+    topics
+}
+
+/// The topics that the source has copied from this cluster, by name.
+fn copies<'a>(mirrors: &'a [Mirror], cluster_id: &str) -> BTreeMap<&'a str, &'a Topic> {
+    let topics = mirrors.iter().filter(|mirror| mirror.source_cluster_id == cluster_id).flat_map(|it| &it.topics);
+    topics.map(|topic| (topic.name.as_str(), topic)).collect()
+}
+
+fn by_leader(image: &MetadataImage, offers: &[Offer<'_>]) -> BTreeMap<i32, Vec<(Uuid, i32)>> {
+    let mut partitions: BTreeMap<i32, Vec<(Uuid, i32)>> = BTreeMap::new();
+    for topic in offers.iter().filter_map(|offer| image.topics.by_id(offer.id)) {
+        for (index, partition) in &topic.partitions {
+            partitions.entry(partition.leader).or_default().push((topic.id, *index));
+        }
+    }
+    partitions
+}
+
+/// A partition is left out if its leader does not answer.
+async fn high_watermarks(node: &Node, partitions: BTreeMap<i32, Vec<(Uuid, i32)>>) -> BTreeMap<(Uuid, i32), i64> {
+    let mut known = BTreeMap::new();
+    for (leader, partitions) in partitions {
+        let ends: Vec<Option<i64>> = if leader == node.id {
+            partitions.iter().map(|(id, index)| node.led_high_watermark(*id, *index)).collect()
+        } else {
+            node.brokers.high_watermarks(leader, &partitions).await.unwrap_or_default()
+        };
+        known.extend(partitions.into_iter().zip(ends).filter_map(|(partition, end)| Some((partition, end?))));
+    }
+    known
+}
