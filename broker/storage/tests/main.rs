@@ -13,6 +13,7 @@ mod crash;
 mod disk_faults;
 mod kafka_directories;
 mod log;
+mod mirrored;
 mod model;
 mod moving;
 mod no_descriptors;

@@ -16,6 +16,7 @@ mod coordinator_runtime;
 mod disk_trouble;
 mod dynamic_cluster;
 mod invariants;
+mod mirrored_partitions;
 mod moves;
 mod old_clients;
 mod partition;
