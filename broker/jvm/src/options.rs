@@ -27,6 +27,18 @@ const VARIABLES: [&str; 12] = [
     "_JAVA_OPTIONS",
 ];
 
+/// How the system properties begin that forbid something.
+const LIMITS: [&str; 8] = [
+    "com.redhat.fips",
+    "com.sun.net.ssl.checkRevocation",
+    "https.cipherSuites",
+    "https.protocols",
+    "jdk.tls.",
+    "org.apache.kafka.",
+    "org.bouncycastle.fips.",
+    "semeru.fips",
+];
+
 /// Maximum nesting of files: an argument file may name a `-XX:VMOptionsFile`.
 const FILES_DEEP_MAX: usize = 2;
 
@@ -91,6 +103,14 @@ impl JvmOptions {
     pub fn variables() -> Vec<(String, String)> {
         let value = |name: &str| Some((name.to_owned(), env::var_os(name)?.to_string_lossy().into_owned()));
         VARIABLES.into_iter().chain(["KAFKA_DEBUG"]).filter_map(value).collect()
+    }
+
+    /// Only the options that forbid something. They name no credentials, no truststore and no proxy.
+    #[must_use]
+    pub fn only_limits(&self) -> Self {
+        let mut system = self.system.clone();
+        system.retain(|name, _| LIMITS.iter().any(|start| name.starts_with(start)));
+        Self { system, agents: Vec::new(), security: self.security.clone() }
     }
 
     /// The value of a system property.
@@ -214,6 +234,13 @@ mod tests {
         assert_eq!(read(&variables).unwrap().properties().collect::<Vec<_>>(), [("a", "x\\yz"), ("b", "1 2")]);
         fs::write(&inner, variables[0].1).unwrap();
         assert!(read(&variables).is_err());
+    }
+
+    #[test]
+    fn the_limits_name_no_store_no_proxy_and_no_user() {
+        let text = "-Djavax.net.ssl.trustStore=a -Dhttps.proxyHost=a -Dsun.security.krb5.principal=a -Djdk.tls.b=a";
+        let limits = read(&[("KAFKA_OPTS", text)]).unwrap().only_limits();
+        assert_eq!(limits.properties().collect::<Vec<_>>(), [("jdk.tls.b", "a")]);
     }
 
     #[test]

@@ -103,6 +103,7 @@ impl ClientExchange {
             Proof::Plain { user, password } => (plain::message(user, password), Awaited::Acceptance),
             Proof::UnsignedToken(template) => (oauth::message(&template.token(now_ms)), Awaited::Acceptance),
             Proof::ProvidedToken(provider) => (provider.message(), Awaited::Acceptance),
+            Proof::Aws(_) => (String::new(), Awaited::Acceptance),
             Proof::Kerberos(_) => (String::new(), Awaited::KerberosOffer(None)),
             Proof::Scram(account) => {
                 let nonce = random_text();
@@ -127,6 +128,11 @@ impl ClientExchange {
     /// Gives the exchange of a [Kerberos login](Login::kerberos) its ticket, before the first answer.
     pub fn show(&mut self, ticket: Ticket) {
         self.awaited = Awaited::KerberosOffer(Some(ticket));
+    }
+
+    /// Gives the exchange of a [login for MSK](Login::aws) its token, before the first answer.
+    pub fn show_token(&mut self, token: &str) {
+        self.first_message = Secret::new(&oauth::message(token));
     }
 
     /// Takes the answer to the last frame.

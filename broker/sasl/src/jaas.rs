@@ -25,6 +25,13 @@ pub fn path_in(jvm: &JvmOptions) -> Option<&str> {
     jvm.path(PROPERTY)
 }
 
+/// The names of the options in a client's `sasl.jaas.config`, whatever its login module.
+pub(crate) fn option_names(settings: Settings<'_>, jvm: &JvmOptions) -> Result<Vec<String>, ConfigError> {
+    let module = Module::of_key(settings.text(KEY).ok_or_else(|| ConfigError(format!("the login needs {KEY}")))?)?;
+    crate::jvm::check_module(&module.class, jvm)?;
+    Ok(module.options.into_keys().collect())
+}
+
 /// The sections of a JAAS file.
 #[derive(Debug, Clone)]
 pub struct JaasFile(BTreeMap<String, Vec<Module>>);
@@ -76,6 +83,15 @@ struct Module {
 }
 
 impl Module {
+    fn of_key(text: &str) -> Result<Self, ConfigError> {
+        let (mut tokens, _) = tokens(text);
+        let module = Self::parse(&mut tokens)?;
+        if tokens.next().is_some() {
+            return Err(invalid("JAAS config property contains several login modules, should be 1 module"));
+        }
+        Ok(module)
+    }
+
     fn parse(tokens: &mut Tokens) -> Result<Self, ConfigError> {
         let Some(Token::Text(class)) = tokens.next() else {
             return Err(invalid("Login module not specified in JAAS config"));
@@ -141,12 +157,7 @@ impl Modules {
         jvm: &JvmOptions,
     ) -> Result<Option<Self>, ConfigError> {
         let modules = if let Some(text) = text {
-            let (mut tokens, _) = tokens(text);
-            let module = Module::parse(&mut tokens)?;
-            if tokens.next().is_some() {
-                return Err(invalid("JAAS config property contains several login modules, should be 1 module"));
-            }
-            vec![module]
+            vec![Module::of_key(text)?]
         } else {
             let Some(modules) = sections.iter().find_map(|name| file?.0.get(*name)) else { return Ok(None) };
             // Java refuses the file. Here the reference would become a password that anybody can guess.
@@ -165,6 +176,20 @@ impl Modules {
             ))),
             None => Ok(Some(Self(modules, jvm.clone()))),
         }
+    }
+
+    /// Replaces the value of an option, if `new` returns another one.
+    pub(crate) fn replace(
+        &mut self,
+        name: &str,
+        new: impl Fn(&str) -> Result<Option<String>, String>,
+    ) -> Result<(), String> {
+        for value in self.0.iter_mut().filter_map(|module| module.options.get_mut(name)) {
+            if let Some(text) = new(value.expose())? {
+                *value = Secret::new(&text);
+            }
+        }
+        Ok(())
     }
 
     /// How many of the modules are the mechanism's own.

@@ -19,12 +19,23 @@ pub(crate) fn check_module(class: &str, jvm: &JvmOptions) -> Result<(), ConfigEr
     }
 }
 
-/// Without the option Kafka allows no address. Here all are allowed then, because no request can set one.
+/// Without the option Kafka allows no address. Here all are allowed then, because only a file sets them.
 pub(crate) fn check_url(url: &str, jvm: &JvmOptions) -> Result<(), ConfigError> {
     match is_listed(url, ALLOWED_URLS, jvm) {
         Some(false) => Err(not_allowed(url, ALLOWED_URLS)),
         _ => Ok(()),
     }
+}
+
+/// A request sets the address of a mirror's provider, so the option must list it. A file is never allowed.
+pub(crate) fn check_url_of_mirror(key: &str, url: &str, jvm: &JvmOptions) -> Result<(), ConfigError> {
+    if !url.starts_with("https://") && !url.starts_with("http://") {
+        return Err(ConfigError(format!("{key} of a mirror must begin with https:// or http://")));
+    }
+    if is_listed(url, ALLOWED_URLS, jvm) != Some(true) {
+        return Err(ConfigError(format!("{key} is not allowed: list it in -D{ALLOWED_URLS} on every broker")));
+    }
+    Ok(())
 }
 
 pub(crate) fn check_mechanism(mechanism: Mechanism, jvm: &JvmOptions) -> Result<(), ConfigError> {

@@ -6,6 +6,7 @@
 //! Absent: sockets, files and clocks, except in [`kerberos`], which uses the system's library. Nonces come from the
 //! operating system. No error or `Debug` output contains a secret.
 
+pub mod aws;
 mod client_exchange;
 mod frames;
 pub mod jaas;
@@ -13,6 +14,7 @@ mod jvm;
 pub mod kerberos;
 mod login;
 mod mechanism;
+pub mod mirror;
 pub mod oauth;
 mod plain;
 mod scram;

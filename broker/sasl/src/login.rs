@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use milena_jvm::JvmOptions;
 
+use crate::aws::{self, NodeKey, Signer};
 use crate::jaas::{JaasFile, Modules};
 use crate::jvm::{check_mechanism, check_url};
 use crate::kerberos::{Initiator, unusable};
 use crate::mechanism::Mechanism;
+use crate::mirror::{Grants, confine};
 use crate::oauth::Provider;
 use crate::oauth::unsigned::Template;
 use crate::scram::client::Account;
@@ -29,6 +31,7 @@ pub(crate) enum Proof {
     UnsignedToken(Template),
     ProvidedToken(Arc<Provider>),
     Kerberos(Arc<Initiator>),
+    Aws(Arc<Signer>),
 }
 
 impl Login {
@@ -38,7 +41,27 @@ impl Login {
         file: Option<&JaasFile>,
         jvm: &JvmOptions,
     ) -> Result<Self, ConfigError> {
+        if aws::is_chosen(keys) {
+            return Self::for_msk(keys, jvm, || Err("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned()));
+        }
         Self::new(keys, "sasl.mechanism", |settings| Modules::of_client(settings, file, jvm))
+    }
+
+    /// Reads the [resolved](crate::mirror::resolved) keys of a mirror, within what the node grants. `limits` are the
+    /// [limits](JvmOptions::only_limits) among the node's options.
+    pub fn of_mirror(
+        keys: &BTreeMap<String, String>,
+        limits: &JvmOptions,
+        grants: &dyn Grants,
+    ) -> Result<Self, ConfigError> {
+        if aws::is_chosen(keys) {
+            return Self::for_msk(keys, limits, || grants.aws_key());
+        }
+        Self::new(keys, "sasl.mechanism", |settings| {
+            let mut modules = Modules::of_client(settings, None, limits)?;
+            confine(settings, &mut modules, grants)?;
+            Ok(modules)
+        })
     }
 
     /// The login of a node at the `listener` of other nodes. `keys` are as for [`Server`](crate::Server), and
@@ -61,6 +84,20 @@ impl Login {
     /// Returns the source of tickets if this login uses Kerberos.
     pub fn kerberos(&self) -> Option<&Arc<Initiator>> {
         if let Proof::Kerberos(initiator) = &self.proof { Some(initiator) } else { None }
+    }
+
+    /// Returns the signer of tokens if this login uses the IAM of Amazon MSK.
+    pub fn aws(&self) -> Option<&Arc<Signer>> {
+        if let Proof::Aws(signer) = &self.proof { Some(signer) } else { None }
+    }
+
+    fn for_msk(
+        keys: &BTreeMap<String, String>,
+        jvm: &JvmOptions,
+        of_node: impl FnOnce() -> Result<Arc<dyn NodeKey>, String>,
+    ) -> Result<Self, ConfigError> {
+        let signer = Signer::configure(keys, jvm, of_node)?;
+        Ok(Self { mechanism: Mechanism::OAuthBearer, proof: Proof::Aws(Arc::new(signer)) })
     }
 
     fn new(

@@ -3,6 +3,7 @@
 //! Each request runs on a thread of its own. A store that hangs therefore blocks no thread of the runtime and no stop of the
 //! process, and an idle one costs no thread. A request may take effect after its caller has given up.
 
+mod aws_chain;
 mod azure;
 mod bucket;
 mod directory;
@@ -22,6 +23,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot};
 
+pub use aws_chain::AwsChain;
 pub use azure::AzureConfig;
 pub use gcs::{GcsConfig, GcsCredentials};
 pub use http::REQUEST_TIMEOUT;

@@ -103,7 +103,7 @@ impl S3Config {
 }
 
 pub(super) struct S3 {
-    client: AmazonS3,
+    pub(super) client: AmazonS3,
     /// For servers without DeleteObjects: it sends one DELETE for each object.
     one_by_one: AmazonS3,
 }

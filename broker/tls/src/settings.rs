@@ -54,6 +54,13 @@ pub(crate) enum Source {
         kind: String,
         password: Option<Secret>,
     },
+    /// The contents of a file, which have come in the value of `key`.
+    Contents {
+        key: &'static str,
+        bytes: Secret<Vec<u8>>,
+        is_pem: bool,
+        password: Option<Secret>,
+    },
 }
 
 /// `ssl.client.auth`
@@ -64,9 +71,9 @@ pub(crate) enum ClientAuth {
     Required,
 }
 
-/// A text that `Debug` does not show.
+/// A value that `Debug` does not show.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Secret(pub(crate) String);
+pub(crate) struct Secret<T = String>(pub(crate) T);
 
 impl Secret {
     pub(crate) fn expose(&self) -> &str {
@@ -74,7 +81,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl<T> fmt::Debug for Secret<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("[hidden]")
     }
@@ -120,9 +127,32 @@ impl Settings {
         self.client_auth == ClientAuth::Required
     }
 
+    /// Calls `contents` with the key and the value that name each store's file. If it returns bytes, the file is never opened.
+    ///
+    /// # Errors
+    /// The first error of `contents`.
+    pub fn replace_files(
+        &mut self,
+        contents: impl Fn(&str, &str) -> Result<Option<Vec<u8>>, String>,
+    ) -> Result<(), String> {
+        let stores = [("ssl.keystore.location", &mut self.keystore), ("ssl.truststore.location", &mut self.truststore)];
+        for (key, store) in stores {
+            let (path, is_pem, password) = match &*store {
+                Some(Source::PemFile(path)) => (path, true, None),
+                Some(Source::File { path, password, .. }) => (path, false, password.clone()),
+                Some(Source::PemText(_) | Source::Contents { .. }) | None => continue,
+            };
+            let bytes = contents(key, &path.to_string_lossy())?;
+            if let Some(bytes) = bytes {
+                *store = Some(Source::Contents { key, bytes: Secret(bytes), is_pem, password });
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
         self.keystore.iter().chain(&self.truststore).filter_map(|source| match source {
-            Source::PemText(_) => None,
+            Source::PemText(_) | Source::Contents { .. } => None,
             Source::PemFile(path) | Source::File { path, .. } => Some(path.as_path()),
         })
     }

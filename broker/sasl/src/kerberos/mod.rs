@@ -42,6 +42,15 @@ pub(crate) fn unusable(reason: &str, key: &str, keys: &BTreeMap<String, String>)
     ConfigError(format!("the SASL mechanism GSSAPI (Kerberos) cannot be used: {reason}{hint}"))
 }
 
+/// The path of the keytab of a login that must have no other credentials.
+pub(crate) fn only_keytab(modules: &Modules) -> Result<String, String> {
+    let options = Options::read(modules)?;
+    if options.is_true("useTicketCache") {
+        return Err("a mirror cannot use a ticket cache: use a keytab".to_owned());
+    }
+    Ok(options.keytab()?.file.replacen("FILE:", "", 1))
+}
+
 fn has_no_layer(message: &[u8]) -> bool {
     matches!(message, [layers, _, _, _, ..] if layers & NO_LAYER != 0)
 }

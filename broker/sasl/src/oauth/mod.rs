@@ -20,6 +20,7 @@ pub use endpoint::Endpoint;
 pub use failure::Failure;
 pub use jwks::Jwks;
 pub(crate) use jwt::Rejection;
+pub(crate) use provider::URL as TOKEN_URL;
 pub use provider::{Need, Provider};
 
 use crate::jaas::Modules;

@@ -16,7 +16,7 @@ use crate::mechanism::Mechanism::OAuthBearer;
 use crate::secret::Secret;
 use crate::settings::{ConfigError, Settings};
 
-const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(crate) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
 const RETRIEVERS: [&str; 3] = [
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",

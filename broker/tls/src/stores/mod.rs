@@ -76,17 +76,30 @@ fn open<T>(source: &Source, parse: impl FnOnce(Content<'_>) -> Result<T, Error>)
             format!("Failed to load PEM SSL keystore {}", path.display()),
         ),
         Source::File { path, kind, password } => {
-            let password = password.as_ref().map(Secret::expose);
-            let parsed = read(path).and_then(|bytes| match bytes.first() {
-                _ if bytes.starts_with(&jks::MAGIC) => parse(Content::Jks(&bytes, password)),
-                Some(&der::SEQUENCE) => parse(Content::Pkcs12(&bytes, password)),
-                _ if bytes.starts_with(&JCEKS_MAGIC) => Err(format!("JCEKS is not supported; {CONVERT_STORE}").into()),
-                _ => Err("it is neither JKS nor PKCS12; a PEM file needs the type PEM".into()),
-            });
+            let parsed = read(path).and_then(|bytes| binary(&bytes, password.as_ref()).and_then(parse));
             (parsed, format!("Failed to load SSL keystore {} of type {kind}", path.display()))
+        }
+        Source::Contents { key, bytes, is_pem, password } => {
+            let parsed = if *is_pem {
+                parse(Content::Pem(&String::from_utf8_lossy(&bytes.0)))
+            } else {
+                binary(&bytes.0, password.as_ref()).and_then(parse)
+            };
+            (parsed, format!("Failed to load the file of {key}"))
         }
     };
     parsed.map_err(|error| format!("{what}: {error}").into())
+}
+
+/// Tells JKS from PKCS12.
+fn binary<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Result<Content<'a>, Error> {
+    let password = password.map(Secret::expose);
+    match bytes.first() {
+        _ if bytes.starts_with(&jks::MAGIC) => Ok(Content::Jks(bytes, password)),
+        Some(&der::SEQUENCE) => Ok(Content::Pkcs12(bytes, password)),
+        _ if bytes.starts_with(&JCEKS_MAGIC) => Err(format!("JCEKS is not supported; {CONVERT_STORE}").into()),
+        _ => Err("it is neither JKS nor PKCS12; a PEM file needs the type PEM".into()),
+    }
 }
 
 /// An administrator can name any path at run time: a device or a pipe would never end.

@@ -1,0 +1,90 @@
+//! The limits of a mirror's login.
+//!
+//! The creator of a mirror chooses the address that receives the credentials. So the login takes nothing of the node that its
+//! operator has not granted: no JAAS file, ticket cache, keytab, token file, keystore or cloud credentials.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::aws::NodeKey;
+use crate::jaas::Modules;
+use crate::jvm::check_url_of_mirror;
+use crate::kerberos;
+use crate::mechanism::Mechanism;
+use crate::oauth::TOKEN_URL;
+use crate::settings::{ConfigError, Settings};
+
+/// The JAAS options that may be references. No error repeats their values.
+const CREDENTIALS: [&str; 7] = [
+    "username",
+    "password",
+    "clientId",
+    "clientSecret",
+    "ssl.key.password",
+    "ssl.keystore.password",
+    "ssl.truststore.password",
+];
+
+/// What a node grants to mirrors.
+pub trait Grants {
+    /// The value to which `value` refers; `None` if it is no reference. An error repeats neither.
+    fn resolve(&self, value: &str) -> Result<Option<String>, String>;
+    /// Fails unless mirrors may use this file.
+    fn check_file(&self, path: &str) -> Result<(), String>;
+    /// The node's credentials for MSK. An error tells what would grant them, to follow "set this key, or".
+    fn aws_key(&self) -> Result<Arc<dyn NodeKey>, String>;
+}
+
+/// The keys, with the references replaced in those whose values no error repeats.
+pub fn resolved(keys: &BTreeMap<String, String>, grants: &dyn Grants) -> Result<BTreeMap<String, String>, ConfigError> {
+    const SECRETS: [&str; 12] = [
+        "sasl.aws.access.key.id",
+        "sasl.aws.secret.access.key",
+        "sasl.aws.session.token",
+        "sasl.jaas.config",
+        "sasl.oauthbearer.client.credentials.client.id",
+        "sasl.oauthbearer.client.credentials.client.secret",
+        "ssl.key.password",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.keystore.password",
+        "ssl.truststore.certificates",
+        "ssl.truststore.password",
+    ];
+    let mut keys = keys.clone();
+    for key in SECRETS {
+        let Some(value) = keys.get_mut(key) else { continue };
+        if let Some(found) = grants.resolve(value).map_err(|reason| unresolved(key, &reason))? {
+            *value = found;
+        }
+    }
+    Ok(keys)
+}
+
+/// Replaces the references in the JAAS options, and refuses what the node does not grant. It opens no keytab.
+pub(crate) fn confine(settings: Settings<'_>, modules: &mut Modules, grants: &dyn Grants) -> Result<(), ConfigError> {
+    for name in CREDENTIALS {
+        let place = format!("the JAAS option {name}");
+        modules.replace(name, |value| grants.resolve(value)).map_err(|reason| unresolved(&place, &reason))?;
+    }
+
+    let check_file = |name: &str, path: &str| {
+        grants.check_file(path).map_err(|reason| ConfigError(format!("the JAAS option {name}: {reason}")))
+    };
+    match settings.mechanism {
+        Some(Mechanism::Gssapi) => check_file("keyTab", &kerberos::only_keytab(modules).map_err(ConfigError)?),
+        Some(Mechanism::OAuthBearer) => {
+            for (name, path) in modules.with_prefix(Mechanism::OAuthBearer, "") {
+                if ["ssl.keystore.location", "ssl.truststore.location"].contains(&name.as_str()) {
+                    check_file(&name, path.expose().trim())?;
+                }
+            }
+            settings.text(TOKEN_URL).map_or(Ok(()), |url| check_url_of_mirror(TOKEN_URL, url, &modules.1))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn unresolved(place: &str, reason: &str) -> ConfigError {
+    ConfigError(format!("cannot replace the reference in {place}: {reason}"))
+}
