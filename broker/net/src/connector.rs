@@ -1,10 +1,12 @@
 //! The one way to open a connection to a listener: TCP, then TLS, then SASL. Brokers, controllers and tools all use it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use milena_sasl::{ClientError, ClientExchange, ClientStep, Login, Opening};
-use milena_tls::Tls;
+use milena_tls::{Settings, Tls};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::identity_provider::now_ms;
@@ -39,6 +41,35 @@ pub struct SaslClient {
 }
 
 impl Connector {
+    /// The connector for a client's `security.protocol`. It calls `tls` and `login` if the protocol needs them, and reads the stores.
+    ///
+    /// # Errors
+    /// The protocol is unknown, or its keys cannot be used.
+    pub fn of_client(
+        keys: &BTreeMap<String, String>,
+        client_id: &str,
+        setup: ConnectionSetup,
+        tls: impl FnOnce() -> Result<Settings, String>,
+        login: impl FnOnce() -> Result<Login, String>,
+    ) -> Result<Self, String> {
+        let protocol = keys.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
+        let (tls, login) = match protocol.to_uppercase().as_str() {
+            "PLAINTEXT" => (None, None),
+            "SSL" => (Some(loaded(tls()?)?), None),
+            "SASL_PLAINTEXT" => (None, Some(login()?)),
+            "SASL_SSL" => (Some(loaded(tls()?)?), Some(login()?)),
+            _ => {
+                return Err(format!(
+                    "Invalid value {protocol} for configuration security.protocol: String must be one of (case \
+                     insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT"
+                ));
+            }
+        };
+        let sasl =
+            login.map(|login| SaslClient { login, client_id: client_id.to_owned(), opening: Opening::ApiVersions });
+        Ok(Self { tls, sasl, setup })
+    }
+
     /// Opens a connection that is ready for requests. It needs no timeout around it: the server has the time of
     /// [`ConnectionSetup`] to accept, and then as long, but at least ten seconds, for TLS and SASL.
     ///
@@ -47,9 +78,11 @@ impl Connector {
     /// [`ClientError`] if one side refuses the other. In TLS 1.3, a server's refusal comes with the first read.
     pub async fn open(&self, host: &str, port: u16) -> io::Result<PeerStream> {
         self.log_in().await?;
+        let token = self.aws_token(host).await?;
         let mut stream = self.setup.connect(host, port).await?;
         if self.tls.is_some() || self.sasl.is_some() {
-            timeout(HANDSHAKE_TIMEOUT.max(self.setup.timeout), Box::pin(self.secure(&mut stream, host))).await??;
+            timeout(HANDSHAKE_TIMEOUT.max(self.setup.timeout), Box::pin(self.secure(&mut stream, host, token)))
+                .await??;
         }
         Ok(stream)
     }
@@ -65,7 +98,14 @@ impl Connector {
         })
     }
 
-    async fn secure(&self, stream: &mut PeerStream, host: &str) -> io::Result<()> {
+    async fn aws_token(&self, host: &str) -> io::Result<Option<String>> {
+        let Some(signer) = self.sasl.as_ref().and_then(|sasl| sasl.login.aws()) else { return Ok(None) };
+        let (signer, host) = (Arc::clone(signer), host.to_owned());
+        let token = spawn_blocking(move || signer.token(&host, now_ms())).await.map_err(io::Error::other)?;
+        token.map(Some).map_err(ClientError::Failed).map_err(denied)
+    }
+
+    async fn secure(&self, stream: &mut PeerStream, host: &str, aws_token: Option<String>) -> io::Result<()> {
         if let Some(tls) = &self.tls {
             stream.start_tls(tls, host).await?;
         }
@@ -74,6 +114,9 @@ impl Connector {
         let (mut exchange, mut frame) = ClientExchange::start(login, client_id, *opening, now_ms());
         if let Some(initiator) = login.kerberos() {
             exchange.show(ticket::get(initiator, host).await?.map_err(ClientError::Failed).map_err(denied)?);
+        }
+        if let Some(token) = aws_token {
+            exchange.show_token(&token);
         }
         loop {
             stream.send(&frame).await?;
@@ -87,6 +130,12 @@ impl Connector {
             }
         }
     }
+}
+
+fn loaded(settings: Settings) -> Result<Arc<Tls>, String> {
+    let tls = Tls::new(settings);
+    tls.configs().map_err(|error| error.to_string())?;
+    Ok(Arc::new(tls))
 }
 
 fn denied(error: ClientError) -> io::Error {

@@ -3,14 +3,16 @@
 //! One idea each: [`listener`] accepts, [`frames`] cuts length-prefixed frames out of a byte stream, [`send`] writes an
 //! answer made of memory and file ranges, [`socket`] tells the machine's sockets from simulated ones, [`peer`] connects nodes,
 //! `names` looks hosts up, `setup` limits the time to connect, `tls` encrypts, `token` renews tokens, [`activity`] tells when a connection is idle,
-//! [`memory`] bounds the bytes under way by the rules of `budget`. Nothing here decides what a frame means.
+//! [`memory`] bounds the bytes under way by the rules of `budget`, [`kafka`] carries a client's requests. Nothing here decides what a frame means.
 
 pub mod activity;
+pub mod address;
 mod budget;
 mod connector;
 pub mod frames;
 pub mod https;
 pub mod identity_provider;
+pub mod kafka;
 pub mod kubernetes;
 pub mod listener;
 pub mod memory;

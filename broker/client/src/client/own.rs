@@ -66,7 +66,7 @@ impl Client {
 
 impl OwnRequest {
     async fn send(&self, connection: &mut Connection) -> Reply {
-        if connection.milena_version < self.milena_version {
+        if connection.milena_version() < self.milena_version {
             return Ok(None);
         }
         connection.ask_own(self.key, &self.body, self.time).await.map(Some)

@@ -1,10 +1,10 @@
 //! `security.protocol`, `ssl.*` and `sasl.*` of a client, and its errors when it is refused.
 
-use std::{collections::BTreeMap, fs, io, sync::Arc};
+use std::{collections::BTreeMap, env, fs, io};
 
-use milena_net::{ConnectionSetup, Connector, SaslClient, TlsFailure};
-use milena_sasl::{ClientError, JaasFile, JvmOptions, Login, Opening, jaas};
-use milena_tls::{Role, Tls};
+use milena_net::{ConnectionSetup, Connector, TlsFailure};
+use milena_sasl::{ClientError, JaasFile, JvmOptions, Login, aws, jaas};
+use milena_tls::Role;
 
 use super::Error;
 
@@ -14,27 +14,28 @@ pub(super) fn connector(
     client_id: &str,
     setup: ConnectionSetup,
 ) -> Result<Connector, Error> {
-    let jvm = || JvmOptions::of_tool().map_err(invalid);
-    let tls = || {
-        let tls = Tls::new(milena_tls::Settings::read_under(properties, &jvm()?, Role::Client).map_err(invalid)?);
-        tls.configs().map(|_| Arc::new(tls)).map_err(invalid)
-    };
-    let sasl = || {
+    let jvm = || JvmOptions::of_tool().map_err(|error| error.to_string());
+    let tls = || milena_tls::Settings::read_under(properties, &jvm()?, Role::Client).map_err(|error| error.to_string());
+    let login = || {
         let jvm = jvm()?;
-        let login = Login::of_client(properties, jaas_file(properties, &jvm)?.as_ref(), &jvm).map_err(invalid)?;
-        Ok::<_, Error>(SaslClient { login, client_id: client_id.to_owned(), opening: Opening::ApiVersions })
+        Login::of_client(&with_aws_variables(properties), jaas_file(properties, &jvm)?.as_ref(), &jvm)
+            .map_err(|error| error.0)
     };
-    let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim());
-    match protocol.to_uppercase().as_str() {
-        "PLAINTEXT" => Ok(Connector { tls: None, sasl: None, setup }),
-        "SSL" => Ok(Connector { tls: Some(tls()?), sasl: None, setup }),
-        "SASL_PLAINTEXT" => Ok(Connector { tls: None, sasl: Some(sasl()?), setup }),
-        "SASL_SSL" => Ok(Connector { tls: Some(tls()?), sasl: Some(sasl()?), setup }),
-        _ => Err(invalid(format!(
-            "Invalid value {protocol} for configuration security.protocol: String must be one of (case insensitive): \
-             SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT"
-        ))),
+    Connector::of_client(properties, client_id, setup, tls, login).map_err(invalid)
+}
+
+/// Adds the AWS credentials of the environment to properties that ask for IAM and have none.
+fn with_aws_variables(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let variables = [
+        (aws::KEY_ID, "AWS_ACCESS_KEY_ID"),
+        (aws::SECRET_KEY, "AWS_SECRET_ACCESS_KEY"),
+        (aws::SESSION_TOKEN, "AWS_SESSION_TOKEN"),
+    ];
+    let mut properties = properties.clone();
+    if aws::is_chosen(&properties) && variables.iter().all(|(key, _)| !properties.contains_key(*key)) {
+        properties.extend(variables.into_iter().filter_map(|(key, name)| Some((key.to_owned(), env::var(name).ok()?))));
     }
+    properties
 }
 
 /// The error for a connection that failed at `what`. A failed authentication is not tried again.
@@ -49,11 +50,11 @@ pub(super) fn connection_error(what: &str, error: &io::Error) -> Error {
 }
 
 /// The file that the JVM options name, unless the properties have their own JAAS text.
-fn jaas_file(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<JaasFile>, Error> {
+fn jaas_file(properties: &BTreeMap<String, String>, jvm: &JvmOptions) -> Result<Option<JaasFile>, String> {
     let path = jaas::path_in(jvm).filter(|_| !properties.contains_key("sasl.jaas.config"));
     let Some(path) = path else { return Ok(None) };
-    let bytes = fs::read(path).map_err(|error| invalid(format!("{path}: {error}")))?;
-    let file = JaasFile::parse(bytes).map_err(|error| invalid(format!("{path}: {error}")))?;
+    let bytes = fs::read(path).map_err(|error| format!("{path}: {error}"))?;
+    let file = JaasFile::parse(bytes).map_err(|error| format!("{path}: {error}"))?;
     Ok(Some(file.with_properties(jvm)))
 }
 

@@ -1,0 +1,194 @@
+//! A client's connection to a Kafka server: it asks first which versions the server speaks, then sends requests.
+//!
+//! Tools and mirrors use it. Every answer passes the guard, and its strings and records stay in the received frame. An answer may
+//! take any time while its bytes keep coming.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use milena_protocol::kafka_protocol::ResponseError;
+use milena_protocol::kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use milena_protocol::kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use milena_protocol::{api, frame, guard};
+use tokio::time::timeout;
+
+use crate::PeerStream;
+
+const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The version of ApiVersions that shows all features.
+const API_VERSIONS: i16 = 4;
+
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// The connection has ended, or was silent for too long.
+    #[error(transparent)]
+    Broken(#[from] io::Error),
+    /// The answer has another correlation id.
+    #[error("The node answered another request")]
+    OtherAnswer,
+    /// The answer is malformed, or would take too much memory.
+    #[error("The answer cannot be read: {0}")]
+    Unreadable(String),
+    /// The two sides have no version in common that can express the request. Nothing was sent.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+/// A connection that is ready for requests. It is of no use after a call that is cancelled.
+#[derive(Debug)]
+pub struct Connection {
+    stream: PeerStream,
+    client_id: StrBytes,
+    correlation_id: i32,
+    versions: BTreeMap<i16, RangeInclusive<i16>>,
+    milena_version: i16,
+}
+
+impl Connection {
+    /// Learns the versions on a stream that a [`Connector`](crate::Connector) has opened.
+    pub async fn start(stream: PeerStream, client_id: &str, silence: Duration) -> Result<Self, RequestError> {
+        let client_id = StrBytes::from_string(client_id.to_owned());
+        let mut connection =
+            Self { stream, client_id, correlation_id: 0, versions: BTreeMap::new(), milena_version: 0 };
+        let answer = connection.api_versions(silence).await?;
+
+        let versions = answer.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
+        connection.versions = versions.collect();
+        let feature = answer.supported_features.iter().find(|feature| &*feature.name == "milena.version");
+        connection.milena_version = feature.map_or(0, |feature| feature.max_version);
+        Ok(connection)
+    }
+
+    /// Whether the SASL session lasts for another request.
+    pub fn is_usable(&self) -> bool {
+        !self.stream.is_expiring()
+    }
+
+    /// Whether it is usable, and the server has neither closed it nor sent anything since the last answer.
+    pub fn is_ready(&mut self) -> bool {
+        self.is_usable() && self.stream.is_idle()
+    }
+
+    /// The highest `milena.version` that the server supports; 0 for a Kafka.
+    pub fn milena_version(&self) -> i16 {
+        self.milena_version
+    }
+
+    /// Whether the server speaks this version of an API.
+    pub fn serves(&self, key: i16, version: i16) -> bool {
+        self.versions.get(&key).is_some_and(|served| served.contains(&version))
+    }
+
+    /// What the server says about itself.
+    pub async fn api_versions(&mut self, silence: Duration) -> Result<ApiVersionsResponse, RequestError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("milena"))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let id = self.send(&request, API_VERSIONS, silence).await?;
+        let body = self.receive_body(id, 0, silence).await?;
+
+        // A server that does not know the version answers in version 0, and says which ones it knows.
+        let refused = decode::<ApiVersionsRequest>(body.clone(), 0).ok();
+        let Some(refused) = refused.filter(|it| it.error_code == ResponseError::UnsupportedVersion.code()) else {
+            return decode::<ApiVersionsRequest>(body, API_VERSIONS);
+        };
+        let known = refused.api_keys.iter().find(|api| api.api_key == ApiVersionsRequest::KEY);
+        let version = known.map_or(0, |api| api.max_version.clamp(0, API_VERSIONS));
+        let request = if version < 3 { ApiVersionsRequest::default() } else { request };
+        self.ask(&request, version, silence).await
+    }
+
+    /// The newest version of a request that both sides speak, up to `highest`.
+    pub fn version<R: Request>(&self, highest: i16) -> Result<i16, RequestError> {
+        let name = api::find(R::KEY).map_or("this request", |api| api.name);
+        let refuse = |why: &str| RequestError::Unsupported(format!("The node does not support {name}{why}"));
+        let served = self.versions.get(&R::KEY).ok_or_else(|| refuse(""))?;
+        let version = (*served.end()).min(R::VERSIONS.max).min(highest);
+        if version < R::VERSIONS.min || version < *served.start() {
+            return Err(refuse(" in a version that this program knows"));
+        }
+        Ok(version)
+    }
+
+    /// Sends a request and waits for its answer.
+    pub async fn ask<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        silence: Duration,
+    ) -> Result<R::Response, RequestError> {
+        let id = self.send(request, version, silence).await?;
+        self.receive::<R>(id, version, silence).await
+    }
+
+    /// Sends a request whose body is encoded already, and returns the body of its answer without a check.
+    pub async fn ask_encoded(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+        silence: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let mut frame = self.next_header(key, version, api::request_header_version(key, version))?;
+        frame.extend_from_slice(body);
+        let id = self.send_frame(&frame, silence).await?;
+        self.receive_body(id, api::response_header_version(key, version), silence).await
+    }
+
+    /// Sends a request without waiting for its answer, and returns its correlation id.
+    pub async fn send<R: Request>(&mut self, request: &R, version: i16, time: Duration) -> Result<i32, RequestError> {
+        let mut frame = self.next_header(R::KEY, version, R::header_version(version))?;
+        request.encode(&mut frame, version).map_err(|error| RequestError::Unsupported(error.to_string()))?;
+        self.send_frame(&frame, time).await
+    }
+
+    /// Reads the next answer, which must have this correlation id.
+    pub async fn receive<R: Request>(
+        &mut self,
+        id: i32,
+        version: i16,
+        silence: Duration,
+    ) -> Result<R::Response, RequestError> {
+        decode::<R>(self.receive_body(id, api::response_header_version(R::KEY, version), silence).await?, version)
+    }
+
+    fn next_header(&mut self, key: i16, version: i16, header_version: i16) -> Result<BytesMut, RequestError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader::default()
+            .with_request_api_key(key)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some(self.client_id.clone()));
+        let mut frame = BytesMut::new();
+        header.encode(&mut frame, header_version).map_err(|error| RequestError::Unsupported(error.to_string()))?;
+        Ok(frame)
+    }
+
+    async fn send_frame(&mut self, frame: &[u8], time: Duration) -> Result<i32, RequestError> {
+        timeout(time, self.stream.send(frame)).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        Ok(self.correlation_id)
+    }
+
+    async fn receive_body(&mut self, id: i32, header_version: i16, silence: Duration) -> Result<Bytes, RequestError> {
+        let answer = self.stream.receive_unless_silent(ANSWER_BYTES_MAX, silence).await?;
+        let mut answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        if frame::parse_response_header(&mut answer, header_version).map_err(unreadable)? != id {
+            return Err(RequestError::OtherAnswer);
+        }
+        Ok(answer)
+    }
+}
+
+fn decode<R: Request>(mut body: Bytes, version: i16) -> Result<R::Response, RequestError> {
+    // The decoder trusts the counts in a message.
+    guard::check_response(R::KEY, version, &body).map_err(unreadable)?;
+    R::Response::decode(&mut body, version).map_err(unreadable)
+}
+
+fn unreadable(error: impl ToString) -> RequestError {
+    RequestError::Unreadable(error.to_string())
+}
