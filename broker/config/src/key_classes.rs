@@ -157,10 +157,11 @@ const WITHOUT_EFFECT: [(&str, &[&str]); 17] = [
 ];
 
 /// Keys that an earlier warning has spoken about (`legacy`), or that are honoured though Kafka's table lacks them.
-const SPOKEN_FOR: [&str; 14] = [
+const SPOKEN_FOR: [&str; 15] = [
     legacy::TIMESTAMP_DIFFERENCE,
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
+    "mirror.aws.node.credentials.enable",
     "super.users",
     "allow.everyone.if.no.acl.found",
     "host.name",

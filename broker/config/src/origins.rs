@@ -85,9 +85,10 @@ impl Origins {
 }
 
 /// Keys that Kafka's table lacks and that hold no secret.
-const PUBLIC: [&str; 12] = [
+const PUBLIC: [&str; 13] = [
     "adoption.from.zookeeper",
     "adoption.gone.nodes",
+    "mirror.aws.node.credentials.enable",
     "advertised.host.name",
     "advertised.port",
     "allow.everyone.if.no.acl.found",

@@ -3,6 +3,9 @@
 //! A request can use only the providers of the node's file, and only for the secrets of TLS, which no answer or error shows
 //! (CVE-2024-31141). It cannot use the providers for Kubernetes. Source: `ConfigTransformer`, and the three providers that
 //! come with Kafka.
+//!
+//! A mirror sends its secrets to an address that a request has chosen. So it can use only a provider that has `allow.mirrors` and a
+//! limit: the providers of a node's own secrets often have wide limits, as those of Strimzi do.
 
 use std::{
     collections::BTreeMap,
@@ -40,6 +43,8 @@ struct Provider {
     allowed_paths: Vec<String>,
     /// `allowlist.pattern`
     allowed_variables: Option<String>,
+    /// `allow.mirrors`
+    allows_mirrors: bool,
     /// `separator`
     separator: String,
 }
@@ -76,7 +81,45 @@ pub fn resolve(set: &mut Keys) -> Result<Providers, ConfigError> {
     Ok(providers)
 }
 
+/// Whether a whole value is one reference.
+pub fn is_reference(value: &str) -> bool {
+    whole_reference(value).is_some()
+}
+
+/// The name of the provider, and the place.
+fn whole_reference(value: &str) -> Option<(&str, &str)> {
+    value.trim().strip_prefix("${")?.strip_suffix('}')?.split_once(':')
+}
+
 impl Providers {
+    /// The secret to which a value of a mirror refers; `None` unless the whole value is a reference.
+    ///
+    /// # Errors
+    /// Mirrors may not read that place, or it is empty. A password may look like a reference, so an unknown name is not repeated.
+    pub fn resolve_for_mirror(&self, value: &str) -> Result<Option<String>, String> {
+        let Some((name, place)) = whole_reference(value) else { return Ok(None) };
+        let Some(provider) = self.0.get(name).filter(|provider| provider.allows_mirrors) else {
+            return Err(format!("the broker has no such provider with {KEY}.NAME.param.allow.mirrors=true"));
+        };
+        let place = provider.place(name, place)?;
+        provider.check_allows_mirror(&place)?;
+        place.read(&mut Objects::default()).map(Some)
+    }
+
+    /// Checks a path that a mirror names.
+    ///
+    /// # Errors
+    /// It is not a file that mirrors may read. The error does not tell whether it exists.
+    pub fn check_file_of_mirror(&self, path: &str) -> Result<(), String> {
+        let place = Place::File(path.into());
+        if self.0.values().any(|provider| provider.allows_mirrors && provider.check_allows_mirror(&place).is_ok()) {
+            return Ok(());
+        }
+        Err(format!(
+            "it is not a file within allowed.paths of a provider of the broker with {KEY}.NAME.param.allow.mirrors=true"
+        ))
+    }
+
     /// The keys in force, with the references replaced in the `ssl.*` keys that differ from the node's file.
     pub(super) fn resolve_dynamic(&self, set: &Keys, static_config: &Keys) -> Result<Keys, ConfigError> {
         let mut set = set.clone();
@@ -135,6 +178,7 @@ impl Provider {
             class: value("class").unwrap_or_default().to_owned(),
             allowed_paths: split_list(value("param.allowed.paths").unwrap_or_default()),
             allowed_variables: value("param.allowlist.pattern").map(str::to_owned),
+            allows_mirrors: value("param.allow.mirrors").is_some_and(|value| value.eq_ignore_ascii_case("true")),
             separator: set.get(&format!("{KEY}.{name}.param.separator")).map_or("\n", String::as_str).to_owned(),
         }
     }
@@ -149,6 +193,20 @@ impl Provider {
             "io.strimzi.kafka.KubernetesSecretConfigProvider" => Ok(object(Kind::Secret)),
             "io.strimzi.kafka.KubernetesConfigMapConfigProvider" => Ok(object(Kind::ConfigMap)),
             _ => Err(format!("{KEY}.{name}.class names none of the providers that come with Kafka or Strimzi")),
+        }
+    }
+
+    /// As [`Self::check_allows`], but a provider without a limit allows nothing.
+    fn check_allows_mirror(&self, place: &Place<'_>) -> Result<(), String> {
+        match place {
+            Place::Variable(_) if self.allowed_variables.is_none() => {
+                Err("a provider for mirrors needs allowlist.pattern".to_owned())
+            }
+            Place::Key(..) | Place::File(_) if self.allowed_paths.is_empty() => {
+                Err("a provider for mirrors needs allowed.paths".to_owned())
+            }
+            Place::Kubernetes(_) => Err("a mirror may not refer to Kubernetes: mount the Secret".to_owned()),
+            _ => self.check_allows(place),
         }
     }
 
@@ -245,6 +303,52 @@ mod tests {
             let resolved = providers.resolve_dynamic(&Keys::from([(key.clone(), with_dir(value))]), &Keys::new());
             assert_eq!(resolved.as_ref().ok().map(|set| &*set[&key]), expected, "{key}={value}");
         }
+    }
+
+    #[test]
+    fn a_mirror_reads_only_within_the_limits_of_providers_that_allow_mirrors() {
+        let dir = tempfile::tempdir().unwrap();
+        let with_dir = |text: &str| text.replace("DIR/", &format!("{}/", dir.path().display()));
+        fs::create_dir(dir.path().join("open")).unwrap();
+        fs::write(dir.path().join("open/pin"), "1234").unwrap();
+        fs::write(dir.path().join("closed"), "5678").unwrap();
+        std::os::unix::fs::symlink("../closed", dir.path().join("open/link")).unwrap();
+
+        let mut set = Keys::from([(KEY.to_owned(), "dir,own,wide,env,all".to_owned())]);
+        for (name, class, parameters) in [
+            ("dir", "Directory", "allow.mirrors=true allowed.paths=DIR/open"),
+            ("own", "Directory", "allowed.paths=DIR/"),
+            ("wide", "Directory", "allow.mirrors=true"),
+            ("env", "EnvVar", "allow.mirrors=true allowlist.pattern=CARGO_PKG_NAME"),
+            ("all", "EnvVar", "allow.mirrors=true"),
+        ] {
+            set.insert(format!("{KEY}.{name}.class"), format!("{class}ConfigProvider"));
+            for (key, value) in parameters.split(' ').filter_map(|pair| pair.split_once('=')) {
+                set.insert(format!("{KEY}.{name}.param.{key}"), with_dir(value));
+            }
+        }
+        let providers = resolve(&mut set).unwrap();
+
+        let found = |value: &str| providers.resolve_for_mirror(&with_dir(value));
+        assert_eq!(found("${dir:DIR/open:pin}").unwrap().unwrap(), "1234");
+        assert_eq!(found("${env:CARGO_PKG_NAME}").unwrap().unwrap(), "milena-config");
+        assert_eq!(found("pen${a:b}cil"), Ok(None));
+        for value in [
+            "${dir:DIR/open:../closed}",
+            "${dir:DIR/open:link}",
+            "${own:DIR/:closed}",
+            "${wide:DIR/:closed}",
+            "${env:CARGO_PKG_VERSION}",
+            "${all:CARGO_PKG_NAME}",
+            "${pencil:pencil}",
+        ] {
+            assert!(!found(value).unwrap_err().contains("pencil"), "{value}");
+        }
+        let paths = ["DIR/open/pin", "DIR/closed", "DIR/open/link", "DIR/open"];
+        assert_eq!(
+            paths.map(|path| providers.check_file_of_mirror(&with_dir(path)).is_ok()),
+            [true, false, false, false]
+        );
     }
 
     #[test]

@@ -97,8 +97,8 @@ pub struct ServerConfig {
     pub settings: Arc<BrokerSettings>,
     /// Every key that was set, with its text: source 4 (STATIC_BROKER_CONFIG) of DescribeConfigs.
     pub static_config: Arc<BTreeMap<String, String>>,
-    /// `config.providers`, to which dynamic configs may refer.
-    pub(super) providers: Providers,
+    /// `config.providers`, to which dynamic configs and mirrors may refer.
+    pub providers: Providers,
     /// The dynamic SASL configs that were loaded at this start. They override the file.
     pub dynamic_sasl: BTreeMap<String, String>,
 }
