@@ -7,6 +7,7 @@ pub mod acls;
 pub mod api;
 pub mod configs;
 pub mod patterns;
+pub mod secrets;
 pub mod selection;
 pub mod settings;
 pub mod topics;

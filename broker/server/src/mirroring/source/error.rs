@@ -1,0 +1,166 @@
+//! Why the source cannot be asked, and which key cures it. No message has a secret.
+
+use std::{fmt, io};
+
+use milena_net::TlsFailure;
+use milena_net::address::Address;
+use milena_net::kafka::RequestError;
+use milena_sasl::ClientError;
+
+/// Maximum characters of the source's own text in a message.
+const TEXT_CHARS_MAX: usize = 400;
+
+/// A failure to ask the source. Among the failures of several addresses, the least one tells most.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct SourceError {
+    kind: Kind,
+    message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    /// The keys cannot be used, or one side does not accept the other.
+    Refused,
+    /// An address of `bootstrap.servers` gives no answer.
+    NoAnswer,
+    /// An address that the source has named gives no answer.
+    NoAnswerOfBroker,
+    Unsupported,
+}
+
+/// The other end of a connection.
+#[derive(Debug, Clone)]
+pub(super) struct Peer {
+    /// `None` for an address of `bootstrap.servers`.
+    pub(super) broker: Option<i32>,
+    pub(super) address: Address,
+}
+
+/// How far a connection has come. A server that expects another protocol only closes it, so this is the only hint.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    /// TCP, TLS, SASL and ApiVersions.
+    Greeting { has_tls: bool },
+    /// The first request that a listener with SASL does not answer.
+    FirstWithoutSasl,
+    /// Any later request.
+    Request,
+}
+
+impl SourceError {
+    pub(super) fn of_keys(message: String) -> Self {
+        Self { kind: Kind::Refused, message }
+    }
+
+    pub(super) fn absent(broker: i32) -> Self {
+        Self { kind: Kind::NoAnswerOfBroker, message: format!("broker {broker} of the source is not running") }
+    }
+
+    /// Whether the source lacks the request.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        self.kind == Kind::Unsupported
+    }
+
+    pub(super) fn is_refusal(&self) -> bool {
+        self.kind == Kind::Refused
+    }
+}
+
+impl Peer {
+    /// `what` continues a sentence about this peer.
+    pub(super) fn refused(&self, what: &str) -> SourceError {
+        self.error(Kind::Refused, what)
+    }
+
+    pub(super) fn of_other_cluster(&self, found: &str, expected: &str) -> SourceError {
+        let (found, expected, key) = (line(found), line(expected), self.key());
+        self.refused(&format!("has the cluster id {found}, but the mirror follows {expected}: check {key}"))
+    }
+
+    pub(super) fn failed(&self, step: Step, error: &RequestError) -> SourceError {
+        let what = match error {
+            RequestError::Broken(cause) => match refusal(cause) {
+                Some(what) => return self.refused(&what),
+                None => self.breakage(step, cause),
+            },
+            RequestError::Unsupported(reason) => {
+                return self.error(Kind::Unsupported, &format!("lacks a request: {reason}"));
+            }
+            RequestError::OtherAnswer | RequestError::Unreadable(_) => {
+                format!("does not answer as Kafka does ({}): check {}", line(&error.to_string()), self.key())
+            }
+        };
+        self.error(if self.broker.is_some() { Kind::NoAnswerOfBroker } else { Kind::NoAnswer }, &what)
+    }
+
+    fn breakage(&self, step: Step, cause: &io::Error) -> String {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData, TimedOut, UnexpectedEof};
+
+        let is_rejected = matches!(cause.kind(), UnexpectedEof | ConnectionReset | BrokenPipe | InvalidData);
+        let (text, key) = (line(&cause.to_string()), self.key());
+        match step {
+            Step::Greeting { has_tls: true } if is_rejected => format!(
+                "ends the connection at its start ({text}): if that port has no TLS, correct security.protocol; \
+                 if it demands a client certificate, set ssl.keystore.location"
+            ),
+            Step::Greeting { has_tls: false } if is_rejected => format!(
+                "ends the connection at its start ({text}): if that port has TLS, set security.protocol to SSL or \
+                 SASL_SSL; otherwise check {key}"
+            ),
+            Step::Greeting { .. } => format!("cannot be reached ({text}): check {key}, and the firewalls between"),
+            Step::FirstWithoutSasl if is_rejected => "ends the connection at the first request: if that port demands \
+                SASL, set security.protocol to SASL_PLAINTEXT or SASL_SSL"
+                .to_owned(),
+            _ if cause.kind() == TimedOut => "does not answer within request.timeout.ms".to_owned(),
+            _ => format!("has ended the connection ({text})"),
+        }
+    }
+
+    /// The key that has this address.
+    fn key(&self) -> &'static str {
+        if self.broker.is_some() { "advertised.listeners of the source" } else { "bootstrap.servers" }
+    }
+
+    fn error(&self, kind: Kind, what: &str) -> SourceError {
+        SourceError { kind, message: format!("{self} {what}") }
+    }
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let address = line(&self.address.to_string());
+        match self.broker {
+            Some(broker) => write!(formatter, "broker {broker} of the source at {address}"),
+            None => write!(formatter, "the source at {address}"),
+        }
+    }
+}
+
+/// Explains a failure of TLS or SASL.
+fn refusal(cause: &io::Error) -> Option<String> {
+    let (reason, cure) = if let Some(failure) = TlsFailure::behind(cause) {
+        let reason = failure.to_string();
+        let cures = [
+            ("does not speak TLS", "set security.protocol to PLAINTEXT or SASL_PLAINTEXT"),
+            ("No name matching", "use a name of the certificate, or see ssl.endpoint.identification.algorithm"),
+            ("the certificate of", "ssl.truststore.location must have the authority of a valid certificate"),
+        ];
+        let cure = cures.into_iter().find(|(words, _)| reason.contains(words)).map(|(_, cure)| cure);
+        (reason, cure.unwrap_or("check ssl.keystore.location, ssl.truststore.location and ssl.enabled.protocols"))
+    } else {
+        let refusal = cause.get_ref()?.downcast_ref::<ClientError>()?;
+        let cure = match refusal {
+            ClientError::UnsupportedMechanism(_) => "correct sasl.mechanism",
+            ClientError::IllegalState(_) => "if that port has no SASL, correct security.protocol",
+            ClientError::Failed(_) => "check the credentials in sasl.jaas.config and the other sasl.* keys",
+        };
+        (refusal.to_string(), cure)
+    };
+    Some(format!("fails the authentication ({}): {cure}", line(&reason)))
+}
+
+/// The beginning of the first line. Later lines of an error of AWS may repeat the signed request.
+fn line(text: &str) -> String {
+    text.trim_start().chars().take_while(|char| !char.is_control()).take(TEXT_CHARS_MAX).collect()
+}

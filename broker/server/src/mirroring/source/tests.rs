@@ -1,0 +1,1 @@
+//! A source against servers on loopback.
