@@ -49,6 +49,10 @@ const PYTHON_CODECS: [&str; 4] = ["lz4==4.4.5", "python-snappy==0.7.3", "cramjam
 /// Brings a current librdkafka with TLS and SCRAM.
 const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.2";
 
+/// Amazon's signer of tokens for MSK, and the library whose clock its test replaces.
+const MSK_SIGNER: &str = "aws-msk-iam-sasl-signer-python==1.0.2";
+const MSK_SIGNER_LIBRARIES: [&str; 2] = ["boto3==1.45.9", "botocore==1.45.9"];
+
 const KAFKAJS_VERSION: &str = "2.2.4";
 /// Checks the types in the console's script.
 const TYPESCRIPT_VERSION: &str = "5.9.3";
@@ -132,6 +136,7 @@ impl Tools {
             tools.install_python(&name, &format!("kafka-python=={version}"), &PYTHON_CODECS)?;
         }
         tools.install_python(&CONFLUENT_KAFKA.replace("==", "-"), CONFLUENT_KAFKA, &[])?;
+        tools.install_python(&MSK_SIGNER.replace("==", "-"), MSK_SIGNER, &MSK_SIGNER_LIBRARIES)?;
         tools.install_npm("kafkajs", KAFKAJS_VERSION)?;
         tools.install_npm("typescript", TYPESCRIPT_VERSION)?;
         tools.install_telegraf()?;

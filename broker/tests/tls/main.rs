@@ -7,6 +7,7 @@ mod kdc;
 mod kerberos;
 mod kubernetes;
 mod listeners;
+mod msk;
 mod node;
 mod options;
 mod restarts;

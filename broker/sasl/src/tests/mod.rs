@@ -1,6 +1,7 @@
 //! Whole exchanges between our client and our server. `compat run --only sasl/` compares the frames with Kafka's.
 
 mod configuration;
+mod msk;
 mod provider;
 mod scram;
 mod tokens;
