@@ -332,6 +332,7 @@ impl Shard for GroupShard {
             }
             GroupRequest::OffsetFetch { require_stable, group, .. } => offsets::fetch(self, at, require_stable, &group),
             GroupRequest::OffsetDelete { request } => offsets::delete(self, &request),
+            GroupRequest::CopyOffsets { group, offsets } => offsets::copy(self, at, &group, offsets),
             GroupRequest::DeleteGroup { group } => self.delete_group(at, &group),
             GroupRequest::DescribeGroup { client, group } => classic::describe(self, &client, &group).immediate(),
             GroupRequest::DescribeConsumerGroup { group } => consumer::describe(self, at, &group).immediate(),

@@ -24,7 +24,7 @@ use milena_protocol::messages::streams_group::{
     DescribedGroup as DescribedStreamsGroup, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
 use milena_protocol::messages::txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use milena_protocol::{Offset, Timestamp};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
 use crate::shard::Client;
@@ -82,6 +82,11 @@ pub enum GroupRequest {
     OffsetDelete {
         request: OffsetDeleteRequest,
     },
+    /// A mirror brings the offsets that the group has in another cluster.
+    CopyOffsets {
+        group: Arc<str>,
+        offsets: Vec<CopiedOffset>,
+    },
     DeleteGroup {
         group: Arc<str>,
     },
@@ -135,6 +140,7 @@ pub enum GroupReply {
     TxnOffsetCommit(TxnOffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),
+    CopyOffsets(Result<Copied, ResponseError>),
     DeleteGroup(Result<(), ResponseError>),
     /// Answers DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and ask again.
     DeleteShareStateFirst(Vec<(Uuid, i32)>),
@@ -147,6 +153,32 @@ pub enum GroupReply {
     ListGroups(Vec<ListedGroup>),
 }
 
+/// An offset that a mirror brings.
+#[derive(Clone, Debug)]
+pub struct CopiedOffset {
+    /// The topic's id in this cluster.
+    pub topic_id: Uuid,
+    /// The partition.
+    pub partition: i32,
+    /// `None` only renews the offset that is there.
+    pub offset: Option<Offset>,
+    /// It is stored with the offset.
+    pub leader_epoch: LeaderEpoch,
+    /// What the client has noted.
+    pub metadata: Arc<str>,
+    /// Whether it may also take the place of a client's commit, or of no offset. Otherwise it follows only an earlier copy.
+    pub overrides: bool,
+}
+
+/// A group after a mirror has brought its offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Copied {
+    /// If so, nothing has changed.
+    pub has_members: bool,
+    /// The offset in each partition, in the order of the request.
+    pub offsets: Vec<Option<Offset>>,
+}
+
 /// A question about the state that a share group has at the share coordinator. Partitions are topic ids with indexes.
 #[derive(Clone, Debug)]
 pub enum ShareStateRequest {
@@ -154,6 +186,14 @@ pub enum ShareStateRequest {
     List,
     /// Begins to set the start offsets of partitions that exist. The group must be empty or new.
     Alter(BTreeMap<(Uuid, i32), Offset>),
+    /// The same for a mirror, which has compared the start offsets with the stored ones. FENCED_STATE_EPOCH if they may
+    /// have changed since then.
+    Copy {
+        /// The group's epoch before the comparison; `None` if there was no share group.
+        epoch: Option<i32>,
+        /// The new start offsets.
+        start_offsets: BTreeMap<(Uuid, i32), Offset>,
+    },
     /// Reports the result of an [`Initialization`].
     Initialized {
         /// These partitions can be assigned now.

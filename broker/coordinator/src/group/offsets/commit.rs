@@ -227,6 +227,7 @@ impl<'a> OffsetRecords<'a> {
             commit_timestamp: self.commit_timestamp,
             expire_timestamp: self.expire_timestamp,
             topic_id: self.topic_id,
+            is_copy: false,
         };
         let (group, topic) = (Arc::clone(&self.group), Arc::clone(&self.topic));
         self.records.push(GroupRecord::OffsetCommit { group, topic, partition, value: Some(value) });

@@ -6,6 +6,7 @@
 //! Source: `OffsetMetadataManager`.
 
 mod commit;
+mod copy;
 mod delete;
 mod fetch;
 mod names;
@@ -31,6 +32,7 @@ use pending::Pending;
 use unreplicated::Unreplicated;
 
 pub(super) use commit::{commit, commit_in_transaction};
+pub(super) use copy::copy;
 pub(super) use delete::{delete, on_image};
 pub(super) use fetch::fetch;
 pub(super) use retention::{expire, loaded};

@@ -89,6 +89,8 @@ impl Committed {
     fn is_expired(&self, at: At<'_>, start: RetentionStart) -> bool {
         let start = match start {
             RetentionStart::Commit => self.value.commit_timestamp,
+            // A mirror renews its offsets in an empty group.
+            RetentionStart::Empty(since) if self.value.is_copy => since.max(self.value.commit_timestamp),
             RetentionStart::Empty(since) => since,
             RetentionStart::Never => return false,
         };

@@ -1,3 +1,4 @@
+mod copy;
 mod model;
 
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

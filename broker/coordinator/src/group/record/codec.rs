@@ -31,6 +31,8 @@ const CONSUMER_GROUP_REGULAR_EXPRESSION: i16 = 16;
 
 /// From this version on, the values of types 0 to 2 are flexible; all others always were.
 const FIRST_FLEXIBLE: i16 = 4;
+/// The tag of `is_copy`. It is Milena's own, and Kafka skips it.
+const COPY_TAG: u32 = 127;
 
 impl CoordinatorRecord for GroupRecord {
     fn write_key(&self, key: &mut BytesMut) {
@@ -183,7 +185,7 @@ pub(super) fn read_value<T>(
 }
 
 impl OffsetCommitValue {
-    /// Writes `version`, which is 3 or 4. Only 4 holds the topic id. An offset with its own end needs version 1.
+    /// Writes `version`, which is 3 or 4. Only 4 holds the topic id and `is_copy`. An offset with its own end needs version 1.
     fn write(&self, version: i16, bytes: &mut BytesMut) {
         if self.expire_timestamp == NO_TIMESTAMP {
             bytes.put_i16(version);
@@ -193,7 +195,9 @@ impl OffsetCommitValue {
             writer.int32(self.leader_epoch);
             writer.string(&self.metadata);
             writer.int64(self.commit_timestamp);
-            writer.tagged_fields().field_if(!self.topic_id.is_nil(), 0, |field| field.uuid(self.topic_id));
+            let mut tagged = writer.tagged_fields();
+            tagged.field_if(!self.topic_id.is_nil(), 0, |field| field.uuid(self.topic_id));
+            tagged.field_if(self.is_copy, COPY_TAG, |_| ());
         } else {
             bytes.put_i16(1);
             let mut writer = Writer::new(bytes, Encoding::Plain);
@@ -212,11 +216,13 @@ impl OffsetCommitValue {
             commit_timestamp: reader.int64()?,
             expire_timestamp: if version == 1 { reader.int64()? } else { NO_TIMESTAMP },
             topic_id: Uuid::nil(),
+            is_copy: false,
         };
         reader.tagged_fields(|tag, field| {
             if tag == 0 {
                 value.topic_id = field.uuid()?;
             }
+            value.is_copy |= tag == COPY_TAG;
             Ok(())
         })?;
         Ok(value)

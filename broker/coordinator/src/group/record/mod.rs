@@ -72,6 +72,8 @@ pub struct OffsetCommitValue {
     pub expire_timestamp: Timestamp,
     /// The topic's id; nil if unknown.
     pub topic_id: Uuid,
+    /// Whether a mirror has written it, and not a client.
+    pub is_copy: bool,
 }
 
 /// A classic group as its last completed rebalance left it.

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_protocol::ResponseError;
 use milena_metadata::image::MetadataDelta;
 use uuid::Uuid;
 
@@ -148,6 +149,14 @@ pub(in crate::group) fn decide(
                 let has_room = fits(shard.groups.weight_of(name), name.len() + draft.group.weight(), at.room);
                 if has_room { Ok(draft.finish(Some(reply(step)))) } else { Err(GroupError::NoRoom) }
             })
+        }
+        ShareStateRequest::Copy { epoch, start_offsets } => {
+            // Each member that joins raises the epoch, and so does each reset of a stored start offset.
+            if ShareGroup::find(shard, name).ok().map(|group| group.epoch.epoch) == epoch {
+                return decide(shard, at, name, ShareStateRequest::Alter(start_offsets));
+            }
+            let refusal = (ResponseError::FencedStateEpoch, "The group has changed.".to_owned());
+            Ok(Outcome::reply(GroupReply::ShareState(Err(refusal))))
         }
         ShareStateRequest::Delete(topics) => Draft::existing(shard, name, at).and_then(empty).map(|mut draft| {
             let topics = &States::of(&draft.group).topics() & &topics;

@@ -1,3 +1,5 @@
+mod copy;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;

@@ -31,6 +31,7 @@ fn committed() -> OffsetCommitValue {
         commit_timestamp: TIME,
         expire_timestamp: -1,
         topic_id: Uuid::nil(),
+        is_copy: false,
     }
 }
 
@@ -376,10 +377,12 @@ proptest! {
         (commit_timestamp, expire_timestamp, topic_id) in any::<(i64, i64, u128)>(),
     ) {
         let [group, topic, metadata] = names.map(Arc::from);
-        let topic_id = Uuid::from_u128(topic_id);
-        let value = OffsetCommitValue { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id };
+        let (topic_id, is_copy) = (Uuid::from_u128(topic_id), false);
+        let value =
+            OffsetCommitValue { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id, is_copy };
         for value in [
             OffsetCommitValue { expire_timestamp: -1, ..value.clone() },
+            OffsetCommitValue { expire_timestamp: -1, is_copy: true, ..value.clone() },
             OffsetCommitValue { leader_epoch: -1, topic_id: Uuid::nil(), ..value },
         ] {
             let record = GroupRecord::OffsetCommit {

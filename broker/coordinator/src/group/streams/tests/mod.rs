@@ -1,3 +1,4 @@
+mod copy;
 mod instances;
 mod model;
 mod task_state;
